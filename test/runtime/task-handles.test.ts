@@ -49,6 +49,22 @@ test("result() rejects unless there's a result to return", async () => {
   await kron.shutdown();
 });
 
+test("search() accepts the state that a job finished in", async () => {
+  const kron = createKron();
+  const check = kron.task("check", { retry: false }, ({ payload }) => assert.ok(payload));
+  await kron.start();
+
+  for (const job of await check.enqueueMany([{ payload: true }, { payload: false }])) {
+    const { state } = await job.finished();
+    const { items } = await kron.search({ state });
+    assert.deepEqual(
+      items.map(({ timerId }) => timerId),
+      [job.id],
+    );
+  }
+  await kron.shutdown();
+});
+
 test("a task's handle enqueues batches, schedules under its name, and operates its queue", async () => {
   const kron = createKron();
   kron.queue("math", { concurrency: 1 });

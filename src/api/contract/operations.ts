@@ -15,7 +15,7 @@ import type { LoggedMark } from "../../core/state/sync-marks.ts";
 import { type LoggedToken, maxTokens, type Token } from "../../core/state/tokens.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerRow } from "../../core/views/views.ts";
-import { runStates, searchStates, timerStates } from "../../core/views/views.ts";
+import { outcomeStates, runStates, searchStates, timerStates } from "../../core/views/views.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { type EventType, eventTypeNames } from "../../engine/events/event-types.ts";
 import type { InterruptedRun } from "../../engine/execution/attempt.ts";
@@ -833,7 +833,11 @@ export const operations = {
       tags,
       outcome: optional(array(oneOf(runOutcomes), "Match runs that finished with any of these outcomes", 10)),
       state: optional(
-        array(oneOf(searchStates), "Match items in any of these states. Combined with `outcome` using OR", 10),
+        array(
+          oneOf([...searchStates, ...outcomeStates]),
+          "Match items in any of these states. Combined with `outcome` using OR",
+          20,
+        ),
       ),
       text: optional(
         array(searchText, "Substrings that must each appear in an ID, task, tag, error, payload or log line", 20),

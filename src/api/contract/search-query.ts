@@ -4,7 +4,13 @@ import type { RunOutcome } from "../../core/model/outcome.ts";
 import { optionError, validateOptions } from "../../core/options/option-parser.ts";
 import type { InstantInput } from "../../core/options/options.ts";
 import { type DurationInput, parseDuration } from "../../core/time/duration.ts";
-import { minLateMs, type SearchItem, type SearchPage, type SearchState } from "../../core/views/views.ts";
+import {
+  minLateMs,
+  type outcomeStates,
+  type SearchItem,
+  type SearchPage,
+  type SearchState,
+} from "../../core/views/views.ts";
 import { describe } from "../../primitives/describe.ts";
 import { type InputOf, maxSearchItems } from "./operations.ts";
 import { formatTimeParam, parseInput } from "./params.ts";
@@ -23,8 +29,8 @@ export interface SearchQuery {
   readonly tags?: readonly string[] | undefined;
   /** Only runs that finished with one of these outcomes. */
   readonly outcome?: RunOutcome | readonly RunOutcome[] | undefined;
-  /** Only items in one of these states. */
-  readonly state?: SearchState | readonly SearchState[] | undefined;
+  /** Only items in one of these states. `completed`, `dead`, `cancelled`, and `missed` match the runs that ended that way. */
+  readonly state?: QueryState | readonly QueryState[] | undefined;
   /**
    * Case-insensitive substrings. Each must appear in the ID, the task, a tag, an error, the payload or a log line. Numeric payload values
    * only match in full.
@@ -48,6 +54,8 @@ export interface SearchQuery {
   /** The previous page's `next` value. */
   readonly cursor?: string | undefined;
 }
+
+type QueryState = SearchState | (typeof outcomeStates)[number];
 
 const names: ReadonlySet<string> = new Set([
   ...["query", "id", "prefix", "runId", "task", "tags", "outcome", "state", "text", "error"],

@@ -19,7 +19,7 @@ import { parseDuration } from "../../core/time/duration.ts";
 import { parseInstant } from "../../core/time/instant.ts";
 import { parseMoment, type TimeContext } from "../../core/time/moment.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
-import { mergeFilters, parseSearchQuery, type SearchFilter } from "../../core/views/search-syntax.ts";
+import { mergeFilters, parseKind, parseSearchQuery, type SearchFilter } from "../../core/views/search-syntax.ts";
 import { currentRunOf, occurrenceStatusOf, runStatusOf } from "../../core/views/timer-status.ts";
 import { minLateMs, type SearchItem, type SearchPage, type SearchState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -45,12 +45,12 @@ const maxPageBytes = 256 * 1024;
 /** Returns one page of results. Rejects with a validation error, a history read error, or `signal.reason`. */
 export async function search(
   context: QueryContext,
-  { tenant, limit = 100, cursor, ...query }: InputOf<"search">,
+  { tenant, limit = 100, cursor, state = [], ...query }: InputOf<"search">,
   signal: AbortSignal,
   clock = systemClock(),
 ): Promise<SearchPage> {
   const { after, below } = parseCursor(cursor);
-  const filter = parseSearchFilter(query, context.engine.clock.nowMs());
+  const filter = state.map(parseKind).reduce(mergeFilters, parseSearchFilter(query, context.engine.clock.nowMs()));
   const matcher = new Matcher(filter, tenant === "" ? null : tenant);
   const timeSlice = new TimeSlice(clock);
   const items: SearchItem[] = [];
@@ -130,7 +130,7 @@ function parseCursor(cursor: string | undefined): { readonly after?: Position; r
 
 /** Combines a query's terms with its other fields. Throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID` or `KRON_ZONE_INVALID`. */
 export function parseSearchFilter(
-  query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor"> & { readonly group?: string | undefined },
+  query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor" | "state"> & { readonly group?: string | undefined },
   nowMs: number,
 ): SearchFilter {
   const { query: words = "", timezone = "UTC", since, until, late, ...fields } = query;

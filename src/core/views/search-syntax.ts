@@ -114,7 +114,8 @@ function parseTerm(word: string, context: TimeContext): SearchFilter {
   throw optionError("words", `Missing value after ${describe(text)}`, hint);
 }
 
-function parseKind(value: string): SearchFilter {
+/** Returns the filter for a state or outcome, such as `waiting` or `dead`. Throws `KRON_OPTION_INVALID`. */
+export function parseKind(value: string): SearchFilter {
   const kind = kinds.get(value.toLowerCase());
   if (kind !== undefined) return kind;
   const message = `Expected is: to be one of ${[...kinds.keys()].join(", ")}, got ${describe(value)}`;

@@ -270,6 +270,9 @@ export type SearchState = "scheduled" | "paused" | "waiting" | "running" | "retr
 /** Every `SearchState`. */
 export const searchStates: readonly SearchState[] = ["paused", ...runStates, "finished"];
 
+/** The job states that a search also accepts. Each stands for an outcome. */
+export const outcomeStates = ["completed", "dead", "failed", "cancelled", "missed"] as const;
+
 /** One search result. Fields without a value are absent. */
 export interface SearchItem {
   readonly timerId: string;
