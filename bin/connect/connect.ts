@@ -258,7 +258,7 @@ async function connectOffline(
   const runtime: RuntimePresence = "openLog" in data ? { state: "stopped", pid: undefined } : data.runtime;
   return {
     via: "files",
-    client: createOfflineClient({ ...data, runtime, close }, formatLocation(context)),
+    client: createOfflineClient({ ...data, runtime, close }, formatLocation(context), context.nowMs),
     state: data.state,
     runtime,
     report: () => ("openLog" in data ? ExitCode.OK : reportDamage(context, data)),

@@ -30,15 +30,19 @@ export interface WritableState extends ReadableState {
   openLog(engine: Engine): void;
 }
 
-/** Creates a client that closes `data` when it's closed. `location` is for error messages, as in "in /var/lib/kron". */
+/**
+ * Creates a client that closes `data` when it's closed. `location` is for error messages, as in "in /var/lib/kron". `nowMs` overrides
+ * the time for read-only data, so it never reaches the log.
+ */
 export function createOfflineClient(
   data: (ReadableState | WritableState) & Pick<Offline, "runtime">,
   location: string,
+  nowMs?: () => number,
 ): OperationClient {
   const { state, runtime } = data;
   const isWritable = "openLog" in data;
   const notRunning = (): KronError => new KronError("KRON_STOPPED", `Kron isn't running ${location}`);
-  const clock = systemClock();
+  const clock = isWritable || nowMs === undefined ? systemClock() : { ...systemClock(), nowMs };
 
   // We don't know the app's `maxBacklog`, but this machine's memory and disk still limit what it can load.
   const settings = { maxBacklogBytes: Number.POSITIVE_INFINITY, clock, disk: undefined };
