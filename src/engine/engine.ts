@@ -16,7 +16,7 @@ import type { State } from "../core/state/state.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
 import { unreachable } from "../primitives/assert.ts";
 import type { KronError } from "../primitives/errors.ts";
-import { Admission, type BacklogLimits } from "./commands/admission.ts";
+import { type BacklogLimits, BackPressure } from "./commands/back-pressure.ts";
 import { KeyedMutex } from "./commands/keyed-mutex.ts";
 import { TaskDefaults } from "./commands/task-defaults.ts";
 import { type EngineAction, type EngineEvent, type EngineState, engineTable, isInService } from "./engine-table.ts";
@@ -95,7 +95,7 @@ export class Engine implements LogWriterListener {
   readonly logWriter: LogWriter;
   readonly dispatcher: Dispatcher;
   readonly apps: Apps;
-  readonly admission: Admission;
+  readonly backPressure: BackPressure;
   /** Orders the changes to each timer. */
   readonly locks = new KeyedMutex();
   /** Orders pauses, resumes, and queue updates. Otherwise a call would look like a no-op while the opposite one is in flight. */
@@ -163,9 +163,9 @@ export class Engine implements LogWriterListener {
       },
     });
     this.clockMonitor = new ClockMonitor(options.clock, this.logWriter, options.recurrences, options.logger);
-    this.admission = new Admission(options.state, options.backlogLimits);
-    this.output = new RunOutput(this.logWriter, options.clock, this.admission);
-    this.results = new ResultRecorder(options.state, options.clock, this.output, this.admission, options.logger);
+    this.backPressure = new BackPressure(options.state, options.backlogLimits);
+    this.output = new RunOutput(this.logWriter, options.clock, this.backPressure);
+    this.results = new ResultRecorder(options.state, options.clock, this.output, this.backPressure, options.logger);
     this.apps = new Apps({
       ...(options.processProbe ?? {
         realClock: options.clock,
@@ -220,7 +220,7 @@ export class Engine implements LogWriterListener {
       queues: this.queues,
       signals: this.signals,
       defaults: this.taskDefaults,
-      admission: this.admission,
+      backPressure: this.backPressure,
       canRun: (timerIndex) => this.canRun(timerIndex),
       abandonedHandlers: () => [
         ...Array.from(this.dispatcher.abandonedHandlers, (handler) => [handler, 0] as const),

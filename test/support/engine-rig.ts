@@ -10,7 +10,7 @@ import { parseScheduleOptions, type ScheduleOptions } from "../../src/core/optio
 import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options/queue-options.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
 import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views/views.ts";
-import type { BacklogLimits } from "../../src/engine/commands/admission.ts";
+import type { BacklogLimits } from "../../src/engine/commands/back-pressure.ts";
 import { Commands, type ScheduleResult } from "../../src/engine/commands/commands.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
 import type { Registration } from "../../src/engine/commands/registration.ts";

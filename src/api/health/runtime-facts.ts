@@ -23,7 +23,7 @@ export function listTaskProcesses(context: HealthContext): (ProcessRow & { reado
 
 /** Describes the runtime. `processes` is the result of `listTaskProcesses`. */
 export function runtimeFactsOf(context: HealthContext, processes: ReturnType<typeof listTaskProcesses>): RuntimeFacts {
-  const { data, logWriter, clock, admission } = context.engine;
+  const { data, logWriter, clock, backPressure } = context.engine;
   const role = roleOf(context);
   const view = context.cluster?.()?.view();
   const startedAtMs = data.restarts.all.findLast(([kind]) => kind !== "application")?.[2];
@@ -33,7 +33,7 @@ export function runtimeFactsOf(context: HealthContext, processes: ReturnType<typ
     sinceMs: (role === "stopped" ? stoppedAtMs : startedAtMs) || clock.nowMs(),
     isDiskFull: isLive(context) && !logWriter.isWritable,
     lowFreeBytes: lowFreeBytes(context),
-    backlog: admission.usage().sort((a, b) => b.usedBytes / b.limitBytes - a.usedBytes / a.limitBytes)[0],
+    backlog: backPressure.usage().sort((a, b) => b.usedBytes / b.limitBytes - a.usedBytes / a.limitBytes)[0],
     downNodes: (view === undefined ? [] : clusterHealthOf(view).unreachable).map((name) => ({
       name,
       sinceMs: data.lostNodes.get(name),

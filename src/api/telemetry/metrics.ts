@@ -116,9 +116,9 @@ function engineMetrics(stats: ApiMetrics): Metric[] {
   ];
 }
 
-function backlogMetrics({ admission, data }: Engine): Metric[] {
+function backlogMetrics({ backPressure, data }: Engine): Metric[] {
   const samplesOf = (field: "usedBytes" | "limitBytes"): Sample[] =>
-    admission
+    backPressure
       .usage()
       .map((usage) => ({ labels: { resource: usage.resource }, value: usage[field] }))
       .filter(({ value }) => Number.isFinite(value));

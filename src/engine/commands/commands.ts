@@ -34,7 +34,7 @@ import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Engine } from "../engine.ts";
-import type { Growth } from "./admission.ts";
+import type { Growth } from "./back-pressure.ts";
 import { findTimer, isEvicted } from "./find-timer.ts";
 import type { KeyedMutex } from "./keyed-mutex.ts";
 import {
@@ -264,7 +264,7 @@ export class Commands {
     if (!isNew)
       this.#engine.scheduler.timeline.beginChange(timerIndex, data.isJob(timerIndex) && nextAtMsOf(change) !== -1);
     const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
-      this.#engine.admission.release(growth);
+      this.#engine.backPressure.release(growth);
       if (!isNew) this.#engine.scheduler.timeline.endChange(timerIndex);
       if (outcome === undefined) {
         // The change failed, so any occurrence that was due still is.
@@ -391,7 +391,7 @@ export class Commands {
       const records = plan(this.#planContext(), timerIndex);
       if (records.length === 0) return { changed: false };
       this.#engine.requireWritable();
-      const settled = this.#propose(records, this.#engine.admission.reserve(records), requestId);
+      const settled = this.#propose(records, this.#engine.backPressure.reserve(records), requestId);
       // Without this, a timer with a backlog would always start its next occurrence first.
       this.#engine.scheduler.timeline.beginChange(timerIndex);
       const outcome = await settled.finally(() => {
@@ -453,7 +453,7 @@ export class Commands {
       const startsNow = worker !== undefined;
       const timer = this.#timers.reference(timerIndex);
       const record = triggerRecord(timer, payload, worker, by, traceparent);
-      const growth = this.#engine.admission.reserve([record]);
+      const growth = this.#engine.backPressure.reserve([record]);
       if (startsNow) this.#engine.scheduler.starter.reserveSlot(record, timerIndex, worker);
       else if (this.#engine.data.definitionOf(timerIndex).overlap === "replace")
         this.#engine.scheduler.occurrences.replaceRuns(timerIndex);
@@ -509,10 +509,10 @@ export class Commands {
     }
   }
 
-  /** Like `Admission.reserve`, but returns the error. */
+  /** Like `BackPressure.reserve`, but returns the error. */
   #tryReserve(records: readonly LogRecord[]): Growth | KronError {
     try {
-      return this.#engine.admission.reserve(records);
+      return this.#engine.backPressure.reserve(records);
     } catch (error) {
       if (!isKronError(error)) throw error;
       return error;
@@ -521,14 +521,14 @@ export class Commands {
 
   /** Proposes a `ChangePlan`'s records, and resolves to the outcome of its main change. Releases `growth` once it settles. */
   async #propose(records: readonly LogRecord[], growth: Growth, requestId?: string): Promise<Outcome> {
-    const { logWriter, admission } = this.#engine;
+    const { logWriter, backPressure } = this.#engine;
     const main = records.at(-1) as LogRecord;
     const isRemoval = main[0] === Kind.TIMER_CANCELLED && main[2] === CancelMode.UNLESS_RUNNING;
     const settled = logWriter.inSameEntry(undefined, () => {
       for (const record of records.slice(0, -1)) logWriter.propose(record, ignoreOutcome);
       return logWriter.submit(main, 64 + payloadBytesOf(main), isRemoval ? undefined : requestId);
     });
-    const outcome = await settled.finally(() => admission.release(growth));
+    const outcome = await settled.finally(() => backPressure.release(growth));
     if (outcome.kind !== "timer" || !isRemoval) return outcome;
     // The second step of `planRemove`. It carries the request ID, so that a resend after a crash between the steps completes the removal.
     const id = this.#timers.idOf(outcome.timerIndex);

@@ -194,10 +194,10 @@ export class Jobs {
       return;
     }
     const batch = [...planned.values()];
-    const growth = this.#engine.admission.reserve(batch.map(({ record }) => record));
+    const growth = this.#engine.backPressure.reserve(batch.map(({ record }) => record));
     this.#engine.pendingEnqueues += 1;
     this.#propose(batch, requestId, (outcome, error) => {
-      this.#engine.admission.release(growth);
+      this.#engine.backPressure.release(growth);
       this.#engine.pendingEnqueues -= 1;
       if (outcome === undefined) reject(error);
       else if (outcome.kind !== "rejected") resolve(results);

@@ -25,7 +25,7 @@ import { attemptLimitOf, formatRunId, type Run } from "../../core/model/run.ts";
 import { isFixedDelay } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock, Logger } from "../../ports.ts";
-import type { Admission } from "../commands/admission.ts";
+import type { BackPressure } from "../commands/back-pressure.ts";
 import type { RunOutput } from "./run-output.ts";
 
 /** Why an attempt was aborted. `lost` means that its app was disconnected from the engine, or that the engine gave up on it. */
@@ -65,12 +65,12 @@ export class ResultRecorder {
   readonly #state: State;
   readonly #clock: Clock;
   readonly #output: RunOutput;
-  readonly #admission: Admission;
+  readonly #backPressure: BackPressure;
   readonly #logger: Logger;
 
-  constructor(state: State, clock: Clock, output: RunOutput, admission: Admission, logger: Logger) {
+  constructor(state: State, clock: Clock, output: RunOutput, backPressure: BackPressure, logger: Logger) {
     this.#logger = logger;
-    this.#admission = admission;
+    this.#backPressure = backPressure;
     this.#output = output;
     this.#state = state;
     this.#clock = clock;
@@ -146,7 +146,7 @@ export class ResultRecorder {
     const isLast = isFinal === true || waitMs === undefined;
     const retryAtMs = isLast ? 0 : this.#clock.nowMs() + waitMs;
     const nextAtMs = isLast ? this.#nextFixedDelayAtMs(run) : 0;
-    const error = !isLast && this.#admission.runPressure > 1 ? abbreviate(failure.error) : failure.error;
+    const error = !isLast && this.#backPressure.runPressure > 1 ? abbreviate(failure.error) : failure.error;
     if (isInterrupted) return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error, termination ?? null, 1];
     if (termination === undefined) return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error];
     return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error, termination];

@@ -10,7 +10,7 @@ import type { Run } from "../../core/model/run.ts";
 import { appendLog, charsOf, type RunMetadata, type StoredLog } from "../../core/model/run-details.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
-import type { Admission } from "../commands/admission.ts";
+import type { BackPressure } from "../commands/back-pressure.ts";
 import type { LogWriter } from "../log-writer.ts";
 
 const flushIntervalMs = 1_000;
@@ -27,12 +27,12 @@ type BufferedOutput = Pick<RunMetadata, "log" | "progress">;
 export class RunOutput {
   readonly #logWriter: LogWriter;
   readonly #clock: Clock;
-  readonly #admission: Admission;
+  readonly #backPressure: BackPressure;
   readonly #buffered = new ChurnMap<Run, BufferedOutput>();
   #cancelWait: CancelWait | undefined;
 
-  constructor(logWriter: LogWriter, clock: Clock, admission: Admission) {
-    this.#admission = admission;
+  constructor(logWriter: LogWriter, clock: Clock, backPressure: BackPressure) {
+    this.#backPressure = backPressure;
     this.#logWriter = logWriter;
     this.#clock = clock;
   }
@@ -62,7 +62,7 @@ export class RunOutput {
     if (buffered === undefined) return;
     const { log = { lines: [], droppedCount: 0 }, progress } = buffered;
     // A run that's retried keeps its lines in memory.
-    const lines = this.#admission.runPressure > 1 ? [] : log.lines;
+    const lines = this.#backPressure.runPressure > 1 ? [] : log.lines;
     const droppedCount = log.droppedCount + log.lines.length - lines.length;
     const logged = [Kind.RUN_LOGGED, run.id, lines, droppedCount] as const;
     const record: RunLogged = progress === undefined ? logged : [...logged, progress];

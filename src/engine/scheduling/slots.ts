@@ -14,7 +14,7 @@ import { wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap, ChurnSet, SortedIntMap } from "../../primitives/churn-map.ts";
-import type { Admission } from "../commands/admission.ts";
+import type { BackPressure } from "../commands/back-pressure.ts";
 import type { Apps } from "../execution/apps.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
 import type { PrefetchBuffer } from "./prefetch.ts";
@@ -146,7 +146,7 @@ export interface SlotsDeps {
   readonly state: State;
   readonly clock: Clock;
   readonly apps: Apps;
-  readonly admission: Admission;
+  readonly backPressure: BackPressure;
   readonly router: TaskRouter;
   /** The size of this process's shared pool, which the apps it has spawned use too. */
   readonly concurrency: number;
@@ -214,7 +214,7 @@ export class Slots {
     if (this.isClosed("globalConcurrency", queue, worker)) return "globalConcurrency";
     if (this.isClosed("rate", queue, worker)) return "rate";
     const { own, shared } = this.poolsOf(queue, worker);
-    if (own.payloadBytes >= this.#deps.admission.maxRunningPayloadBytes) return "payloads";
+    if (own.payloadBytes >= this.#deps.backPressure.maxRunningPayloadBytes) return "payloads";
     if (own.freeCount <= 0) return "concurrency";
     return shared !== undefined && shared.freeCount <= 0 ? "slots" : undefined;
   }
@@ -225,7 +225,7 @@ export class Slots {
     if (gate === "globalConcurrency") return globalConcurrency !== 0 && queue.runningCount >= globalConcurrency;
     if (gate === "rate") return rate !== undefined && this.rateOpensAtMs(queue) > this.#deps.clock.monotonicMs();
     const { own, shared } = this.poolsOf(queue, worker);
-    if (gate === "payloads") return own.payloadBytes >= this.#deps.admission.maxRunningPayloadBytes;
+    if (gate === "payloads") return own.payloadBytes >= this.#deps.backPressure.maxRunningPayloadBytes;
     return ((gate === "concurrency" ? own : shared)?.freeCount ?? 1) <= 0;
   }
 

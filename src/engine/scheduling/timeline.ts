@@ -28,7 +28,7 @@ const minSuspectStepMs = 3_600_000;
 /** Added to a run's ID to get its rank. Runs go before occurrences with the same due time, since they were taken from the lane earlier. */
 const runRankOffset = -(2 ** 53);
 
-/** Held jobs are let go once `Admission.runPressure` drops to this. Rearming them is slow, so it mustn't happen after every run. */
+/** Held jobs are let go once `BackPressure.runPressure` drops to this. Rearming them is slow, so it mustn't happen after every run. */
 const resumePressure = 0.9;
 
 /** Bit flags for why a timer is in `#inFlight`. */
@@ -100,7 +100,7 @@ export class Timeline {
 
   /** Holds back jobs that haven't started while live runs fill the heap, because a job that fails takes several times as much memory. */
   checkMemory(): void {
-    const isFull = this.#deps.admission.runPressure > (this.#isMemoryFull ? resumePressure : 1);
+    const isFull = this.#deps.backPressure.runPressure > (this.#isMemoryFull ? resumePressure : 1);
     if (isFull === this.#isMemoryFull) return;
 
     this.#isMemoryFull = isFull;

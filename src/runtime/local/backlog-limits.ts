@@ -1,10 +1,10 @@
-/** Measures how large a backlog this process can hold. See `admission.ts`. */
+/** Measures how large a backlog this process can hold. See `back-pressure.ts`. */
 
 import { totalmem } from "node:os";
 import { directorySizes } from "../../api/handlers/served-runtime.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import type { State } from "../../core/state/state.ts";
-import type { BacklogLimits } from "../../engine/commands/admission.ts";
+import type { BacklogLimits } from "../../engine/commands/back-pressure.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import { diskSpace } from "../../system/disk-space.ts";
 

@@ -45,7 +45,7 @@ import { isOneShot, isSameRecurrence } from "../../core/plan/recurrence.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
 import { fromTaggedJson, toJsonValue } from "../../core/values/json.ts";
 import type { TimerRow } from "../../core/views/views.ts";
-import { exceedsMaxBacklog } from "../../engine/commands/admission.ts";
+import { exceedsMaxBacklog } from "../../engine/commands/back-pressure.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { parseJobRegistration } from "../../engine/commands/jobs.ts";
 import {

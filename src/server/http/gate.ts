@@ -13,7 +13,7 @@ import type { RateLimiter } from "../auth/rate-limit.ts";
 import { HttpError, type OpenSession } from "./call.ts";
 import { markAuthenticated } from "./connection-limits.ts";
 
-/** The parts of a request that admission depends on. */
+/** The parts of a request that the gate checks. */
 interface IncomingRequest {
   readonly headers: {
     readonly host?: string | undefined;
@@ -34,8 +34,8 @@ export interface GateDeps {
   readonly hostNames: ReadonlySet<string> | undefined;
 }
 
-/** The admission decision. The request is accepted unless `rejection` is set. A rejected request may still have an identity. */
-export interface Admission {
+/** The gate's decision. The request is accepted unless `rejection` is set. A rejected request may still have an identity. */
+export interface GateDecision {
   readonly identity: Identity | undefined;
   readonly rejection: HttpError | undefined;
 }
@@ -48,7 +48,7 @@ export function admit(
   deps: GateDeps,
   { headers, socket }: IncomingRequest,
   route: Pick<Route, "role" | "scope"> | undefined,
-): Admission {
+): GateDecision {
   const { hostNames, authenticator, unauthenticated, authenticated } = deps;
   if (hostNames !== undefined && !isAllowedHostName(headers.host, hostNames)) {
     const hint = "Use the server's IP address, or start it with --host-name";
@@ -92,7 +92,7 @@ export function unauthorized(reason: string): HttpError {
   return new HttpError(401, { error: "unauthorized" }, headers, { outcome: "unauthorized", reason });
 }
 
-function applyRateLimit(limiter: RateLimiter, key: string, identity: Identity): Admission {
+function applyRateLimit(limiter: RateLimiter, key: string, identity: Identity): GateDecision {
   const limited = limiter.take(key);
   if (limited.ok) return { identity, rejection: undefined };
   const seconds = Math.max(1, Math.ceil(limited.retryAfterMs / 1_000));
@@ -104,7 +104,7 @@ function rejectWith(
   error: string,
   extra: Readonly<Record<string, unknown>> = {},
   headers: Readonly<Record<string, string>> = {},
-): Admission {
+): GateDecision {
   return { identity: undefined, rejection: new HttpError(status, { error, ...extra }, headers, null) };
 }
 

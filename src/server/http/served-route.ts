@@ -1,4 +1,4 @@
-/** The request pipeline shared by all routes: admission, validation, forwarding to the leader, auditing, and serialization. */
+/** The request pipeline shared by all routes: authorization, validation, forwarding to the leader, auditing, and serialization. */
 
 import { Readable } from "node:stream";
 import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";

@@ -1,7 +1,7 @@
 import { equal, is } from "uvu/assert";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import type { Run } from "../../../src/core/model/run.ts";
-import { Admission } from "../../../src/engine/commands/admission.ts";
+import { BackPressure } from "../../../src/engine/commands/back-pressure.ts";
 import { attemptAgeMs, LeaseTable } from "../../../src/engine/execution/lease-table.ts";
 import { type LostKind, ResultRecorder, type ResultReport } from "../../../src/engine/execution/result-recorder.ts";
 import type { RunOutput } from "../../../src/engine/execution/run-output.ts";
@@ -26,7 +26,7 @@ function setUp(lostKind: LostKind = Kind.RUN_LOST) {
   const output: Pick<RunOutput, "write"> = { write: () => undefined };
   const table = new LeaseTable<string>({
     logWriter: { state: lab.state, propose: (record) => void proposed.push(record) },
-    results: new ResultRecorder(lab.state, clock, output as RunOutput, new Admission(lab.state), quiet),
+    results: new ResultRecorder(lab.state, clock, output as RunOutput, new BackPressure(lab.state), quiet),
     clock,
     lostKind,
     notificationContext: { zoneOf: () => undefined, queueOf: (task) => task },

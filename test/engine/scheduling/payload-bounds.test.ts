@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { clearQueue } from "../../../src/api/jobs/change-jobs.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import { noBacklogLimits } from "../../../src/engine/commands/admission.ts";
+import { noBacklogLimits } from "../../../src/engine/commands/back-pressure.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
@@ -23,7 +23,7 @@ test("large payloads limit their own queue's concurrency, and no other's", async
   await rig.add("other", { after: "1s", task: "small" });
 
   await rig.clock.advance("1500ms");
-  assert.is(rig.engine.runningCount, Math.ceil(rig.engine.admission.maxRunningPayloadBytes / payload.length));
+  assert.is(rig.engine.runningCount, Math.ceil(rig.engine.backPressure.maxRunningPayloadBytes / payload.length));
   assert.type(rig.engine.scheduler.delayedBy(jobCount - 1), "string");
   assert.is(rig.view("other").state, "completed");
 

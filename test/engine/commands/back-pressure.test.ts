@@ -1,11 +1,11 @@
 import * as assert from "uvu/assert";
-import { noBacklogLimits } from "../../../src/engine/commands/admission.ts";
+import { noBacklogLimits } from "../../../src/engine/commands/back-pressure.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("admission");
+const test = suite("back pressure");
 
 const payload = "x".repeat(1_000);
 
@@ -24,7 +24,7 @@ for (const resource of ["memory", "disk"] as const) {
 
     await rig.clock.advance("2h");
     assert.is(rig.engine.data.evictable.size, codes.indexOf("KRON_QUEUE_FULL"));
-    assert.ok(rig.engine.admission.usage().every(({ usedBytes }) => usedBytes === 0));
+    assert.ok(rig.engine.backPressure.usage().every(({ usedBytes }) => usedBytes === 0));
     assert.equal(await scheduleAll(rig, ["next"]), ["none"]);
   });
 }

@@ -19,7 +19,7 @@ import { KronError } from "../../primitives/errors.ts";
 /** How many bytes of each resource the backlog may use. It's read for every change, so any getter must be cheap. */
 export type BacklogLimits = Readonly<Record<BacklogResource, number>>;
 
-/** Admits everything. */
+/** Accepts everything. */
 export const noBacklogLimits: BacklogLimits = {
   payloads: Number.POSITIVE_INFINITY,
   heap: Number.POSITIVE_INFINITY,
@@ -51,7 +51,7 @@ const traceparentBytes = 128;
 const copiesOnDisk = 6;
 
 /** Decides whether there's room for new work. Only the leader asks, and `apply` never does. */
-export class Admission {
+export class BackPressure {
   readonly #state: State;
   readonly #limits: BacklogLimits;
   readonly #inFlight = noGrowth();
@@ -90,7 +90,7 @@ export class Admission {
   }
 
   /**
-   * The fraction of the heap's limit that live runs take. Accepted jobs grow as they fail, so this can pass 1 although nothing is admitted.
+   * The fraction of the heap's limit that live runs take. Accepted jobs grow as they fail, so this can pass 1 although nothing is accepted.
    * The engine then records less about each attempt, and holds back the jobs that haven't started.
    */
   get runPressure(): number {
