@@ -49,7 +49,7 @@ test("rejects an invalid schema", () => {
   is(parseSchemaOption(schema), schema);
   const callable = Object.assign(() => 5, schema) as unknown;
   is(parseSchemaOption(callable), callable);
-  throws(() => parseSchemaOption({ to: "string" }), /payload option to be a schema, got an object without ~standard/);
+  throws(() => parseSchemaOption({ to: "string" }), /schema to be a Standard Schema, got an object without ~standard/);
   throws(() => parseSchemaOption(5), /got 5/);
   throws(() => parseSchemaOption(null), /got null/);
 });
