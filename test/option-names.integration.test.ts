@@ -160,6 +160,7 @@ test("every duration and size flag uses the shared parser and is named in its er
     "install-service": ["--app", app, "--dry-run"],
     "worker start": [app],
     "server join": ["127.0.0.1:1", "--raft", "127.0.0.1:2"],
+    "cluster join": ["127.0.0.1:1", "--raft", "127.0.0.1:2"],
     "token create": ["t", "--role", "admin"],
   };
   for (const { path, flag, value } of flags) {
@@ -194,8 +195,9 @@ test("a flag takes the same kind of value in every command, and no placeholder i
     assert.not.match(value ?? "", /^(ms|seconds|time|bytes|mb)$/, flag);
   }
   const mixed = [...values].filter(([, kinds]) => kinds.size > 1).map(([flag]) => flag);
-  // `kron events --after` takes an entry index, and `kron server start --http` takes a listen address.
-  assert.equal(mixed, ["--after", "--http"]);
+  // `kron events --after` takes an entry index, and `kron server start --http` takes a listen address. As in the library, a pause's
+  // `--until` is in the future, so unlike a filter's, it can't be a duration ago.
+  assert.equal(mixed.sort(), ["--after", "--http", "--until"]);
 });
 
 test("flag aliases exist only for Kron for Python and crontab compatibility", async () => {

@@ -252,15 +252,16 @@ const valueKinds: Readonly<Record<string, ValueKind>> = {
   "--data-dir": "directories",
   "--cwd": "directories",
   "--timer": "timers",
-  "--run <id>": "logs",
+  "--run": "logs",
+  "cancel --run": "runs",
 };
 const anyValue: ValueSpec = { kind: "anything" };
 
-function valueFor({ flags, long, argChoices }: Option): ValueSpec {
+function valueFor(command: Command, { flags, long, argChoices }: Option): ValueSpec {
   const placeholder = /[<[]([^>\]]*)[>\]]/.exec(flags)?.[1] ?? "";
   // A plural placeholder, as in `--state <states>`, takes a comma-separated list.
   if (argChoices !== undefined) return { kind: "words", words: argChoices, isList: placeholder.endsWith("s") };
-  return { kind: valueKinds[flags] ?? valueKinds[long ?? ""] ?? valueKinds[placeholder] ?? "anything" };
+  return { kind: valueKinds[`${command.name()} ${long}`] ?? valueKinds[long ?? ""] ?? valueKinds[placeholder] ?? "anything" };
 }
 
 interface CompletionContext {
@@ -305,11 +306,11 @@ function analyzeLine(program: KronCommand, words: readonly string[], typed: stri
     }
   }
   const base = { names: [], before: "", firstArgument, dataDir };
-  if (option !== undefined) return { ...base, value: valueFor(option) };
+  if (option !== undefined) return { ...base, value: valueFor(command, option) };
   const [before, name] = /^(--[^=]+)=/.exec(typed) ?? [];
   if (before !== undefined && name !== undefined) {
     const typedOption = findOption(name);
-    return { ...base, value: typedOption === undefined ? anyValue : valueFor(typedOption), before };
+    return { ...base, value: typedOption === undefined ? anyValue : valueFor(command, typedOption), before };
   }
   if (typed.startsWith("-")) {
     const options = [...help.visibleOptions(command), ...help.visibleGlobalOptions(command)];

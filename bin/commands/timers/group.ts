@@ -139,7 +139,7 @@ function addChangeCommands(timer: KronCommand): void {
     if (verb === "remove") command.hiddenAlias("rm");
     if (verb === "cancel")
       command
-        .option("--run <run>", "Cancel only this run, or signal it to stop, and keep its timer")
+        .option("--run <id>", "Cancel only this run, or signal it to stop, and keep its timer")
         .example("kron timer cancel nightly-report --abort", "Also signal its active runs to stop")
         .example("kron timer cancel --run run_00000000a1", "Cancel one run");
     if (action)
@@ -215,7 +215,7 @@ function addJobCommands(program: KronCommand): void {
       .example(`kron job ${action} ${filter}`, caption);
     if (action === "cancel") command.option("--abort", "Also signal running attempts to stop");
     if (action === "prioritize")
-      command.option("--priority <number>", "Lower runs first (default: the front of the queue)");
+      command.option("--priority <integer>", "Lower runs first (default: the front of the queue)");
     if (action === "remove") command.hiddenAlias("rm");
   }
 }
