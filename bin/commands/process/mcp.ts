@@ -144,6 +144,7 @@ function exposeOperation(name: MethodName, allowChanges: boolean, targets: reado
   if (isPaged(name)) {
     const description = `Default: ${defaultPageSize}. A page may have fewer items if they're large`;
     properties.limit = { type: "integer", description, minimum: 1, maximum: maxPageSize };
+    properties.cursor = { type: "string", description: "The `next` value from the previous page" };
   }
   if (name === "run.output") {
     properties.cursor = {
@@ -166,7 +167,7 @@ function exposeOperation(name: MethodName, allowChanges: boolean, targets: reado
 }
 
 function isPaged(name: MethodName): boolean {
-  return name === "search" || isList(name);
+  return name === "search" || name === "job.list" || isList(name);
 }
 
 function unknownToolError(name: string, exposedTools: readonly ExposedTool[]): Error {
@@ -228,6 +229,10 @@ async function executeOperation(
   const format = (item: unknown): unknown => (returnsTimers && item !== null ? toTimerResult(item as TimerRow) : item);
   const options = { deadlineMs, signal };
   // The runtime validates the input.
+  if (name === "job.list") {
+    const { items, cursor } = await callOperation(client, name, input, options);
+    return { items, next: cursor };
+  }
   if (operations[name].kind !== "stream")
     return format(await callOperation(client, name as "run.list", input, options));
   const query = returnsTimers ? { ...input, maxPayloadSize: maxResultChars } : input;

@@ -57,9 +57,9 @@ test("without --allow-changes, allows only reads and dry runs", async () => {
 
   is((await call("timer_pause", { id: "a" })).error.hint, "To make changes, start kron mcp with --allow-changes");
   const cancel = { action: "cancel", all: true };
-  is((await call("selection_change_dry_run", cancel)).changedCount, 2);
-  is((await call("selection_change_dry_run", { action: "cancel", prefix: "" })).error.code, "KRON_OPTION_INVALID");
-  is((await call("selection_change_dry_run", { ...cancel, dryRun: false })).error.code, "KRON_OPTION_INVALID");
+  is((await call("timer_change_dry_run", cancel)).changedCount, 2);
+  is((await call("timer_change_dry_run", { action: "cancel", prefix: "" })).error.code, "KRON_OPTION_INVALID");
+  is((await call("timer_change_dry_run", { ...cancel, dryRun: false })).error.code, "KRON_OPTION_INVALID");
   equal(
     (await kron.list()).map(({ state }) => state),
     ["scheduled", "scheduled"],
@@ -137,6 +137,7 @@ test("caps result sizes and pages through everything with cursors", async () => 
 
   for (const [name, input] of [
     ["search", { query: "dead mail" }],
+    ["job_list", { state: ["dead"] }],
     ["timer_list", { task: "mail" }],
   ] as const) {
     const items = (await pagesOf(name, input)).flatMap((page) => page.items);
@@ -148,6 +149,26 @@ test("caps result sizes and pages through everything with cursors", async () => 
   const { state, payload } = await agent.call("timer_get", { id: ids[7] });
   equal([state, payload.body.endsWith("truncated]")], ["dead", true]);
   match((await agent.call("timer_next", { id: "noisy", count: 10_000 })).at(-1), "truncated");
+});
+
+test("job tools only cover a tenant that they name", async () => {
+  const dataDir = freshDirectory();
+  await using kron = createKron({ dataDir });
+  kron.task("mail", () => undefined);
+  await kron.start();
+  await kron.tenant("acme").enqueue("mail", null, { id: "theirs", after: "1d" });
+  await using agent = await connectAgent(dataDir);
+
+  for (const [scope, count] of [
+    [{}, 0],
+    [{ tenant: "globex" }, 0],
+    [{ tenant: "acme" }, 1],
+    [{ allTenants: true }, 1],
+  ] as const) {
+    is((await agent.call("job_list", scope)).items.length, count);
+    is((await agent.call("job_count", scope)).count, count);
+    is((await agent.call("job_change_dry_run", { action: "cancel", all: true, ...scope })).changedCount, count);
+  }
 });
 
 test.run();
