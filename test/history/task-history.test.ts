@@ -70,4 +70,21 @@ test("existing jobs and timers pick up the option without changing, and jobs exp
   assert.deepEqual(actions, ["created", "created", "unchanged", "unchanged", "unchanged", "created"]);
 });
 
+test("evicted dead jobs leave their queue's count when they expire", async () => {
+  const clock = new VirtualClock();
+  const kron = createKron({ clock, dataDir: freshDirectory() });
+  const task = kron.task("bounce", { retry: false }, () => Promise.reject(new Error("Bounced")));
+  await kron.start();
+  for (const age of ["1m", "3m", "1d", "1d", "1d"]) {
+    await task.enqueue(Buffer.alloc(3 << 20), { history: { age } });
+    await clock.settle();
+  }
+
+  for (const count of [5, 4, 3]) {
+    assert.deepEqual([await task.jobs.count("dead"), (await kron.queue("bounce").counts()).dead], [count, count]);
+    await clock.advance("2m");
+  }
+  await kron.shutdown();
+});
+
 test.run();

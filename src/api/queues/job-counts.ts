@@ -45,6 +45,8 @@ export class TaskCounts {
 
 /** Changed timers are recounted in batches of this size, which bounds the work that's left for a read. */
 const batchSize = 1_024;
+/** Counting evicted jobs reads every dead row, so a stream of expiring jobs only triggers it this often. */
+const minRecountIntervalMs = 10_000;
 
 const instances = new WeakMap<State, JobCounts>();
 
@@ -70,6 +72,8 @@ export class JobCounts {
   readonly #initialCount: Promise<void>;
   /** The tombstones' `deadRevision` when `evictedDead` was last counted. */
   #deadRevision: number | undefined;
+  /** When to count again because a job has passed its own `history.age`, which doesn't change its tombstone. */
+  #recountAtMs = Number.POSITIVE_INFINITY;
   #evictedCount: Promise<void> = Promise.resolve();
 
   constructor(state: State) {
@@ -81,7 +85,7 @@ export class JobCounts {
   /** Returns the counters as of `nowMs()`, for every task that has unfinished or dead jobs. Read them before the next `await`. */
   async read(history: HistorySource, nowMs: () => number): Promise<readonly TaskCounts[]> {
     await this.#initialCount;
-    await this.#countEvicted(history);
+    await this.#countEvicted(history, nowMs);
     this.#recountStale();
     const atMs = nowMs();
     for (const [key, counts] of this.#byTask) {
@@ -157,15 +161,20 @@ export class JobCounts {
   }
 
   /** A tombstone doesn't know its task, so evicted dead jobs are counted from the history. */
-  #countEvicted(history: HistorySource): Promise<void> {
+  #countEvicted(history: HistorySource, nowMs: () => number): Promise<void> {
     const count = async (): Promise<void> => {
       const { tombstones, timers } = this.#state;
       const { deadRevision } = tombstones;
-      if (deadRevision === this.#deadRevision) return;
+      if (deadRevision === this.#deadRevision && nowMs() < this.#recountAtMs) return;
+
+      let nextExpiryMs = Number.POSITIVE_INFINITY;
       const found = new Map<string, { readonly task: string; readonly tenant: Tenant; count: number }>();
       for await (const rows of lastRowsOf(this.#state, history, ["dead"], {})) {
-        for (const [{ task, timerId }] of rows) {
+        for (const [{ task, timerId, finishedAtMs, definition }] of rows) {
           if (task === undefined || timers.indexOf(timerId) !== undefined) continue;
+          const ageMs = definition?.history?.ageMs;
+          if (ageMs !== undefined) nextExpiryMs = Math.min(nextExpiryMs, finishedAtMs + ageMs + 1);
+
           const tenant = tenantOf(timerId);
           const entry = found.get(queueKey(tenant, task)) ?? { task, tenant, count: 0 };
           entry.count += 1;
@@ -175,6 +184,7 @@ export class JobCounts {
       for (const counts of this.#byTask.values()) counts.evictedDead = 0;
       for (const entry of found.values()) this.#countsOf(entry.task, entry.tenant).evictedDead = entry.count;
       this.#deadRevision = deadRevision;
+      this.#recountAtMs = Math.max(nextExpiryMs, nowMs() + minRecountIntervalMs);
     };
     this.#evictedCount = this.#evictedCount.then(count, count);
     return this.#evictedCount;
