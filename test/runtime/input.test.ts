@@ -125,4 +125,21 @@ test("a handler's logger accepts the fields first", async () => {
   equal(lines, [["Indexed", { page: 7 }]]);
 });
 
+test("an unset variable can't widen a bulk change", async () => {
+  const kron = createKron({ dataDir: freshDirectory() });
+  const task = kron.task("mail", () => undefined);
+  await kron.start();
+  await task.enqueue(null, { after: "1d" });
+
+  for (const handle of [kron.jobs, kron.timers, task.jobs]) {
+    for (const unset of [{ ids: undefined }, { group: undefined }, { until: undefined }]) {
+      is(await codeOf(() => handle.cancel({ task: "mail", ...unset })), "KRON_OPTION_INVALID");
+    }
+  }
+
+  is(await kron.jobs.count({ group: undefined }), 1);
+  is((await kron.jobs.cancel({ all: true, group: undefined })).changedCount, 1);
+  await kron.shutdown();
+});
+
 test.run();

@@ -55,7 +55,7 @@ export interface JobListQuery extends JobFilter {
 /** The filter for a bulk change. Without `ids` or a state, it selects unfinished items, except in `retry` and `dismiss`. */
 export interface BulkFilter<State = JobState> extends Omit<JobFilter, "state"> {
   readonly state?: State | "failed" | readonly (State | "failed")[] | undefined;
-  /** Required if there's no other condition, so that an unset variable can't select everything. */
+  /** Required if there's no other condition, or if one is `undefined`, so that an unset variable can't widen the selection. */
   readonly all?: boolean | undefined;
   /** Selects only items that were already in their state at this time, in epoch milliseconds, such as when a user confirmed a count. */
   readonly asOf?: number | undefined;
@@ -145,7 +145,8 @@ export interface Jobs<Payload = unknown, Result = unknown> extends BulkChanges<J
   get(id: string): Promise<JobView<Payload, Result> | undefined>;
   /**
    * Returns a page of jobs: unfinished ones and then finished ones, each newest first. If you ask for a single unfinished state, they're
-   * sorted by due or start time instead, and waiting jobs by priority first. A job that changes between two pages may appear in both.
+   * sorted by due or start time instead, and waiting jobs by priority first. A job that changes between two pages may appear in both, or
+   * in neither if it moves toward the front, as a dead job does when you retry it.
    *
    * @throws `KRON_OPTION_INVALID`, `KRON_QUEUE_NOT_FOUND`
    */
@@ -204,6 +205,8 @@ function createBulkChanges(call: JobCaller, name: "job.change" | "timer.change",
     const fields = parseFilter(filter, "all", "asOf");
     const validOptions = validateOptions(options, `the ${action}() options`, "", optionNames);
     requireCondition(fields);
+    if (typeof filter !== "string" && fields.all !== true) rejectUndefinedConditions(filter as RawOptions);
+
     return call(name, parseInput(name, { ...withTask(fields, task), ...validOptions, action }));
   };
   const methods = bulkActions.map((action) => [
@@ -230,6 +233,15 @@ export function rejectEmptyLists({ state, tags, text }: RawOptions): void {
   for (const [name, list] of Object.entries({ state, tags, text })) {
     if (Array.isArray(list) && list.length === 0)
       throw optionError(name, `Expected ${name} to have at least one item, got an empty array`);
+  }
+}
+
+/** Otherwise `{ task, group: user.orgId }` would change every group's jobs for a user who has no `orgId`. */
+function rejectUndefinedConditions(filter: RawOptions): void {
+  for (const name of Object.keys(filterFields)) {
+    if (name === "timezone" || !(name in filter) || filter[name] !== undefined) continue;
+    const hint = "Leave it out, or pass all: true to ignore undefined conditions";
+    throw optionError(name, `Expected ${name} to have a value, got undefined`, hint);
   }
 }
 
