@@ -244,4 +244,44 @@ function eventsUntil(token: string, text: string): Promise<string> {
   });
 }
 
+async function enqueue(token: string, id: string): Promise<void> {
+  const response = await send(token, "POST", "/v1/jobs", { jobs: [{ id, task: "send", after: "1d" }] });
+  assert.is(response.status, 200, response.text);
+}
+
+test("a tenant can't read or change anyone else's jobs", async () => {
+  for (const token of ["operator@acme", "operator"]) await enqueue(token, "secret");
+  const read = (path: string) => send("reader@globex", "GET", path);
+  const post = (path: string, body: object) => send("operator@globex", "POST", path, body);
+
+  for (const query of ["", "ids=secret", "ids=acme%E2%90%9Fsecret", "prefix=acme", "query=id:acme%E2%90%9Fsecret"]) {
+    assert.equal((await read(`/v1/jobs?all_tenants=true&${query}`)).json, { items: [] });
+    assert.equal((await read(`/v1/job-count?all_tenants=true&${query}`)).json, { count: 0 });
+  }
+  assert.is((await read("/v1/jobs?tenant_id=acme")).status, 400);
+  assert.is((await read("/v1/jobs?queue=send")).status, 404);
+
+  for (const id of ["secret", "acme␟secret", "␟secret"]) {
+    assert.is((await read(`/v1/jobs/${encodeURIComponent(id)}`)).json, null);
+    assert.is((await post(`/v1/jobs/${encodeURIComponent(id)}/cancel`, {})).status, 404);
+    for (const path of ["/v1/job-changes", "/v1/timer-changes"]) {
+      for (const filter of [{ ids: [id] }, { all: true }]) {
+        assert.is((await post(path, { action: "cancel", all_tenants: true, ...filter })).status, 200);
+        await post(path, { action: "cancel", tenant: "acme", ...filter });
+      }
+    }
+  }
+  assert.equal((await send("reader", "GET", "/v1/job-count?state=scheduled&all_tenants=true")).json, { count: 2 });
+});
+
+test("a bulk change is never widened by a null, or redirected by a misplaced tenant", async () => {
+  await enqueue("operator", "own");
+  for (const path of ["/v1/job-changes", "/v1/timer-changes"]) {
+    for (const more of [{ tenant: "acme" }, { tenant_id: "acme" }, { group: null }, { ids: null }]) {
+      const { json, text } = await send("operator", "POST", path, { action: "cancel", task: "send", ...more });
+      assert.is((json as { code?: string }).code, "KRON_OPTION_INVALID", JSON.stringify(more) + text);
+    }
+  }
+});
+
 test.run();
