@@ -648,7 +648,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Deletes a timer or job, and frees its ID. Its pending runs are cancelled. `search` still finds its finished runs until they expire.
+   * Deletes a timer or job, and frees its ID. Its pending runs are cancelled. `search` still finds a recurring timer's finished
+   * runs until they expire.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, or `KRON_TIMER_STATE` if it's running.
    */
