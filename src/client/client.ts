@@ -28,13 +28,7 @@ import {
   type Jobs,
   type Timers,
 } from "../api/contract/job-handle.ts";
-import {
-  type InputOf,
-  operations,
-  type TimerOperationName,
-  takesRequestId,
-  type VerbOf,
-} from "../api/contract/operations.ts";
+import { type InputOf, isLoggedChange, type TimerOperationName, type VerbOf } from "../api/contract/operations.ts";
 import type {
   HistoryQuery,
   PauseAllOptions,
@@ -61,6 +55,7 @@ import type { Health } from "../core/health/health.ts";
 import { maxTimerIdBytes, parseTimerId } from "../core/model/ids.ts";
 import { copyPayload } from "../core/model/payload.ts";
 import { parsePayload } from "../core/model/payload-schema.ts";
+import { ClientSession, clientIdBytes } from "../core/model/request-id.ts";
 import {
   type EnqueueCall,
   extractSchema,
@@ -172,6 +167,7 @@ export class Client implements Disposable {
   readonly #connection: ConnectionSettings;
   readonly #clock = systemClock();
   readonly #random = systemRandom();
+  readonly #session = new ClientSession(randomId(this.#random, clientIdBytes), this.#clock);
   readonly #deadlineMs: number;
   readonly #tenant: string | undefined;
   #calls: Promise<ServerCalls> | undefined;
@@ -222,11 +218,8 @@ export class Client implements Disposable {
     const body = toPlainOptions(named);
     if (schema !== undefined) await parsePayload(schema, copyPayload(body.payload), String(body.task));
 
-    // Without a request ID, a retry would restart the countdown or create a second run.
-    const requestId = (body.after ?? body.at) === undefined ? undefined : randomId(this.#random);
-    const input = withActiveTrace({ ...body, id: validateId(id), ifAbsent, requestId });
-    // With `ifAbsent`, a retry would conflict with the timer that the first request created.
-    const response = await this.#call("timer.define", input, { isRepeatable: ifAbsent === undefined });
+    const input = withActiveTrace({ ...body, id: validateId(id), ifAbsent });
+    const response = await this.#call("timer.define", input);
     return { timerId: response.id, action: response.action ?? "updated", timer: toTimerView(response) };
   }
 
@@ -268,17 +261,16 @@ export class Client implements Disposable {
       if (schema !== undefined) await parsePayload(schema, copyPayload((job as JobInput).payload), job.task);
     }
 
-    const requestId = randomId(this.#random);
     const response = await this.#call(
       "job.enqueue",
-      withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"], requestId }),
+      withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"] }),
     );
     return response.map(({ id, action }) => toEnqueuedJob(id, action, (...input) => this.finished(...input)));
   }
 
   /** Updates only the given `options` of a timer. Null removes an option. */
   async update<Payload = unknown>(id: string, options: TimerChanges<Payload>): Promise<TimerView> {
-    const input = { ...toPlainOptions(options), id: validateId(id), requestId: randomId(this.#random) };
+    const input = { ...toPlainOptions(options), id: validateId(id) };
     return toTimerView(await this.#call("timer.update", input));
   }
 
@@ -316,25 +308,22 @@ export class Client implements Disposable {
 
   /** Pauses all timers and jobs, or only the tenant's if the client has one. No attempts start until the pause ends. */
   async pauseAll(options: PauseAllOptions = {}): Promise<PauseResult> {
-    return this.#call("all.pause", parsePauseOptions("all.pause", options), { isRepeatable: false });
+    return this.#call("all.pause", parsePauseOptions("all.pause", options));
   }
 
   /** Undoes `pauseAll()`. Misfire policies apply to the occurrences that passed during the pause. */
   async resumeAll(options: ResumeAllOptions = {}): Promise<PauseResult> {
-    return this.#call("all.resume", parsePauseOptions("all.resume", options), { isRepeatable: false });
+    return this.#call("all.resume", parsePauseOptions("all.resume", options));
   }
 
   /** Returns a handle for inspecting and operating a queue. If the client has a tenant, it only affects that tenant's jobs. */
   queue(name: string): Queue;
   queue(name: string, options?: unknown): Queue {
     rejectOptions(options);
-    // The compiler can't resolve an operation's types while its name is generic. A repeated `clear` would also cancel newer jobs.
+    // The compiler can't resolve an operation's types while its name is generic.
     return createQueueHandle(
       parseQueueName(name),
-      (operation, input) =>
-        this.#call(operation, input as never, {
-          isRepeatable: operations[operation].kind !== "change",
-        }) as Promise<never>,
+      (operation, input) => this.#call(operation, input as never) as Promise<never>,
     );
   }
 
@@ -364,7 +353,7 @@ export class Client implements Disposable {
     const { payload, by } = parseTriggerOptions(options);
     const run = await this.#call(
       "timer.trigger",
-      withActiveTrace({ id: validateId(id), payload: copyPayload(payload), by, requestId: randomId(this.#random) }),
+      withActiveTrace({ id: validateId(id), payload: copyPayload(payload), by }),
     );
     return toTriggeredRun(run, (...input) => this.finished(...input)) as TriggeredRun<Received<Result>>;
   }
@@ -454,21 +443,18 @@ export class Client implements Disposable {
   /** Cancels a run. The resulting state is `cancelled`, or `stopping` if a running attempt was signaled to stop. */
   async cancelRun(runId: string): Promise<RunCancelResult> {
     // A retry wouldn't find the run that the first request cancelled.
-    return this.#call("run.cancel", { runId: validateId(runId, "runId") }, { isRepeatable: false });
+    return this.#call("run.cancel", { runId: validateId(runId, "runId") });
   }
 
   /** Skips a retrying run's backoff, or reopens a run that finished without succeeding, under the same idempotency key. */
   retry(id: string): Promise<RetryResult>;
   async retry(id: string, options?: unknown): Promise<RetryResult> {
     rejectOptions(options);
-    return this.#call("timer.retry", { id: validateId(id), requestId: randomId(this.#random) });
+    return this.#call("timer.retry", { id: validateId(id) });
   }
 
   // The compiler can't resolve an operation's types while its name is generic.
-  readonly #callJobs: JobCaller = (name, input) => {
-    const deduplication = takesRequestId(name) && { requestId: randomId(this.#random) };
-    return this.#call(name, { ...input, ...deduplication } as never) as Promise<never>;
-  };
+  readonly #callJobs: JobCaller = (name, input) => this.#call(name, input as never) as Promise<never>;
 
   /** Reads jobs, and changes them in bulk. It covers the client's tenant, or else the jobs that have none. */
   readonly jobs: Jobs = createJobsHandle(this.#callJobs);
@@ -478,7 +464,7 @@ export class Client implements Disposable {
 
   /** Makes a retrying run's next attempt due now, skipping its backoff. */
   async retryRun(runId: string): Promise<RetryResult> {
-    return this.#call("run.retry", { runId: validateId(runId, "runId"), requestId: randomId(this.#random) });
+    return this.#call("run.retry", { runId: validateId(runId, "runId") });
   }
 
   /** Lists live workers and recently lost ones. */
@@ -533,8 +519,7 @@ export class Client implements Disposable {
     // Compile-time check that every single-timer change in the operations table has a method.
     this satisfies Record<VerbOf<TimerOperationName>, unknown>;
     const input = parseTimerChange(name, validateId(id), options);
-    const deduplication = takesRequestId(name) ? { requestId: randomId(this.#random) } : {};
-    return this.#call(name, { ...input, ...deduplication });
+    return this.#call(name, input);
   }
 
   get #callOptions(): HttpCallOptions {
@@ -546,7 +531,10 @@ export class Client implements Disposable {
     input: RouteInput<Name>,
     callOptions: Partial<HttpCallOptions> = {},
   ): Promise<RouteOutput<Name>> {
-    return (await this.#open()).call(name, input, { ...this.#callOptions, ...callOptions });
+    const calls = await this.#open();
+    const options = { ...this.#callOptions, ...callOptions };
+    if (!isLoggedChange(name)) return calls.call(name, input, options);
+    return this.#session.call((requestId) => calls.call(name, { ...input, requestId: requestId() }, options));
   }
 }
 

@@ -18,6 +18,7 @@ import { unreachable } from "../primitives/assert.ts";
 import type { KronError } from "../primitives/errors.ts";
 import { type BacklogLimits, BackPressure } from "./commands/back-pressure.ts";
 import { KeyedMutex } from "./commands/keyed-mutex.ts";
+import { Sessions } from "./commands/sessions.ts";
 import { TaskDefaults } from "./commands/task-defaults.ts";
 import { type EngineAction, type EngineEvent, type EngineState, engineTable, isInService } from "./engine-table.ts";
 import { type EventSink, emitRecord } from "./events/events.ts";
@@ -93,6 +94,7 @@ export interface EngineLog {
 /** Schedules and executes timers. */
 export class Engine implements LogWriterListener {
   readonly logWriter: LogWriter;
+  readonly sessions: Sessions = new Sessions(this);
   readonly dispatcher: Dispatcher;
   readonly apps: Apps;
   readonly backPressure: BackPressure;

@@ -9,7 +9,14 @@
 import type { Applied, Outcome } from "../core/apply/applied.ts";
 import { apply } from "../core/apply/apply.ts";
 import { minWritableFormat } from "../core/model/format.ts";
-import { type Entry, Kind, type LogRecord, payloadBytesOf } from "../core/model/record.ts";
+import {
+  atomicBatch,
+  type CallRecorded,
+  type Entry,
+  Kind,
+  type LogRecord,
+  payloadBytesOf,
+} from "../core/model/record.ts";
 import { checkEntry } from "../core/model/record-shape.ts";
 import type { State } from "../core/state/state.ts";
 import type { CancelWait, Clock, Log, LogSink } from "../ports.ts";
@@ -23,6 +30,14 @@ import { fallbackResult } from "./execution/fallback-result.ts";
  * results, are proposed without a callback and retried until the log accepts them.
  */
 export type Settle = (outcome: Outcome | undefined, error: KronError | undefined) => void;
+
+/** Builds the record that precedes a call's `count` records. See `commands/sessions.ts`. */
+export type Receipt = (count: number) => CallRecorded;
+
+/** Estimates a receipt's size in the log. */
+export function receiptBytesOf({ 1: client, 6: value }: CallRecorded): number {
+  return 16 + client.length + value.length;
+}
 
 /** Reacts to log activity. */
 export interface LogWriterListener {
@@ -52,8 +67,8 @@ const defaultRecordBytes = 64;
 /** An upper bound on the size of a result record, including its error but not its return value. */
 const retriedRecordBytes = 64 << 10;
 const maxBacklogBytes = 64 << 20;
-/** The index of `count` in a `RequestRecorded` record. */
-const countIndex = 2;
+/** Holds the place of a record that depends on the ones after it. */
+const placeholder: LogRecord = [Kind.REQUEST_RECORDED, atomicBatch, 0];
 const retryWriteMs = 1_000;
 
 type Batch = [atMs: number, ...records: LogRecord[]];
@@ -155,48 +170,60 @@ export class LogWriter implements LogSink {
     });
   }
 
-  /** Proposes a record and resolves to its outcome. Rejects if it isn't written. See `inSameEntry` for `requestId`. */
-  submit(record: LogRecord, estimatedBytes?: number, requestId?: string): Promise<Outcome> {
+  /** Proposes a record and resolves to its outcome. Rejects if it isn't written. */
+  submit(record: LogRecord, estimatedBytes?: number, receipt?: Receipt): Promise<Outcome> {
     return new Promise((resolve, reject) => {
       const settle: Settle = (outcome, error) => {
         if (outcome === undefined) reject(error);
         else resolve(outcome);
       };
-      if (requestId === undefined) this.propose(record, settle, estimatedBytes);
-      else this.inSameEntry(requestId, () => this.propose(record, settle, estimatedBytes));
+      if (receipt === undefined) this.propose(record, settle, estimatedBytes);
+      else this.inSameEntry(receipt, () => this.propose(record, settle, estimatedBytes));
     });
   }
 
   /**
-   * Puts all the records that the callback proposes in the same entry. If `requestId` has been seen before, the records are rejected with
-   * the earlier result (see `Rejection.originalRuns`). Calls can be nested.
+   * Puts all the records that the callback proposes in the same entry. `request` is a call's receipt or the ID for a `RequestRecorded`
+   * record, either of which rejects the records if they're a duplicate. Calls can be nested.
    */
-  inSameEntry<Result>(requestId: string | undefined, propose: () => Result): Result {
+  inSameEntry<Result>(request: Receipt | string | undefined, propose: () => Result): Result {
     const isOutermost = this.#group === "none";
     if (isOutermost) {
       if (this.#batch.length > maxRecordsPerEntry / 2 || this.#batchBytes > maxEntryBytes / 2) this.#flush();
       this.#group = "open";
     }
-    const request: [kind: typeof Kind.REQUEST_RECORDED, id: string, count: number] | undefined =
-      requestId === undefined ? undefined : [Kind.REQUEST_RECORDED, requestId, 0];
-    if (request !== undefined) this.propose(request);
+    if (request !== undefined) this.propose(placeholder);
     const startLength = this.#batch.length;
     try {
       return propose();
     } finally {
       if (isOutermost) this.#group = "none";
-      if (request !== undefined) request[countIndex] = this.#batch.length - startLength;
+      if (request !== undefined)
+        this.#batch[startLength - 1] = this.#createHeader(request, this.#batch.length - startLength);
     }
+  }
+
+  #createHeader(request: Receipt | string, count: number): LogRecord {
+    if (typeof request === "string") return [Kind.REQUEST_RECORDED, request, count];
+
+    const record = request(count);
+    this.#batchBytes += receiptBytesOf(record);
+    return record;
+  }
+
+  /** How many records have been proposed for the next entry. */
+  get batchSize(): number {
+    return this.#settles.length;
   }
 
   /**
    * Writes the callback's records as a separate entry, stamped with the time passed to the callback. That way, no timer can fall due
-   * between the time a slow callback works from and the entry's timestamp. See `inSameEntry` for `requestId`.
+   * between the time a slow callback works from and the entry's timestamp.
    */
-  writeSeparately(requestId: string | undefined, propose: (nowMs: number) => void): void {
+  writeSeparately(receipt: Receipt | undefined, propose: (nowMs: number) => void): void {
     this.#flush();
     const nowMs = this.#clock.nowMs();
-    this.inSameEntry(requestId, () => propose(nowMs));
+    this.inSameEntry(receipt, () => propose(nowMs));
     this.#flush(nowMs);
   }
 

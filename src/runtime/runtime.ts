@@ -4,6 +4,7 @@ import type { FinishedOptions, RunResult } from "../api/contract/finished.ts";
 import type { InputOf, ResponseOf } from "../api/contract/operations.ts";
 import type { RuntimeView } from "../api/contract/results.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
+import type { RequestIdSource } from "../core/model/request-id.ts";
 import type { RawOptions } from "../core/options/option-parser.ts";
 import type { QueueDeclaration } from "../core/policy/queue.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
@@ -23,18 +24,29 @@ export interface TaskHandler {
 /** The calls that also work before `start()`. */
 export type TimerCalls = Pick<Runtime, "schedule" | "execute">;
 
-/** A started runtime. See `Kron` for the methods that share a name. */
+/**
+ * A started runtime. See `Kron` for the methods that share a name. A caller that may resend a change passes a `requestId`. Without one, a
+ * runtime that may have to resend it adds its own.
+ */
 export interface Runtime {
   /** Whether the log has failed permanently, after which nothing more is acknowledged. */
   readonly isFailed: boolean;
   /** Whether the engine is in this process. */
   readonly hasEngine: boolean;
   /** Schedules a timer, and registers its callback if it has one. */
-  schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult>;
+  schedule(
+    registration: Registration,
+    callback: Callback | undefined,
+    requestId?: RequestIdSource,
+  ): Promise<ScheduleResult>;
   /** Registers callbacks for existing timers, ignoring any that are unknown. */
   register(byTimer: ReadonlyMap<string, Callback>): Promise<void>;
   /** Executes an operation from `src/api/handlers/handlers.ts`. IDs are tenant-scoped. */
-  execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>>;
+  execute<Name extends HandlerName>(
+    name: Name,
+    input: InputOf<Name>,
+    requestId?: RequestIdSource,
+  ): Promise<ResponseOf<Name>>;
   /** Adds or replaces one of this process's queues. Call it before registering a task that's in the queue. */
   queue(declaration: QueueDeclaration): void;
   /** Registers a task's handler in this process. */
@@ -43,7 +55,11 @@ export interface Runtime {
    * Creates the jobs atomically. `areIdsNew` means that Kron has just generated their IDs and hasn't sent them anywhere, which saves a
    * tombstone lookup.
    */
-  enqueue(jobs: readonly Registration[], areIdsNew?: boolean): Promise<readonly ScheduleResult[]>;
+  enqueue(
+    jobs: readonly Registration[],
+    areIdsNew?: boolean,
+    requestId?: RequestIdSource,
+  ): Promise<readonly ScheduleResult[]>;
   /** Resolves to a run's result once it has finished. */
   finished(timerId: string, options: FinishedOptions): Promise<RunResult>;
   checkpoint(): Promise<void>;

@@ -49,7 +49,7 @@ test("schedule() converts options to snake_case but leaves the payload untouched
   const payload = { camelCase: { next_at: 1 } };
   const options = { cron: "0 8 * * *", dayMatch: "and", retry: { maxAttempts: 5 }, task: "mail", payload } as const;
   const { result, line, body } = await capture(timer, () => client.schedule("a/b ü", options));
-  assert.is(line, "PUT /v1/timers/a%2Fb%20%C3%BC");
+  assert.match(line, /^PUT \/v1\/timers\/a%2Fb%20%C3%BC\?request_id=\w+$/);
   assert.equal(body, { cron: "0 8 * * *", day_match: "and", retry: { max_attempts: 5 }, task: "mail", payload });
   const { timerId, action, timer: created } = result as Awaited<ReturnType<typeof client.schedule>>;
   assert.equal([timerId, action], ["digest", "created"]);

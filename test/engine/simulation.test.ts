@@ -146,7 +146,7 @@ class Simulation implements WorkersHost {
         rig.clock.stepWallClock(random.pick([-3_600_000, 3_600_000]));
         return;
       case 19:
-        void this.#runs.retry(id, `${random.int(0, 20)}`).catch(ignore);
+        void rig.once(`${random.int(0, 20)}`, (call) => this.#runs.retry(id, call)).catch(ignore);
         return;
       case 20:
         for (const { id } of rig.engine.data.runs.values()) void this.#runs.cancel(formatRunId(id)).catch(ignore);

@@ -14,6 +14,7 @@ import type { BacklogLimits } from "../../src/engine/commands/back-pressure.ts";
 import { Commands, type ScheduleResult } from "../../src/engine/commands/commands.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
 import type { Registration } from "../../src/engine/commands/registration.ts";
+import type { Call } from "../../src/engine/commands/sessions.ts";
 import { Engine } from "../../src/engine/engine.ts";
 import type { EventName } from "../../src/engine/events/event-hub.ts";
 import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events/events.ts";
@@ -250,14 +251,20 @@ export class EngineRig {
     id: string,
     options: ScheduleOptions,
     callback: Callback = noop,
-    overrides: Pick<Registration, "isDeclared" | "requestId"> = {},
+    { requestId, ...overrides }: Pick<Registration, "isDeclared"> & { readonly requestId?: string } = {},
   ): Promise<ScheduleResult> {
     const registration = { ...this.registrationOf(id, options), ...overrides };
     const attach = (timerIndex: number): void => {
       this.callbacks.rejoin(timerIndex);
       this.runner.register(timerIndex, callback);
     };
+    if (requestId !== undefined) return this.commands.scheduleOnce(registration, attach, requestId);
     return this.commands.schedule(registration, attach);
+  }
+
+  /** Makes a change under a request ID. */
+  once<Result>(requestId: string, change: (call: Call) => Promise<Result>): Promise<Result> {
+    return this.engine.sessions.run(requestId, [], change);
   }
 
   /** Builds the registration that a `schedule` call would submit at the current time. */

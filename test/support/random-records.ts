@@ -229,6 +229,16 @@ export class RandomRecords {
         return [kind, `q${draw.below(2)}`, draw.below(2) * this.atMs];
       case Kind.QUEUE_UPDATED:
         return [kind, `q${draw.below(2)}`, draw.of(["", "ada"]) ?? "", draw.below(3) - 1, 0, -1, -1, -1];
+      case Kind.CALL_RECORDED:
+        return [
+          kind,
+          `c${draw.below(2)}`,
+          draw.below(40),
+          draw.below(4),
+          draw.below(3),
+          draw.of([0, 1, 2] as const) ?? 0,
+          "null",
+        ];
       case Kind.REQUEST_RECORDED:
         return [kind, `r${draw.below(3)}`, draw.below(3)];
       default:

@@ -8,6 +8,7 @@
 
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import { runOutcomes } from "../../core/model/outcome.ts";
+import { maxRequestIdLength } from "../../core/model/request-id.ts";
 import { maxTagChars, maxTags } from "../../core/model/tags.ts";
 import { maxJobsPerEnqueue } from "../../core/options/job-options.ts";
 import type { Pause } from "../../core/state/pauses.ts";
@@ -141,21 +142,24 @@ const localOnly = { isLocal: true, isLinearizable: false, worksOffline: false } 
 const serverAdmin = { role: "admin", scope: "server" } as const;
 const work = { ...change, role: "worker", audit: "all" } as const;
 
+/** Makes a change safe to resend. See `core/model/request-id.ts`. */
+export const requestId = optional(
+  string("Repeating a request with the same ID has no further effect, and returns the original result", {
+    min: 1,
+    max: maxRequestIdLength,
+  }),
+);
+
+/** The input of an operation for which `isLoggedChange` is true. */
+function changeInput<Fields extends Parameters<typeof object>[0]>(fields: Fields) {
+  return object({ ...fields, requestId });
+}
+
 const id = string();
 const timerId = string();
 const runId = string();
-const requestId = optional(
-  string("Deduplicates requests: repeating a request with the same ID has no further effect", { min: 1, max: 200 }),
-);
 const maxPayloadSize = optional(
   integer("Leave out a payload that's larger than this many bytes, and set `omittedPayloadBytes`", 0),
-);
-/** Accepted by `job.enqueue`. */
-export const batchRequestId = optional(
-  string("Makes the batch safe to repeat, provided that every job has an `id`", {
-    min: 1,
-    max: 200,
-  }),
 );
 const by = optional(string("Who made the request. Recorded as the new run's `startedBy`", { min: 1, max: 100 }));
 const tenant = optional(string("Filter by tenant. An empty string matches only items without a tenant"));
@@ -275,7 +279,6 @@ const bulkChange = {
     ),
   ),
   by,
-  requestId,
 };
 const bulkItem = object({
   id,
@@ -309,7 +312,7 @@ export const operations = {
   "timer.schedule": {
     ...change,
     summary: "Create a timer with a target, or replace an existing timer's options",
-    input: object({
+    input: changeInput({
       id,
       options: openObject(
         'The same options as `schedule()`: a schedule (`cron`, `every`, `after` or `at`), a target (`task`, `command`, `http` or `module`), and any others. For example: `{ "cron": "0 2 * * *", "timezone": "Europe/Rome", "task": "report", "payload": 1 }`',
@@ -318,7 +321,6 @@ export const operations = {
         boolean("Treat the call as a declaration, as before `start()`, leaving an identical one-time timer unchanged"),
       ),
       ifAbsent: optional(boolean("Fail if the timer already exists")),
-      requestId,
       targets,
       traceparent,
       imported: optional(
@@ -347,11 +349,10 @@ export const operations = {
   "timer.update": {
     ...change,
     summary: "Update only the given options. This never adds a run",
-    input: object({
+    input: changeInput({
       id,
       options: openObject("The same options as `schedule()`. Null removes an option"),
       timezone: optional(string("The time zone for a new `cron` that doesn't specify one")),
-      requestId,
       targets,
     }),
     output: typed<ScheduleResult>("`{ timerId, action }`"),
@@ -360,7 +361,7 @@ export const operations = {
   "timer.cancel": {
     ...change,
     summary: "Cancel a timer or job; its history is kept",
-    input: object({ id, abort: optional(boolean("Also abort its active run")), requestId }),
+    input: changeInput({ id, abort: optional(boolean("Also abort its active run")) }),
     output: changed,
     messages: ["cancelled", "was already finished or cancelled"],
     http: "DELETE /v1/timers/:id",
@@ -368,7 +369,7 @@ export const operations = {
   "timer.pause": {
     ...change,
     summary: "Pause a timer until you resume it",
-    input: object({ id, requestId }),
+    input: changeInput({ id }),
     output: changed,
     messages: ["paused", "was already paused"],
     http: "POST /v1/timers/:id/pause",
@@ -376,10 +377,9 @@ export const operations = {
   "timer.resume": {
     ...change,
     summary: "Resume a paused timer",
-    input: object({
+    input: changeInput({
       id,
       catchUp: optional(boolean("Apply the misfire policy to occurrences that passed while it was paused")),
-      requestId,
     }),
     output: changed,
     messages: ["resumed", "was not paused"],
@@ -388,7 +388,7 @@ export const operations = {
   "timer.promote": {
     ...change,
     summary: "Make a scheduled or retrying job due now",
-    input: object({ id, requestId }),
+    input: changeInput({ id }),
     output: changed,
     messages: ["promoted", "was already due or running"],
     http: "POST /v1/timers/:id/promote",
@@ -396,7 +396,7 @@ export const operations = {
   "timer.dismiss": {
     ...change,
     summary: "Acknowledge a dead or missed job or run, so it's no longer a health issue; it can still be retried",
-    input: object({ id, by: changedBy, requestId }),
+    input: changeInput({ id, by: changedBy }),
     output: changed,
     messages: ["dismissed", "had nothing to dismiss"],
     http: "POST /v1/timers/:id/dismiss",
@@ -404,7 +404,7 @@ export const operations = {
   "timer.remove": {
     ...change,
     summary: "Delete a timer or job that isn't running, and free its ID",
-    input: object({ id, requestId }),
+    input: changeInput({ id }),
     output: changed,
     messages: ["removed", "was already removed"],
     http: "POST /v1/timers/:id/remove",
@@ -412,11 +412,10 @@ export const operations = {
   "timer.trigger": {
     ...change,
     summary: "Run a timer now, in addition to its schedule. A job that hasn't finished is promoted instead",
-    input: object({
+    input: changeInput({
       id,
       payload: optional(anything("The payload for this run only. For a finished job, it replaces the stored payload")),
       by,
-      requestId,
       targets,
       traceparent,
     }),
@@ -431,7 +430,7 @@ export const operations = {
   "timer.retry": {
     ...change,
     summary: "Skip a retrying run's backoff, or reopen a finished run under the same idempotency key",
-    input: object({ id, by, requestId }),
+    input: changeInput({ id, by }),
     output: retried,
     http: "POST /v1/timers/:id/retry",
   },
@@ -439,7 +438,7 @@ export const operations = {
     ...change,
     summary:
       "Pause, resume, cancel, trigger, retry, dismiss or remove all matching timers. Enqueued jobs only match by ID",
-    input: object({
+    input: changeInput({
       ...bulkChange,
       state: optional(array(oneOf([...timerStates, "failed"]), "Defaults to unfinished timers", 100)),
     }),
@@ -628,14 +627,13 @@ export const operations = {
   "job.enqueue": {
     ...change,
     summary: "Enqueue jobs to run now or later. By default, a job whose ID already exists is skipped",
-    input: object({
+    input: changeInput({
       jobs: array(
         openObject(),
         "Each job has a `task`, and optionally a `payload`, an `id` and the options of `enqueue()`",
         maxJobsPerEnqueue,
       ),
       tenant: optional(string("The tenant that the jobs belong to. Defaults to none")),
-      requestId: batchRequestId,
       traceparent,
     }),
     output: typed<readonly EnqueueResult[]>(
@@ -672,7 +670,7 @@ export const operations = {
     ...change,
     summary:
       "Retry, cancel, promote, pause, resume, prioritize, dismiss or remove all matching jobs. By default, `retry` selects dead and retrying jobs, `dismiss` dead ones, and the rest unfinished ones",
-    input: object(bulkChange),
+    input: changeInput(bulkChange),
     output: bulkResult,
     http: "POST /v1/job-changes",
   },
@@ -680,13 +678,12 @@ export const operations = {
     ...change,
     summary:
       "Change one job. The action is retry, cancel, promote, pause, resume, prioritize, trigger, dismiss or remove",
-    input: object({
+    input: changeInput({
       id,
       action: bulkChange.action,
       abort: bulkChange.abort,
       priority: bulkChange.priority,
       by,
-      requestId,
     }),
     output: bulkItem,
     http: "POST /v1/jobs/:id/:action",
@@ -716,13 +713,13 @@ export const operations = {
     ...change,
     summary:
       "Enqueue a new job with another job's task, payload and options. It's due now, and has its own idempotency key",
-    input: object({ id, copyId: string("The new job's ID. If it already exists, nothing changes") }),
+    input: changeInput({ id, copyId: string("The new job's ID. If it already exists, nothing changes") }),
     output: typed<ScheduleResult>("`{ timerId, action }`"),
   },
   "all.pause": {
     ...change,
     summary: "Pause all timers and jobs. Running attempts continue, and new jobs wait",
-    input: object({
+    input: changeInput({
       for: optional(duration("How long to pause, such as `2h`. Defaults to pausing until resumed")),
       until: timeParam("When to resume automatically. An alternative to `for`"),
       reason: optional(string("A note to display with the pause", { max: 200 })),
@@ -735,7 +732,7 @@ export const operations = {
   "all.resume": {
     ...change,
     summary: "Resume all timers and jobs, applying misfire policies to occurrences that passed while paused",
-    input: object({ dryRun: pauseDryRun, tenant: pausedTenant }),
+    input: changeInput({ dryRun: pauseDryRun, tenant: pausedTenant }),
     output: pauseResult,
     http: "POST /v1/resume",
   },
@@ -769,7 +766,7 @@ export const operations = {
   "queue.pause": {
     ...change,
     summary: "Pause a queue. Running attempts continue, while retries and new jobs wait",
-    input: object({
+    input: changeInput({
       ...queueInput,
       for: optional(duration("How long to pause, such as `2h`. Defaults to pausing until resumed")),
       until: timeParam("When to resume automatically. An alternative to `for`"),
@@ -783,14 +780,14 @@ export const operations = {
   "queue.resume": {
     ...change,
     summary: "Resume a paused queue",
-    input: object({ ...queueInput, dryRun: pauseDryRun }),
+    input: changeInput({ ...queueInput, dryRun: pauseDryRun }),
     output: queueChangeResult,
     http: "POST /v1/queues/:queue/resume",
   },
   "queue.update": {
     ...change,
     summary: "Override a queue's limits until they're set to null, which restores the ones in code",
-    input: object({ ...queueInput, limits: queueChanges, by: changedBy, dryRun: pauseDryRun }),
+    input: changeInput({ ...queueInput, limits: queueChanges, by: changedBy, dryRun: pauseDryRun }),
     output: queueChangeResult,
     http: "PATCH /v1/queues/:queue",
   },
@@ -798,7 +795,7 @@ export const operations = {
     ...change,
     summary:
       "Cancel a queue's pending jobs, or remove its dead ones. Running jobs and recurring timers aren't affected",
-    input: object({
+    input: changeInput({
       ...queueInput,
       state: optional(array(oneOf(clearableStates), "Defaults to every state except `dead`", 10)),
       dryRun: pauseDryRun,
@@ -880,14 +877,14 @@ export const operations = {
   "run.cancel": {
     ...change,
     summary: "Cancel a run, signaling its active attempt to stop",
-    input: object({ runId, tenant }),
+    input: changeInput({ runId, tenant }),
     output: object({ timerId, runId, state: oneOf(["cancelled", "stopping"]) }),
     http: "POST /v1/runs/:run_id/cancel",
   },
   "run.retry": {
     ...change,
     summary: "Make a retrying run's next attempt due now",
-    input: object({ runId, tenant, requestId }),
+    input: changeInput({ runId, tenant }),
     output: retried,
     http: "POST /v1/runs/:run_id/retry",
   },
@@ -1017,7 +1014,7 @@ export const operations = {
     role: "admin",
     scope: "server",
     summary: "Send a test alert to each notification rule's channel",
-    input: object({}),
+    input: changeInput({}),
     output: typed<readonly TestNotification[]>(
       "`[{ rule, channel, timerId, error? }]`; use `run.wait` to get each job's result",
     ),
@@ -1027,7 +1024,7 @@ export const operations = {
     role: "admin",
     scope: "server",
     summary: "Trust a clock that is behind the journal, and move timers back to match it",
-    input: object({}),
+    input: changeInput({}),
     output: typed<{ readonly changed: boolean }>("`{ changed }`, which is false if the clock was already trusted"),
   },
   "journal.compact": {
@@ -1053,7 +1050,7 @@ export const operations = {
     ...change,
     ...serverAdmin,
     summary: "Set sync marks, or remove those that have no fingerprints",
-    input: object({ marks: array(loggedMark, "As in `sync.marks`", maxMarksPerCall) }),
+    input: changeInput({ marks: array(loggedMark, "As in `sync.marks`", maxMarksPerCall) }),
     output: typed<null>("null"),
   },
   "token.list": {
@@ -1067,7 +1064,7 @@ export const operations = {
     ...change,
     ...serverAdmin,
     summary: "Create an access token from the digest of its secret",
-    input: object({
+    input: changeInput({
       token: loggedToken,
       keepOldMs: optional(
         integer("Rotate the token with this name, keeping the old one valid for this long", 0, maxKeepOldMs),
@@ -1079,14 +1076,14 @@ export const operations = {
     ...change,
     ...serverAdmin,
     summary: "Revoke every access token with this name",
-    input: object({ name: string() }),
+    input: changeInput({ name: string() }),
     output: typed<{ readonly changedCount: number }>("`{ changedCount }`, which is 0 if there's no such token"),
   },
   "token.import": {
     ...change,
     ...serverAdmin,
     summary: "Set the initial access tokens, unless any token has ever been created",
-    input: object({ tokens: array(loggedToken, "As in `token.create`", maxTokens) }),
+    input: changeInput({ tokens: array(loggedToken, "As in `token.create`", maxTokens) }),
     output: typed<{ readonly isImported: boolean }>(
       "`{ isImported }`, which is true if the stored tokens now match these",
     ),
@@ -1244,9 +1241,10 @@ export const methodNames = (Object.keys(operations) as OperationName[]).filter(
   (name): name is MethodName => "input" in operations[name],
 );
 
-/** Whether the operation takes a `requestId`, so that a repeated call takes effect only once. */
-export function takesRequestId(name: MethodName): boolean {
-  return "requestId" in operations[name].input.json.properties;
+/** Whether the operation changes the state, rather than a process. All of those take a `requestId`. */
+export function isLoggedChange(name: OperationName): boolean {
+  const { kind, requiresLeader, role }: Operation = operations[name];
+  return kind === "change" && requiresLeader && role !== "worker" && !name.startsWith("cluster.");
 }
 
 /**

@@ -5,7 +5,7 @@ import { lineLevels, waitReasons } from "../../core/model/run-details.ts";
 import { maxTags } from "../../core/model/tags.ts";
 import { maxJobsPerEnqueue } from "../../core/options/job-options.ts";
 import { timerStates, type WaitReason } from "../../core/views/views.ts";
-import { batchRequestId, traceparent } from "./operations.ts";
+import { requestId, traceparent } from "./operations.ts";
 import { jobSchemas, timerSchemas } from "./option-schemas.ts";
 import {
   anything,
@@ -28,13 +28,6 @@ import {
 const maybe = <Value>(schema: Schema<Value>) => optional(nullable(schema));
 
 const tenantId = maybe(string("The timer's tenant. A tenant-scoped token can only specify its own", { max: 200 }));
-
-const requestId = optional(
-  string("Deduplicates requests: repeating a request with the same ID doesn't create another run", {
-    min: 1,
-    max: 200,
-  }),
-);
 
 const definition = object({ ...timerSchemas, tenantId });
 
@@ -229,7 +222,7 @@ export const timerRouteSchemas = {
         maxJobsPerEnqueue,
       ),
       tenantId,
-      requestId: batchRequestId,
+      requestId,
       traceparent,
     }),
     response: array(object({ id: string(), action: oneOf(["created", "updated", "unchanged"]) })),

@@ -2,7 +2,7 @@
 
 import type { TargetSpec } from "../../core/model/definition.ts";
 import { decodeDefinition, definitionKey } from "../../core/model/definition-codec.ts";
-import { scopeToTenant, splitScopedId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
+import { scopeToTenant, splitScopedId } from "../../core/model/ids.ts";
 import { type NotificationFacts, notificationPrefix } from "../../core/model/notification.ts";
 import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outcome.ts";
 import { encodePayload } from "../../core/model/payload.ts";
@@ -28,13 +28,14 @@ import type { State } from "../../core/state/state.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
-import { Jobs, parseJobRegistration, withBatchRequestId } from "../../engine/commands/jobs.ts";
+import { Jobs, parseJobRegistration } from "../../engine/commands/jobs.ts";
+import type { Registration } from "../../engine/commands/registration.ts";
 import { parseRegistration } from "../../engine/commands/registration.ts";
 import { RunCommands } from "../../engine/commands/run-commands.ts";
+import type { Call } from "../../engine/commands/sessions.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { parseTraceparent } from "../../engine/execution/tracing.ts";
 import { nextDueMs } from "../../engine/views.ts";
-import { utf8Length } from "../../primitives/bytes.ts";
 import { quote } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import { lazily } from "../../system/process/package-files.ts";
@@ -61,33 +62,26 @@ type Handlers = {
 export const handlers = {
   "timer.schedule": scheduleTimer,
   "timer.update": updateTimer,
-  "timer.pause": ({ commands }, { id, requestId }) => commands.pause(id, timerRequestKey("pause", id, requestId)),
-  "timer.resume": ({ commands }, { id, catchUp, requestId }) =>
-    commands.resume(id, catchUp, timerRequestKey("resume", id, requestId)),
-  "timer.cancel": ({ commands }, { id, abort = false, requestId }) =>
-    commands.cancel(id, abort, timerRequestKey("cancel", id, requestId)),
-  "timer.promote": ({ commands }, { id, requestId }) => commands.promote(id, timerRequestKey("promote", id, requestId)),
-  "timer.dismiss": ({ commands }, { id, by, requestId }) =>
-    commands.change(id, planDismiss(by), timerRequestKey("dismiss", id, requestId)),
-  "timer.remove": ({ commands }, { id, requestId }) => commands.remove(id, timerRequestKey("remove", id, requestId)),
-  "timer.trigger"({ commands }, { id, payload, by, requestId, targets, traceparent }) {
-    const request = timerRequestKey("trigger", id, requestId);
-    return commands.trigger(id, encodePayload(payload), request, by, parseTraceparent(traceparent), targets);
+  "timer.pause": ({ commands, call }, { id }) => commands.pause(id, call),
+  "timer.resume": ({ commands, call }, { id, catchUp }) => commands.resume(id, catchUp, call),
+  "timer.cancel": ({ commands, call }, { id, abort = false }) => commands.cancel(id, abort, call),
+  "timer.promote": ({ commands, call }, { id }) => commands.promote(id, call),
+  "timer.dismiss": ({ commands, call }, { id, by }) => commands.change(id, planDismiss(by), call),
+  "timer.remove": ({ commands, call }, { id }) => commands.remove(id, call),
+  "timer.trigger"({ commands, call }, { id, payload, by, targets, traceparent }) {
+    return commands.trigger(id, encodePayload(payload), call, by, parseTraceparent(traceparent), targets);
   },
-  "timer.retry": (context, { id, by, requestId }) =>
-    runCommands(context).retry(id, timerRequestKey("retry", id, requestId), by),
+  "timer.retry": (context, { id, by }) => runCommands(context).retry(id, context.call, by),
   "timer.change": bulkChange("timers"),
   "job.change": bulkChange("jobs"),
-  "job.act": async (context, input) =>
-    (await loadChangeJobs()).changeJob(context, input, timerRequestKey(input.action, input.id, input.requestId)),
+  "job.act": async (context, input) => (await loadChangeJobs()).changeJob(context, input),
   "job.get": async (context, input) => (await loadJobs()).getJob(context, input),
   "job.list": async (context, input, signal) => (await loadJobs()).listJobs(context, input, signal),
   "job.count": async (context, input, signal) => (await loadJobs()).countJobs(context, input, signal),
   "timer.get": getTimer,
   "timer.next": ({ engine }, { id, count }) =>
     isEvicted(engine.data, id) ? [] : nextRunsInSlices(engine, findTimer(engine.data, id), count),
-  "job.enqueue": async ({ engine }, input) =>
-    (await enqueueJobs(engine, input)).map(({ timerId, action }) => ({ id: timerId, action })),
+  "job.enqueue": async ({ engine, call }, input) => toEnqueued(await enqueueJobs(engine, input, call?.map(toEnqueued))),
   "job.copy": copyJob,
   "all.pause": pauseAll,
   "all.resume": resumeAll,
@@ -100,16 +94,13 @@ export const handlers = {
   "queue.update": async (context, input) => (await loadQueues()).updateQueue(context, input),
   search: async (context, input, signal) => (await loadSearch()).search(context, input, signal),
   "run.status": getRun,
-  "run.cancel": (context, input) => changeTenantRun(context, input, (runs) => runs.cancel(input.runId)),
-  "run.retry"(context, input) {
-    const requestId = requestKey(`retry ${input.runId}`, input.tenant, input.requestId);
-    return changeTenantRun(context, input, (runs) => runs.retryRun(input.runId, requestId));
-  },
+  "run.cancel": (context, input) => changeTenantRun(context, input, (runs) => runs.cancel(input.runId, context.call)),
+  "run.retry": (context, input) => changeTenantRun(context, input, (runs) => runs.retryRun(input.runId, context.call)),
   "run.wait": waitForRunResult,
-  "notify.test": ({ engine }) => testNotifications(engine),
-  async "clock.trust"({ engine }) {
+  "notify.test": testNotifications,
+  async "clock.trust"({ engine, call }) {
     engine.requireWritable();
-    return { changed: await engine.clockMonitor.trust() };
+    return { changed: await engine.clockMonitor.trust(call?.receipt({ changed: true })) };
   },
   "sync.marks": ({ engine }) => engine.data.syncMarks.all,
   "sync.mark": setMarks,
@@ -149,10 +140,27 @@ export function executeOperation<Name extends HandlerName>(
   if (isList(name)) return listAll<ListName>(context, name, input as InputOf<ListName>) as Promise<ResponseOf<Name>>;
   const handler = handlers[name as keyof typeof handlers] as (...args: unknown[]) => unknown;
   try {
-    return Promise.resolve(handler(context, input, signal) as ResponseOf<Name>);
+    return Promise.resolve(
+      executeOnce(context, name, input, (scoped) => handler(scoped, input, signal)) as ResponseOf<Name>,
+    );
   } catch (error) {
     return Promise.reject(error);
   }
+}
+
+/** Calls an operation's handler, unless `input` has a request ID that has already been executed. See `Sessions.run`. */
+export function executeOnce<Context extends QueryContext>(
+  context: Context,
+  name: MethodName,
+  input: object,
+  execute: (context: Context) => unknown,
+): unknown {
+  const { requestId, dryRun, tenant, id, runId, queue, action, jobs } = input as RawOptions;
+  if (requestId === undefined || dryRun === true) return execute(context);
+
+  const subject = id ?? runId ?? queue ?? (jobs as readonly RawOptions[] | undefined)?.[0]?.id;
+  const scope = [name, tenant ?? "", subject, action];
+  return context.engine.sessions.run(requestId, scope, (call) => execute({ ...context, call }));
 }
 
 const loadJobs = lazily(() => import("../jobs/list-jobs.ts"));
@@ -169,10 +177,8 @@ function dashboardQuery<Name extends DashboardQueryName>(name: Name) {
 }
 
 function bulkChange(scope: "jobs" | "timers") {
-  return async (context: QueryContext, input: InputOf<"timer.change">): Promise<OutputOf<"timer.change">> => {
-    const requestId = requestKey(`bulk ${input.action} ${scope}`, input.tenant, input.requestId);
-    return (await loadChangeJobs()).changeInBulk(context, { scope, input, requestId });
-  };
+  return async (context: QueryContext, input: InputOf<"timer.change">): Promise<OutputOf<"timer.change">> =>
+    (await loadChangeJobs()).changeInBulk(context, { scope, input });
 }
 
 function runCommands({ engine, commands, history }: QueryContext): RunCommands {
@@ -199,14 +205,22 @@ async function changeTenantRun<Result>(
 }
 
 /** Enqueues a tenant's jobs atomically. Rejects if any of them is invalid. */
-async function enqueueJobs(engine: Engine, input: InputOf<"job.enqueue">): Promise<readonly ScheduleResult[]> {
+async function enqueueJobs(
+  engine: Engine,
+  input: InputOf<"job.enqueue">,
+  call: Call | undefined,
+): Promise<readonly ScheduleResult[]> {
   const { recurrences, clock } = engine;
   const jobs = parseJobs(input.jobs, systemRandom()).map(({ id, options }) =>
     parseJobRegistration(id, options, recurrences, clock.nowMs()),
   );
   const traceparent = parseTraceparent(input.traceparent);
   const scoped = jobs.map((job) => scopeToTenant(input.tenant || null, traceparent ? { ...job, traceparent } : job));
-  return new Jobs(engine).enqueue(withBatchRequestId(scoped, () => input.requestId));
+  return new Jobs(engine).enqueue(scoped, false, call);
+}
+
+function toEnqueued(results: readonly ScheduleResult[]): OutputOf<"job.enqueue"> {
+  return results.map(({ timerId, action }) => ({ id: timerId, action }));
 }
 
 async function copyJob(context: QueryContext, { id, copyId }: InputOf<"job.copy">): Promise<ScheduleResult> {
@@ -219,14 +233,9 @@ async function copyJob(context: QueryContext, { id, copyId }: InputOf<"job.copy"
   }
   const options = Object.entries(timer.options).filter(([name]) => name in jobOptions && !(name in scheduleOptions));
   const job = { ...Object.fromEntries(options), id: copyId, task: target.task, payload: timer.payload };
-  const [result] = await enqueueJobs(context.engine, { jobs: [job], tenant: timer.tenant ?? undefined });
-  return result as ScheduleResult;
-}
-
-/** Builds the deduplication key for a request about a timer. Keys from different tenants never collide. */
-function timerRequestKey(action: string, id: string, requestId: string | undefined): string | undefined {
-  const { tenant, name } = splitScopedId(id);
-  return requestKey(`${action} ${name}`, tenant, requestId);
+  const input = { jobs: [job], tenant: timer.tenant ?? undefined };
+  const toResult = ([result]: readonly ScheduleResult[]) => result as ScheduleResult;
+  return toResult(await enqueueJobs(context.engine, input, context.call?.map(toResult)));
 }
 
 const maxNextRuns = 10_000;
@@ -251,35 +260,21 @@ async function nextRunsInSlices(engine: Engine, timerIndex: number, count = 10):
   return runs;
 }
 
-const maxRequestIdLength = 200;
-
-/**
- * Builds a request's deduplication key, or returns undefined if it has no ID. Throws `KRON_OPTION_INVALID` unless `id` has 1 to 200
- * characters.
- */
-export function requestKey(method: string, scope: Tenant | undefined, id: string | undefined): string | undefined {
-  if (id === undefined) return undefined;
-  if (id === "" || id.length > maxRequestIdLength || utf8Length(id) < 0) {
-    throw optionError("requestId", `Expected requestId to be a string of 1 to ${maxRequestIdLength} characters`);
-  }
-  return [method, scope ?? "", id].join(tenantSeparator);
-}
-
 /** Schedules a timer. Callback timers are rejected unless imported, because only the app that has the callback can schedule one. */
-function scheduleTimer({ engine, commands }: QueryContext, input: InputOf<"timer.schedule">): Promise<ScheduleResult> {
-  const { id, options, isDeclared, ifAbsent, imported, requestId } = input;
+function scheduleTimer(
+  { engine, commands, call }: QueryContext,
+  input: InputOf<"timer.schedule">,
+): Promise<ScheduleResult> {
+  const { id, options, isDeclared, ifAbsent, imported } = input;
   const { tenant, name } = splitScopedId(id);
   const requestedAtMs = imported?.fromMs ?? engine.clock.nowMs();
-  const registration = {
-    ...scopeToTenant(tenant, parseRegistration(name, options, engine.recurrences, requestedAtMs)),
-    requestId,
-  };
+  const registration = scopeToTenant(tenant, parseRegistration(name, options, engine.recurrences, requestedAtMs));
   if (registration.definition.target.kind === "callback" && imported === undefined) {
     const hint = 'Only an app can schedule its own functions. To refer to one by name, pass task: "remind"';
     throw optionError("options", "The timer has no target: set task, module, command or http", hint);
   }
   checkMayDefine(registration.definition, input.targets);
-  return commands.scheduleWithLock(id, (timerIndex) => {
+  const build = (timerIndex: number | undefined): Registration => {
     if (ifAbsent === true && timerIndex !== undefined && !engine.data.isIdFree(timerIndex)) {
       throw new KronError("KRON_CONFLICT", `Timer ${quote(name)} already exists`);
     }
@@ -289,18 +284,22 @@ function scheduleTimer({ engine, commands }: QueryContext, input: InputOf<"timer
       imported,
       traceparent: parseTraceparent(input.traceparent),
     };
-  });
+  };
+  return commands.scheduleWithLock(id, build, call);
 }
 
 /** Updates the given options of a timer, preserving the rest, including its secrets and callback. */
-function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.update">): Promise<ScheduleResult> {
+function updateTimer(
+  { engine, commands, call }: QueryContext,
+  input: InputOf<"timer.update">,
+): Promise<ScheduleResult> {
   const { data, clock } = engine;
-  const { id, options: updates, requestId } = input;
+  const { id, options: updates } = input;
   // Check the names now, because merging drops any that are null.
   validateOptions(updates, "the options", "", timerOptionNames);
 
   const hasSchedule = hasOneOf(updates, scheduleChoices);
-  return commands.scheduleWithLock(id, () => {
+  const build = (): Registration => {
     const timerIndex = findTimer(data, id);
     requireUpdatable(data, timerIndex, hasSchedule);
     const definition = data.definitionOf(timerIndex);
@@ -315,7 +314,7 @@ function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.u
     const before = { ...scheduleOptionsOf(definition, data.timers.anchorMs.get(timerIndex)), payload, ...labels };
     // An `onDead` job can be updated even though its ID is reserved, so the options are validated under a placeholder ID.
     const options = mergeOptions(before, updates, input.timezone);
-    const registration = { ...parseRegistration("update", options, engine.recurrences, clock.nowMs()), id, requestId };
+    const registration = { ...parseRegistration("update", options, engine.recurrences, clock.nowMs()), id };
     if (registration.definition.target.kind === "callback" && definition.target.kind !== "callback") {
       throw optionError(
         "options",
@@ -326,7 +325,8 @@ function updateTimer({ engine, commands }: QueryContext, input: InputOf<"timer.u
     checkMayDefine(registration.definition, input.targets);
     const isJob = isOneShot(registration.definition);
     return { ...registration, isDeclared: false, intent: isJob && !hasSchedule ? "edit" : "move" };
-  });
+  };
+  return commands.scheduleWithLock(id, build, call);
 }
 
 /** A job that didn't succeed can be edited before it's retried. An update can't reschedule a finished job or revive a cancelled timer. */
@@ -370,32 +370,40 @@ function hasOneOf(options: RawOptions, names: readonly string[]): boolean {
 }
 
 /** Enqueues a single-attempt test notification for each rule, and resolves once they're durable. */
-async function testNotifications(engine: Engine): Promise<TestNotification[]> {
+async function testNotifications({ engine, call }: QueryContext): Promise<TestNotification[]> {
   engine.requireWritable();
   // This no-op record acts as a barrier: a process that just started may have proposed rules that haven't been applied yet.
   await engine.logWriter.submit([Kind.DEADLINES_PASSED, [], []]);
-  return Promise.all(engine.data.alerts.rules.map(([, rule], at) => sendTestNotification(engine, rule, at + 1)));
+
+  const planned = engine.data.alerts.rules.map(([, rule], at) => planTestNotification(engine, rule, at + 1));
+  const notifications = planned.map(({ notification }) => notification);
+  const jobs = planned.flatMap(({ job }) => job ?? []);
+  await new Jobs(engine).enqueue(
+    jobs,
+    true,
+    call?.map(() => notifications),
+  );
+  return notifications;
 }
 
-async function sendTestNotification(
+function planTestNotification(
   engine: Engine,
   { 0: encoded, 5: name, 6: dashboardUrl }: NotifyRule,
   rule: number,
-): Promise<TestNotification> {
+): { readonly notification: TestNotification; readonly job?: Registration } {
   const definition = { ...decodeDefinition(encoded), retry: noRetry };
   const { target } = definition;
   const id = `${notificationPrefix}test-${randomId(systemRandom(), 6)}`;
   const notification = { rule, channel: formatChannel(target), timerId: id };
   if (target.kind === "task" && !engine.scheduler.tasks.hasProcessFor(target.task, null)) {
-    return { ...notification, error: "No process handles this task right now" };
+    return { notification: { ...notification, error: "No process handles this task right now" } };
   }
   const atMs = engine.clock.nowMs();
   const times = { firstAtMs: atMs, lastAtMs: atMs };
   const ruleFields = { ...(name !== "" && { name }), ...(dashboardUrl && { dashboardUrl }) };
   const facts: NotificationFacts = { event: "test", ...ruleFields, count: 1, ...times, timers: [] };
   const key = definitionKey(definition);
-  await new Jobs(engine).enqueue([{ id, definition, key, atMs, payload: encodePayload(facts), requestedAtMs: atMs }]);
-  return notification;
+  return { notification, job: { id, definition, key, atMs, payload: encodePayload(facts), requestedAtMs: atMs } };
 }
 
 function formatChannel(target: TargetSpec): string {

@@ -1,16 +1,18 @@
 /** Ensures that only the leader responds to writes, on the socket and over HTTP. */
 
-import { isKronError, type KronError, type KronErrorCode } from "../../primitives/errors.ts";
+import { isStateError } from "../../engine/commands/sessions.ts";
+import type { KronError } from "../../primitives/errors.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 
 /** How long a read waits for a leader. Longer than an election takes. */
 const readTimeoutMs = 5_000;
 
-/** Creates the guard for `runtime`. Outside a cluster it's a no-op, since a standalone runtime's state is always current. */
-export function createLeaderGuard({ engine, cluster }: ServedRuntime): LeaderGuard {
+/** Creates the guard for `runtime`. It's a no-op for a data directory, whose lock holder's state is always current. */
+export function createLeaderGuard({ engine, cluster, hasStore }: ServedRuntime): LeaderGuard {
   return new LeaderGuard({
     checkLeader: () => (cluster?.() !== undefined && engine.state === "following" ? engine.checkWritable() : undefined),
-    catchUp: () => cluster?.()?.catchUp(readTimeoutMs) ?? Promise.resolve(),
+    catchUp: () =>
+      cluster?.()?.catchUp(readTimeoutMs) ?? (hasStore ? engine.sessions.confirmLeadership() : Promise.resolve()),
   });
 }
 
@@ -40,7 +42,7 @@ export class LeaderGuard {
     try {
       result = await change();
     } catch (error) {
-      if (isKronError(error) && localStateErrors.includes(error.code)) await this.#confirmLeadership();
+      if (isStateError(error)) await this.#confirmLeadership();
       throw error;
     }
     if (!isWritten(result)) await this.#confirmLeadership();
@@ -65,21 +67,9 @@ export class LeaderGuard {
 interface Leadership {
   /** Returns the error to reject writes with if this node is a follower, or undefined if it's the leader or standalone. */
   readonly checkLeader: () => KronError | undefined;
-  /** Resolves once a majority has confirmed that this node's state is current. */
+  /** Resolves once a majority or the store has confirmed that this node's state is current. */
   readonly catchUp: () => Promise<void>;
 }
-
-/** Errors decided from local state alone. Nothing was written, so the caller can safely retry on another node. */
-const localStateErrors: readonly KronErrorCode[] = [
-  ...(["KRON_TIMER_NOT_FOUND", "KRON_TIMER_STATE", "KRON_TIMERS_FULL", "KRON_CONFLICT"] as const),
-  ...([
-    "KRON_JOB_NOT_FOUND",
-    "KRON_RUN_NOT_FOUND",
-    "KRON_QUEUE_FULL",
-    "KRON_QUEUE_NOT_FOUND",
-    "KRON_WORKERS_FULL",
-  ] as const),
-];
 
 /** Whether the result, or every result in an array, was written to the log. A dry run is only detected if it reports `isDryRun`. */
 function wasWritten(result: unknown): boolean {

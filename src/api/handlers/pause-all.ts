@@ -13,6 +13,7 @@ import { countOccurrences, jitterOf, type Recurrence } from "../../core/plan/rec
 import { isSamePause, type Pause, pauseOf } from "../../core/state/pauses.ts";
 import { maxDurationMs, parseDuration } from "../../core/time/duration.ts";
 import { formatInstant, maxInstantMs, parseInstant } from "../../core/time/instant.ts";
+import type { Call } from "../../engine/commands/sessions.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
@@ -29,19 +30,33 @@ const indefinitePauseForecastMs = 3_600_000;
 const maxPauses = 1_000;
 
 /** Starts a pause, or updates its end time and reason. Throws on invalid input, or `KRON_QUEUE_FULL` if too many tenants are paused. */
-export async function pauseAll({ engine }: QueryContext, input: InputOf<"all.pause">): Promise<PauseResult> {
+export async function pauseAll({ engine, call }: QueryContext, input: InputOf<"all.pause">): Promise<PauseResult> {
   const tenant = parseTenant(input.tenant);
-  const { changed, pause, endMs } = await inCallOrder(engine, tenant, () => startPause(engine, tenant, input));
+  const { changed, pause, endMs } = await inCallOrder(engine, tenant, () => startPause(engine, tenant, input, call));
   return { changed, pause, ...(await computeEffect(engine, endMs, (timerTenant) => isCoveredBy(timerTenant, tenant))) };
 }
 
-async function startPause(engine: Engine, tenant: Tenant, input: InputOf<"all.pause">) {
+interface StartedPause {
+  readonly changed: boolean;
+  readonly pause: Pause;
+  readonly endMs: number;
+}
+
+async function startPause(
+  engine: Engine,
+  tenant: Tenant,
+  input: InputOf<"all.pause">,
+  call: Call | undefined,
+): Promise<StartedPause> {
+  if (call?.progress !== undefined) return call.progress.value as StartedPause;
+
   const { pauses } = engine.data;
   const nowMs = engine.clock.nowMs();
   const before = pauses.get(tenant);
   const untilMs = parseUntilMs(input, nowMs);
   const reason = parseNote(input.reason ?? before?.reason ?? "", "reason");
   let pause = pauseOf(tenant ?? "", before?.sinceMs ?? nowMs, untilMs, reason);
+  const endMs = untilMs || nowMs + indefinitePauseForecastMs;
   const changed = !isSamePause(before, pause);
   if (before === undefined && tenant !== null && pauses.all.length >= maxPauses) {
     throw new KronError("KRON_QUEUE_FULL", `Too many paused tenants (limit: ${maxPauses})`, {
@@ -50,31 +65,41 @@ async function startPause(engine: Engine, tenant: Tenant, input: InputOf<"all.pa
   }
   if (changed && input.dryRun !== true) {
     engine.requireWritable();
-    await engine.logWriter.submit([Kind.ALL_PAUSED, tenant ?? "", untilMs, reason]);
+    const receipt = call?.progressReceipt(() => ({ changed, pause, endMs }));
+    await engine.logWriter.submit([Kind.ALL_PAUSED, tenant ?? "", untilMs, reason], undefined, receipt);
     pause = pauses.get(tenant) ?? pause;
   }
-  return { changed, pause, endMs: untilMs || nowMs + indefinitePauseForecastMs };
+  return { changed, pause, endMs };
 }
 
 /** Ends a pause. The reported effect excludes timers that another pause still covers. */
-export async function resumeAll({ engine }: QueryContext, input: InputOf<"all.resume">): Promise<PauseResult> {
+export async function resumeAll({ engine, call }: QueryContext, input: InputOf<"all.resume">): Promise<PauseResult> {
   const tenant = parseTenant(input.tenant);
-  return inCallOrder(engine, tenant, () => endPause(engine, tenant, input));
+  return inCallOrder(engine, tenant, () => endPause(engine, tenant, input, call));
 }
 
-async function endPause(engine: Engine, tenant: Tenant, input: InputOf<"all.resume">): Promise<PauseResult> {
+async function endPause(
+  engine: Engine,
+  tenant: Tenant,
+  input: InputOf<"all.resume">,
+  call: Call | undefined,
+): Promise<PauseResult> {
   const { pauses } = engine.data;
   let changed = pauses.get(tenant) !== undefined;
   const otherPause = (timerTenant: Tenant): Pause | undefined => pauses.get(tenant === null ? timerTenant : null);
   const isResumed = (timerTenant: Tenant): boolean =>
     changed && isCoveredBy(timerTenant, tenant) && (timerTenant === null || otherPause(timerTenant) === undefined);
   const effect = await computeEffect(engine, engine.clock.nowMs(), isResumed);
+  const pause = tenant === null ? undefined : otherPause(tenant);
+  const result = { changed, ...(pause !== undefined && { pause }), ...effect };
+
   if (changed && input.dryRun !== true) {
     engine.requireWritable();
-    changed = (await engine.logWriter.submit([Kind.ALL_RESUMED, tenant ?? "", 0])).kind !== "rejected";
+    changed =
+      (await engine.logWriter.submit([Kind.ALL_RESUMED, tenant ?? "", 0], undefined, call?.receipt(result))).kind !==
+      "rejected";
   }
-  const pause = tenant === null ? undefined : otherPause(tenant);
-  return { changed, ...(pause !== undefined && { pause }), ...effect };
+  return { ...result, changed };
 }
 
 /** Lists the active pauses, or only those that cover `tenant`. */

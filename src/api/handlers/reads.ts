@@ -19,6 +19,7 @@ import { runStatusOf } from "../../core/views/timer-status.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../../core/views/views.ts";
 import type { Commands } from "../../engine/commands/commands.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
+import type { Call } from "../../engine/commands/sessions.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import {
@@ -43,6 +44,8 @@ export interface QueryContext {
   readonly commands: Commands;
   readonly history: HistorySource;
   readonly events: EventHub;
+  /** Set while executing a change that may be resent. */
+  readonly call?: Call;
 }
 
 /** Returns a timer, even one that has been evicted to the history. Rejects with `KRON_TIMER_NOT_FOUND` unless `orNull` is set. */

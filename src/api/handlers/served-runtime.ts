@@ -58,6 +58,8 @@ export interface ServedRuntime {
   hosts(): readonly ProcessView[];
   /** Returns the cluster, if this runtime is a cluster node. */
   readonly cluster?: () => ClusterControl | undefined;
+  /** True if the log is in PostgreSQL, where another process can take over at any time. */
+  readonly hasStore?: boolean;
   /** True if this is stored data, read while Kron is running in another process. */
   readonly isRunningElsewhere?: boolean;
   /** Apps can only attach if this is set. */

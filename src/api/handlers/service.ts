@@ -28,7 +28,7 @@ import type { NodePrerequisiteReport, PrerequisiteReport, TaskView } from "../co
 import { sendEvents } from "../telemetry/send-events.ts";
 import { sampleStats, sendStats } from "../telemetry/stats-feed.ts";
 import { listWorkers } from "../workers/engine-work-api.ts";
-import { type HandlerName, handlers } from "./handlers.ts";
+import { executeOnce, type HandlerName, handlers } from "./handlers.ts";
 import { createLeaderGuard, type LeaderGuard } from "./leader-guard.ts";
 import { type ForwardedRead, listReaderOf, readFromLeader, readListPart } from "./leader-reads.ts";
 import { listAll, paginate } from "./reads.ts";
@@ -112,7 +112,7 @@ function createMethod(runtime: ServedRuntime, leader: LeaderGuard, reads: BurstL
     kind: "unary",
     async call(params, { signal }) {
       const input = parseInput(name, params);
-      const execute = async () => handler(runtime, input, signal);
+      const execute = async () => executeOnce(runtime, name, input, (context) => handler(context, input, signal));
       if (requiresLeader) return leader.run(execute);
       if (kind === "change" || isLocal) return execute();
       return reads.run(() => readFromLeader(runtime, name, input, signal, execute));

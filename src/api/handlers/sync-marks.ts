@@ -10,10 +10,10 @@ import { roughBytes } from "../contract/rough-bytes.ts";
 import type { QueryContext } from "./reads.ts";
 
 /** Sets or removes marks atomically. Rejects with `KRON_QUEUE_FULL` if there would be too many. */
-export async function setMarks({ engine }: QueryContext, { marks }: InputOf<"sync.mark">): Promise<null> {
+export async function setMarks({ engine, call }: QueryContext, { marks }: InputOf<"sync.mark">): Promise<null> {
   if (!marks.every(isLoggedMark)) throw optionError("marks", "Expected each mark to be an array of four strings");
   engine.requireWritable();
-  const outcome = await engine.logWriter.submit([Kind.SYNC_MARKED, marks], roughBytes(marks));
+  const outcome = await engine.logWriter.submit([Kind.SYNC_MARKED, marks], roughBytes(marks), call?.receipt(null));
   if (outcome.kind !== "rejected") return null;
   throw new KronError(outcome.code, `Config files declare too many timers (limit: ${maxMarkBytes} bytes of marks)`, {
     hint: "Give each config a short `name`, or create the timers with `kron import`",

@@ -18,7 +18,7 @@ export function listTokens({ engine }: QueryContext): OutputOf<"token.list"> {
 
 /** Creates a token. Rejects with `KRON_CONFLICT` if its name is taken and `keepOldMs` isn't set, or with `KRON_QUEUE_FULL`. */
 export async function createToken(
-  { engine }: QueryContext,
+  { engine, call }: QueryContext,
   { token, keepOldMs }: InputOf<"token.create">,
 ): Promise<OutputOf<"token.create">> {
   validateToken(token);
@@ -26,6 +26,8 @@ export async function createToken(
   const isFirst = engine.data.tokens === undefined;
   const outcome = await engine.logWriter.submit(
     keepOldMs === undefined ? [Kind.TOKEN_CREATED, token] : [Kind.TOKEN_CREATED, token, keepOldMs],
+    undefined,
+    call?.receipt({ isFirst }),
   );
   if (outcome.kind !== "rejected") return { isFirst };
   if (outcome.code === "KRON_QUEUE_FULL")
@@ -38,24 +40,29 @@ export async function createToken(
 
 /** Revokes every token with the given name. */
 export async function revokeToken(
-  { engine }: QueryContext,
+  { engine, call }: QueryContext,
   { name }: InputOf<"token.revoke">,
 ): Promise<OutputOf<"token.revoke">> {
   engine.requireWritable();
   const changedCount = engine.data.tokens?.filter((token) => token.name === name).length ?? 0;
-  if (changedCount > 0) await engine.logWriter.submit([Kind.TOKEN_REVOKED, name]);
+  if (changedCount > 0)
+    await engine.logWriter.submit([Kind.TOKEN_REVOKED, name], undefined, call?.receipt({ changedCount }));
   return { changedCount };
 }
 
 /** Sets the initial tokens. Importing the same ones again counts as a success, since every node may have a copy of the file. */
 export async function importTokens(
-  { engine }: QueryContext,
+  { engine, call }: QueryContext,
   { tokens }: InputOf<"token.import">,
 ): Promise<OutputOf<"token.import">> {
   for (const token of tokens) validateToken(token);
   engine.requireWritable();
   if (engine.data.tokens === undefined)
-    await engine.logWriter.submit([Kind.TOKENS_IMPORTED, tokens], roughBytes(tokens));
+    await engine.logWriter.submit(
+      [Kind.TOKENS_IMPORTED, tokens],
+      roughBytes(tokens),
+      call?.receipt({ isImported: true }),
+    );
   return { isImported: isEqualData(engine.data.tokens?.map(toLoggedToken), tokens) };
 }
 

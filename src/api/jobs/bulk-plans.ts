@@ -22,6 +22,7 @@ import type { BulkItem } from "../contract/job-handle.ts";
 import type { InputOf } from "../contract/operations.ts";
 import type { QueryContext } from "../handlers/reads.ts";
 import { scanTimers } from "../handlers/scan-timers.ts";
+import type { MatchOutcome } from "./bulk-progress.ts";
 
 type Input = InputOf<"timer.change">;
 
@@ -115,10 +116,10 @@ async function frontPriority({ engine }: QueryContext, tenant: string | undefine
 }
 
 /** Describes what happened to one job or timer. `outcome` is undefined for a no-op. */
-export function toBulkItem({ action }: Input, id: string, outcome: Outcome | undefined): BulkItem {
-  if (outcome === undefined) return { id, changed: false, reason: noOpReasons[action] };
-  if (outcome.kind === "rejected") return { id, changed: false, reason: outcome.reason, code: outcome.code };
-  return outcome.kind === "run" ? { id, changed: true, runId: formatRunId(outcome.id) } : { id, changed: true };
+export function toBulkItem({ action }: Input, id: string, outcome: MatchOutcome): BulkItem {
+  if (outcome === null) return { id, changed: false, reason: noOpReasons[action] };
+  if (typeof outcome !== "number") return { id, changed: false, reason: outcome.reason, code: outcome.code };
+  return outcome > 0 ? { id, changed: true, runId: formatRunId(outcome) } : { id, changed: true };
 }
 
 /** Returns the outcome for an evicted job without restoring it, for a dry run or an action that won't change it. */

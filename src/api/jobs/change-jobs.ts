@@ -22,64 +22,42 @@ import { type BulkItem, type BulkResult, requireCondition } from "../contract/jo
 import type { JobState } from "../contract/job-views.ts";
 import { bulkActions, type InputOf } from "../contract/operations.ts";
 import type { QueueClearResult } from "../contract/queue-schemas.ts";
-import { cached } from "../dashboard/aggregates.ts";
 import type { QueryContext } from "../handlers/reads.ts";
 import { getQueue } from "../queues/queue-handlers.ts";
 import { changesFinishedTimer, createPlanner, predictOutcome, toBulkItem, validateAction } from "./bulk-plans.ts";
+import { BulkProgress, type Cutoff, changedSinceSelected } from "./bulk-progress.ts";
 import { type EvictedJob, JobMatcher, withExplicitTenant } from "./job-filter.ts";
 
 type Input = InputOf<"timer.change">;
 
-/** A bulk change, and the key that deduplicates it. */
 interface BulkRequest {
   readonly scope: "jobs" | "timers";
   readonly input: Input;
-  readonly requestId?: string | undefined;
 }
 
-/** How many matches a response lists, unless they were selected by ID. */
-const maxItems = 100;
+/** A cutoff that excludes nothing. Unlike infinity, it survives JSON. */
+const never = Number.MAX_SAFE_INTEGER;
 /** Planning and applying a batch blocks the event loop, so it has to be small. */
 const maxBatchSize = 200;
 /** Restoring or prioritizing a job writes its payload to the log, and cancelling it copies the payload into the history. */
 const maxBatchBytes = 1024 * 1024;
 
 /** Rejects with `KRON_OPTION_INVALID` or `KRON_QUEUE_NOT_FOUND` before changing anything. It continues even if the caller disconnects. */
-export async function changeInBulk(
-  context: QueryContext,
-  { scope, input: given, requestId }: BulkRequest,
-): Promise<BulkResult> {
+export async function changeInBulk(context: QueryContext, { scope, input: given }: BulkRequest): Promise<BulkResult> {
   const input = withExplicitTenant(given);
   requireCondition(input);
   validateAction(input);
-  if (requestId === undefined || input.dryRun === true) return execute(context, { scope, input });
-
-  // A repeated request shares the first one's result.
-  const request = cached<{ response?: Promise<BulkResult> | undefined }>(
-    context.engine,
-    input.tenant || null,
-    ["bulk change", requestId],
-    () => ({}),
-  );
-  request.response ??= execute(context, { scope, input, requestId }).catch((error: unknown) => {
-    request.response = undefined;
-    throw error;
-  });
-  return request.response;
+  return execute(context, { scope, input }, new BulkProgress(input.ids, context.call?.progress));
 }
 
 /** Changes a single job. Unlike a bulk change, it rejects if the job doesn't exist, or if the action doesn't apply to it. */
-export async function changeJob(
-  context: QueryContext,
-  { id, ...options }: InputOf<"job.act">,
-  requestId: string | undefined,
-): Promise<BulkItem> {
+export async function changeJob(context: QueryContext, { id, ...options }: InputOf<"job.act">): Promise<BulkItem> {
   const { tenant, name } = splitScopedId(id);
   // Over HTTP, it comes from the path, which no schema checks.
   const action = parseChoice(options.action, "action", bulkActions);
   const input = { ...options, action, ids: [name], tenant: tenant ?? "" };
 
-  const item = (await changeInBulk(context, { scope: "jobs", input, requestId })).items[0] as BulkItem;
+  const item = (await changeInBulk(context, { scope: "jobs", input })).items[0] as BulkItem;
   if (item.code !== undefined) throw new KronError(item.code as KronError["code"], String(item.reason));
   return item;
 }
@@ -89,16 +67,15 @@ export async function clearQueue(context: QueryContext, input: InputOf<"queue.cl
   const states = input.state ?? ["waiting", "scheduled", "retrying", "paused"];
   if (states.length === 0) throw optionError("state", "Expected at least one state, got an empty array");
 
-  let changedCount = 0;
+  const progress = new BulkProgress(undefined, context.call?.progress);
   for (const action of ["cancel", "remove"] as const) {
     const state = states.filter((each) => action === (each === "dead" ? "remove" : "cancel"));
-    if (state.length > 0)
-      changedCount += (await execute(context, { scope: "jobs", input: { ...input, action, state } })).changedCount;
+    if (state.length > 0) await execute(context, { scope: "jobs", input: { ...input, action, state } }, progress);
   }
-  return { changedCount, isDryRun: input.dryRun === true };
+  return { changedCount: progress.changedCount, isDryRun: input.dryRun === true };
 }
 
-async function execute(context: QueryContext, request: BulkRequest): Promise<BulkResult> {
+async function execute(context: QueryContext, request: BulkRequest, progress: BulkProgress): Promise<BulkResult> {
   const { engine, commands } = context;
   const { scope, input } = request;
   const matcher = await JobMatcher.create(context, scope, input, defaultStatesOf(request));
@@ -108,11 +85,12 @@ async function execute(context: QueryContext, request: BulkRequest): Promise<Bul
     // Wait so that the selection reflects earlier calls.
     await commands.settled();
     if (engine.pendingEnqueues > 0) await engine.logWriter.caughtUp();
-    const cutoff = await findCutoff(context, request, matcher);
+    progress.cutoff ??= await findCutoff(context, request, matcher);
     return new BulkChange(context, {
       ...request,
       matcher,
-      cutoff,
+      progress,
+      cutoff: progress.cutoff,
       planOf: await createPlanner(context, input),
     }).apply();
   };
@@ -130,22 +108,12 @@ function defaultStatesOf({ scope, input: { action } }: BulkRequest): readonly Ti
   return action === "retry" ? ["retrying", "dead"] : ["dead"];
 }
 
-/** The point after which new matches are left alone, as a time, a log record, and a history row. Infinity means no limit. */
-interface Cutoff {
-  readonly atMs: number;
-  readonly record: number;
-  readonly row: number;
-}
-
 async function findCutoff(
   { engine: { data }, history }: QueryContext,
-  { input, requestId }: BulkRequest,
+  { input }: BulkRequest,
   { ids, states }: JobMatcher,
 ): Promise<Cutoff> {
-  const never = Number.POSITIVE_INFINITY;
-  // The log records the request with its first batch. If it's resent after a failover, it only gets the jobs that are left.
-  const firstBatchAtMs = requestId === undefined ? undefined : data.requests.get(requestId)?.atMs;
-  const atMs = Math.min(input.asOf ?? never, (firstBatchAtMs ?? never) - 1);
+  const atMs = input.asOf ?? never;
   const cutoff = { atMs, record: ids ? never : data.recordCount, row: ids ? never : data.historyCount };
   if (atMs === never || !states.some((state) => state === "cancelled" || state === "missed")) return cutoff;
 
@@ -159,6 +127,7 @@ async function findCutoff(
 interface BulkChangeOptions extends BulkRequest {
   readonly matcher: JobMatcher;
   readonly cutoff: Cutoff;
+  readonly progress: BulkProgress;
   readonly planOf: (id: string) => Promise<ChangePlan>;
 }
 
@@ -169,15 +138,12 @@ interface Match {
   readonly evicted?: EvictedJob;
 }
 
-/** One request's progress. */
+/** Finds the matches and changes them. */
 class BulkChange {
   readonly #context: QueryContext;
   readonly #options: BulkChangeOptions;
-  readonly #items = new Map<string, BulkItem>();
   #batch: Match[] = [];
   #batchBytes = 0;
-  #matchedCount = 0;
-  #changedCount = 0;
 
   constructor(context: QueryContext, options: BulkChangeOptions) {
     this.#context = context;
@@ -185,16 +151,19 @@ class BulkChange {
   }
 
   async apply(): Promise<BulkResult> {
-    const { matcher, input } = this.#options;
+    const { matcher, input, progress } = this.#options;
     await matcher.scanAll(
       (timerIndex, status) => this.#addTimer(timerIndex, status),
       (job) => this.#addEvicted(job),
     );
     await this.#flush();
 
-    const names = input.ids === undefined ? [...this.#items.keys()].sort() : [...new Set(input.ids)];
-    const items = names.map((name) => this.#items.get(name) ?? this.#explainMismatch(name));
-    const [matchedCount, changedCount] = [Math.max(this.#matchedCount, items.length), this.#changedCount];
+    const names = input.ids === undefined ? [...progress.listed.keys()].sort() : [...new Set(input.ids)];
+    const items = names.map((name) => {
+      const outcome = progress.listed.get(name);
+      return outcome === undefined ? this.#explainMismatch(name) : toBulkItem(input, name, outcome);
+    });
+    const [matchedCount, changedCount] = [Math.max(progress.matchedCount, items.length), progress.changedCount];
     return {
       action: input.action,
       isDryRun: input.dryRun === true,
@@ -212,22 +181,32 @@ class BulkChange {
     const isNew = isFinishedState(status[0])
       ? timers.lastRow.get(timerIndex) > row
       : timers.rank.get(timerIndex) > record;
-    return !isNew && (atMs === Number.POSITIVE_INFINITY || enteredAtMs(engine, timerIndex, status) <= atMs);
+    return !isNew && (atMs === never || enteredAtMs(engine, timerIndex, status) <= atMs);
   }
 
   #addTimer(timerIndex: number, status: TimerStatus): Promise<void> | undefined {
     const { data } = this.#context.engine;
     if (!this.#isBeforeCutoff(timerIndex, status)) return undefined;
+
+    // A finished job can move to another index, but the cutoff or its new state keeps it from being changed again.
+    const { matcher, progress } = this.#options;
+    if (matcher.ids === undefined && !isFinishedState(status[0])) {
+      if (timerIndex < progress.nextTimerIndex) return undefined;
+      progress.nextTimerIndex = timerIndex + 1;
+    }
     return this.#add({ id: data.timers.idOf(timerIndex) as string, state: status[0] }, data.historyBytesOf(timerIndex));
   }
 
   #addEvicted(evicted: EvictedJob): Promise<void> | undefined {
     const { row, state } = evicted;
-    if (row.finishedAtMs > this.#options.cutoff.atMs) return undefined;
+    const { cutoff } = this.#options;
+    if (row.finishedAtMs > cutoff.atMs || row.seq > cutoff.row) return undefined;
     return this.#add({ id: row.timerId, state, evicted }, row.payload?.length ?? 0);
   }
 
   #add(match: Match, bytes: number): Promise<void> | undefined {
+    if (this.#options.progress.listed.has(this.#nameOf(match.id))) return undefined;
+
     this.#batchBytes += bytes;
     return this.#batch.push(match) >= maxBatchSize || this.#batchBytes >= maxBatchBytes ? this.#flush() : undefined;
   }
@@ -247,25 +226,25 @@ class BulkChange {
   }
 
   async #change(batch: readonly Match[]): Promise<void> {
-    const { engine, commands } = this.#context;
-    const { input, requestId, planOf } = this.#options;
+    const { engine, commands, call } = this.#context;
+    const { input, progress, planOf } = this.#options;
     if (input.dryRun !== true && input.action !== "remove") await this.#restore(batch);
 
     const plans = new Map<string, TimerPlan>();
     for (const { id, state } of batch) {
       const isPredictable =
         isEvicted(engine.data, id) && (input.dryRun === true || !changesFinishedTimer(state, input));
-      if (isPredictable) this.#record(id, predictOutcome(state, input));
+      if (isPredictable) progress.add(this.#nameOf(id), predictOutcome(state, input));
       else plans.set(id, this.#withRecheck(id, await planOf(id)));
     }
     if (plans.size === 0) return;
 
-    const isRecorded = requestId === undefined || engine.data.requests.get(requestId) !== undefined;
+    const names = [...plans.keys()].map((id) => this.#nameOf(id));
     const outcomes =
       input.dryRun === true
         ? [...plans.values()].map((plan) => this.#tryPlan(plan))
-        : await commands.changeMany(plans, isRecorded ? undefined : requestId);
-    for (const [at, id] of [...plans.keys()].entries()) this.#record(id, outcomes[at]);
+        : await commands.changeMany(plans, (proposed) => call?.progressReceipt(() => progress.save(names, proposed)));
+    for (const [at, name] of names.entries()) progress.add(name, outcomes[at]);
   }
 
   #tryPlan(plan: TimerPlan): Outcome | undefined {
@@ -298,16 +277,12 @@ class BulkChange {
       const timerIndex = findTimer(data, id);
       const status = matcher.match(timerIndex, planning.nowMs);
       if (status !== undefined && this.#isBeforeCutoff(timerIndex, status)) return plan(planning, timerIndex);
-      throw new KronError("KRON_TIMER_STATE", "It has changed since it was selected");
+      throw new KronError(changedSinceSelected.code, changedSinceSelected.reason);
     };
   }
 
-  #record(id: string, outcome: Outcome | undefined): void {
-    const { input } = this.#options;
-    const item = toBulkItem(input, input.tenant === undefined ? id : splitScopedId(id).name, outcome);
-    this.#matchedCount += 1;
-    if (item.changed) this.#changedCount += 1;
-    if (input.ids !== undefined || this.#items.size < maxItems) this.#items.set(item.id, item);
+  #nameOf(id: string): string {
+    return this.#options.input.tenant === undefined ? id : splitScopedId(id).name;
   }
 
   /** IDs usually come from an earlier list, so one that no longer matches or exists doesn't fail the whole change. */

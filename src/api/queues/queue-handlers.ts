@@ -4,6 +4,7 @@ import { parseName, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { Kind, type RecordsOf } from "../../core/model/record.ts";
 import { formatQueueLimits, parseQueueChanges, parseQueueName } from "../../core/options/queue-options.ts";
 import { asSeenBy, noLimits, pauseSeenBy, queueKey, withOverride } from "../../core/policy/queue.ts";
+import { rejectedOutcome } from "../../core/state/session-table.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -89,7 +90,13 @@ async function changeQueue(
   input: InputOf<"queue.resume">,
   plan: (key: string, queue: QueueView) => RecordsOf<"QUEUE_"> | undefined,
 ): Promise<QueueChangeResult> {
-  const { engine } = context;
+  const { engine, call } = context;
+  const describe = async (changed: boolean) => ({
+    changed,
+    queue: await getQueue(context, { ...input, isDeclared: true }),
+  });
+  if (call?.progress !== undefined) return describe(call.progress.outcomes[0] !== rejectedOutcome);
+
   return engine.settingLocks.run(`queue ${input.queue}`, async () => {
     const before = await getQueue(context, input);
     // The end of a timed pause is written without the lock, and may be in flight.
@@ -97,10 +104,11 @@ async function changeQueue(
     const record = plan(queueKey(before.tenant, before.name), before);
     if (record === undefined || input.dryRun === true) return { changed: record !== undefined, queue: before };
     engine.requireWritable();
-    const { kind } = await engine.logWriter.submit(record);
+    const receipt = call?.progressReceipt(() => null);
+    const { kind } = await engine.logWriter.submit(record, undefined, receipt);
     // Starts that were proposed under the old settings may follow the record. Wait for them, so that none appears after we respond.
     await engine.logWriter.caughtUp();
-    return { changed: kind !== "rejected", queue: await getQueue(context, { ...input, isDeclared: true }) };
+    return describe(kind !== "rejected");
   });
 }
 

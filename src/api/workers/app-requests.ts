@@ -51,11 +51,11 @@ export interface AppRequest {
 export const maxIdsPerRequest = 5_000;
 
 /**
- * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isOutboxRow, isDeclared, requestId, tags,
+ * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isOutboxRow, isDeclared, tags,
  * traceparent, group, isCoalesced, omitsMisfire]`. It sends `ageMs`, the time since the call, because the runtime's clock may differ.
  */
 export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
-  const { id, definition, atMs, payload, isOutboxRow = false, isDeclared = false, requestId = null } = registration;
+  const { id, definition, atMs, payload, isOutboxRow = false, isDeclared = false } = registration;
   const ageMs = Math.max(0, Math.floor(nowMs - registration.requestedAtMs));
   return [
     id,
@@ -65,7 +65,6 @@ export function packRegistration(registration: Registration, nowMs: number): rea
     ageMs,
     isOutboxRow,
     isDeclared,
-    requestId,
     registration.tags ?? null,
     registration.traceparent ?? null,
     registration.group ?? null,
@@ -77,22 +76,10 @@ export function packRegistration(registration: Registration, nowMs: number): rea
 /** The inverse of `packRegistration`. Throws `KRON_IPC_PROTOCOL`, or the validation error for an invalid field. */
 export function unpackRegistration(params: unknown, nowMs: number): Registration {
   if (!Array.isArray(params) || params.length < 5) throw malformedRequest();
-  const [
-    id,
-    encoded,
-    atMs,
-    payload,
-    ageMs,
-    isOutboxRow,
-    isDeclared,
-    requestId = null,
-    tags = null,
-    traceparent,
-    group = null,
-  ] = params as readonly unknown[];
+  const [id, encoded, atMs, payload, ageMs, isOutboxRow, isDeclared, tags = null, traceparent, group = null] =
+    params as readonly unknown[];
   if (atMs !== null && !isInstant(atMs)) throw malformedRequest();
   if (!isNonNegativeInteger(ageMs)) throw malformedRequest();
-  if (requestId !== null && (typeof requestId !== "string" || requestId.length > 200)) throw malformedRequest();
   const definition = parseDefinition(encoded);
   const { tenant, name } = splitScopedId(parseScopedId(id));
   return {
@@ -106,10 +93,9 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
     traceparent: parseTraceparent(traceparent),
     requestedAtMs: Math.max(0, nowMs - ageMs),
     isOutboxRow: isOutboxRow === true,
-    intent: params[11] === true ? "coalesce" : undefined,
-    omitsMisfire: params[12] === true,
+    intent: params[10] === true ? "coalesce" : undefined,
+    omitsMisfire: params[11] === true,
     isDeclared: isDeclared === true,
-    requestId: requestId ?? undefined,
   };
 }
 

@@ -5,17 +5,18 @@
  * | method         | parameters                   | effect                                                           |
  * | -------------- | ---------------------------- | ---------------------------------------------------------------- |
  * | `app.attach`   | `{ id, maxFormat, … }`       | opens the attempt link (see `engine/execution/app-protocol.ts`)  |
- * | `app.schedule` | a registration, as a tuple   | schedules a timer, and registers its callback if it has one      |
+ * | `app.schedule` | `{ timer, requestId }`       | schedules a timer, and registers its callback if it has one      |
  * | `app.register` | `{ ids }`                    | registers this app's callbacks for existing timers               |
  * | `app.tasks`    | `{ tasks, queues, options }` | registers the tasks that this app handles                        |
  * | `app.notify`   | `{ source, rules }`          | replaces that source's notification rules                        |
- * | `app.enqueue`  | `{ jobs }`, as registrations | enqueues jobs atomically                                         |
+ * | `app.enqueue`  | `{ jobs, requestId }`        | enqueues jobs atomically                                         |
  * | `app.ready`    | `{ concurrency, isCeiling }` | starts sending it runs                                           |
  * | `app.drain`    | null                         | stops sending it runs                                            |
  * | `app.alive`    | `{ id }`                     | renews its lease from a heartbeat thread, without `app.attach`   |
  */
 
 import { parseProcess } from "../../core/model/run-details.ts";
+import type { RawOptions } from "../../core/options/option-parser.ts";
 import type { ProcessName } from "../../core/views/views.ts";
 import type { Commands, ScheduleResult } from "../../engine/commands/commands.ts";
 import { Jobs } from "../../engine/commands/jobs.ts";
@@ -121,7 +122,7 @@ export class AppService {
         declareRules(engine.logWriter, ...parseNotifyRules(params));
         return null;
       }),
-      unary("app.enqueue", (params) => this.#jobs.enqueue(unpackJobs(params, this.#options.engine.clock.nowMs()))),
+      unary("app.enqueue", (params) => this.#enqueue(params)),
       unary("app.ready", (params, connection) => this.#ready(parseAppConcurrency(params), connection)),
       unary("app.drain", (_params, { app }) => {
         // The app waits for its own attempts to finish, so we don't have to.
@@ -223,16 +224,22 @@ export class AppService {
     if (key !== undefined) onBlocked?.(key);
   }
 
+  #enqueue(params: unknown): Promise<ScheduleResult[]> {
+    const jobs = unpackJobs(params, this.#options.engine.clock.nowMs());
+    return this.#jobs.enqueueOnce(jobs, false, (params as RawOptions).requestId);
+  }
+
   #schedule(params: unknown, connection: Connection): Promise<ScheduleResult> {
     const { engine, commands } = this.#options;
-    const registration = unpackRegistration(params, engine.clock.nowMs());
+    const { timer, requestId } = (params ?? {}) as RawOptions;
+    const registration = unpackRegistration(timer, engine.clock.nowMs());
     const { id, definition } = registration;
     // Compile first, so that an invalid definition is rejected before it reaches the log.
     if (definition.schedule.kind === "cron") engine.recurrences.compile(id, definition.schedule);
     const attach = (timerIndex: number): void => {
       if (definition.target.kind === "callback") engine.apps.addCallback(connection.app, timerIndex);
     };
-    return commands.schedule(registration, attach);
+    return commands.scheduleOnce(registration, attach, requestId);
   }
 
   /** Registers the app's callbacks, and returns the IDs that aren't in the state or belong to cancelled recurring timers. */

@@ -1,10 +1,11 @@
 /** Implements the worker API on top of an engine. The types are in `work-api.ts`. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
-import { lookupId, parseName, scopedId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import { lookupId, parseName, scopedId, splitScopedId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import { encodeResult } from "../../core/model/payload.ts";
 import { Kind, type LoggedError, type LogRecord, tokenOf } from "../../core/model/record.ts";
+import { validateRequestId } from "../../core/model/request-id.ts";
 import { SnoozeError } from "../../core/model/retry.ts";
 import { parseRunId } from "../../core/model/run.ts";
 import { maxProgressBytes, toStoredLine } from "../../core/model/run-details.ts";
@@ -33,7 +34,6 @@ import type {
   WorkerInfo,
   WorkerRegistration,
 } from "../contract/work-api.ts";
-import { requestKey } from "../handlers/handlers.ts";
 import { Pollers } from "./pollers.ts";
 
 const maxBatchSize = 1_000;
@@ -422,4 +422,11 @@ export function listWorkers(
       return { id: name, tenant, state: isLost ? "lost" : "alive", tasks, leaseMs, registeredAtMs, ...activity };
     });
   return tenant === undefined ? infos : infos.filter((info) => info.tenant === tenant);
+}
+
+/** Builds a request's deduplication key, or returns undefined if it has no ID. Throws `KRON_OPTION_INVALID`. */
+function requestKey(method: string, tenant: Tenant | undefined, id: string | undefined): string | undefined {
+  if (id === undefined) return undefined;
+  validateRequestId(id);
+  return [method, tenant ?? "", id].join(tenantSeparator);
 }

@@ -14,6 +14,7 @@ import {
   type AllPaused,
   type AllResumed,
   atomicBatch,
+  type CallRecorded,
   type Entry,
   isMissedByChange,
   Kind,
@@ -34,6 +35,7 @@ import type { Run } from "../model/run.ts";
 import { appendLog } from "../model/run-details.ts";
 import { isReboot } from "../state/definition-table.ts";
 import { pauseOf } from "../state/pauses.ts";
+import { CallStage, rejectedOutcome } from "../state/session-table.ts";
 import type { State } from "../state/state.ts";
 import { appLeaseMs, isAppId } from "../state/worker-table.ts";
 import { type Accepted, type Applied, invalidId, type Outcome, type Rejection, rejected } from "./applied.ts";
@@ -82,6 +84,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
     applied.outcomes.push(outcome);
     after?.(record, outcome);
     if (record[0] === Kind.REQUEST_RECORDED) i = applyRequest(state, entry, i, applied, after);
+    else if (record[0] === Kind.CALL_RECORDED) i = applyCall(state, entry, i, applied, after);
   }
   return applied;
 }
@@ -92,6 +95,33 @@ function isNumbered(record: LogRecord): boolean {
   const [, format] = record;
   return format === 1;
 }
+
+/** Applies a call's records, or rejects them all if it has finished or fails `checkEnqueues`. Returns the position of its last record. */
+function applyCall(state: State, entry: Entry, at: number, applied: Applied, after?: AfterRecord): number {
+  const { 1: client, 2: sequence, 3: oldestPending, 4: count, 5: stage, 6: value } = entry[at] as CallRecorded;
+  const atMs = entry[0];
+  const id = { client, sequence, oldestPending };
+  const records = entry.slice(at + 1, at + 1 + count) as LogRecord[];
+  const isDuplicate = (state.sessions.get(id)?.[1] ?? CallStage.STARTED) !== CallStage.STARTED;
+  const rejection = isDuplicate ? duplicateCall : checkEnqueues(state, atMs, records);
+
+  const outcomes = records.map((record) => {
+    state.recordCount += 1;
+    const outcome = rejection ?? applyRecord(state, atMs, record, applied);
+    applied.outcomes.push(outcome);
+    after?.(record, outcome);
+    if (outcome.kind === "rejected") return rejectedOutcome;
+    return outcome.kind === "run" ? outcome.id : 0;
+  });
+
+  // A response assumes that its change succeeds. If that lost a race, the leader plans it again.
+  const isFinal = stage !== CallStage.STARTED;
+  if (!isDuplicate && !(isFinal && outcomes[0] === rejectedOutcome))
+    state.sessions.set(id, [sequence, stage, value, isFinal ? outcomes.slice(0, 1) : outcomes], atMs);
+  return at + records.length;
+}
+
+const duplicateCall = rejected("KRON_OUTCOME_UNKNOWN", "the call has already been applied");
 
 /**
  * Applies a request's records, or rejects them all if it's a duplicate or fails `checkEnqueues`. Returns the position of its last record.
@@ -283,7 +313,8 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.NODE_RECOVERED:
     case Kind.NODE_REMOVED:
       return applyNode({ state, atMs, applied }, record);
-    // `applyRequest` applies the records that this one covers. A nested request covers none.
+    // `applyRequest` and `applyCall` apply the records that these cover. A nested one covers none.
+    case Kind.CALL_RECORDED:
     case Kind.REQUEST_RECORDED:
       return accepted;
     default:

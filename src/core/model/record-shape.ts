@@ -100,7 +100,7 @@ const failure = [
   "interrupted?: flag",
 ] as const;
 
-const format1Shapes = parseShapes({
+const format1Specs = {
   RUNTIME_STARTED: ["runtimeId: text", "skipped?: count", "process?: text"],
   RUNTIME_STOPPED: [],
   CLOCK_STEPPED: ["deltaMs: delta"],
@@ -227,7 +227,19 @@ const format1Shapes = parseShapes({
   NODE_LOST: ["node: text"],
   NODE_RECOVERED: ["node: text"],
   NODE_REMOVED: ["node: text"],
-});
+} as const;
+
+const format2Specs: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> } = {
+  ...format1Specs,
+  CALL_RECORDED: [
+    "client: text",
+    "sequence: count",
+    "oldestPending: count",
+    "count: count",
+    "stage: mode",
+    "value: text",
+  ],
+};
 
 /** A kind's fields and their validators. The validators are resolved up front, because looking one up costs more than running it. */
 interface Shape {
@@ -238,7 +250,7 @@ interface Shape {
 /** Indexed by record kind. */
 type Shapes = readonly (Shape | undefined)[];
 
-function parseShapes(table: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> }): Shapes {
+function parseShapes(table: Readonly<Record<string, readonly string[]>>): Shapes {
   const parseField = (text: string): Field => {
     const [name = "", type] = text.split(": ") as [string, FieldType];
     return name.endsWith("?") ? [name.slice(0, -1), type, true] : [name, type];
@@ -253,7 +265,7 @@ function parseShapes(table: { readonly [Name in KindName]: FieldSpecs<RecordOf<N
 }
 
 /** The record shapes for each format, starting at format 1. A released table never changes: a new format gets a modified copy. */
-const shapesByFormat: readonly Shapes[] = [format1Shapes];
+const shapesByFormat: readonly Shapes[] = [format1Specs, format2Specs].map(parseShapes);
 
 function shapesOf(format: number): Shapes {
   // Newer formats don't need a table unless they change a record.

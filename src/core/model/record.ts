@@ -14,6 +14,7 @@
  */
 
 import type { QueueDeclaration, QueueLimits } from "../policy/queue.ts";
+import type { CallStage } from "../state/session-table.ts";
 import type { LoggedMark } from "../state/sync-marks.ts";
 import type { LoggedToken } from "../state/tokens.ts";
 import type { Termination } from "./outcome.ts";
@@ -93,6 +94,7 @@ export const Kind = {
   TIMER_DISMISSED: 48,
   TIMER_RUNS_IMPORTED: 49,
   REQUEST_RECORDED: 50,
+  CALL_RECORDED: 51,
   QUEUES_DECLARED: 60,
   QUEUE_PAUSED: 61,
   QUEUE_RESUMED: 62,
@@ -460,9 +462,22 @@ export type WorkerHeartbeat = readonly [kind: typeof Kind.WORKER_HEARTBEAT, work
 export type WorkerLost = readonly [kind: typeof Kind.WORKER_LOST, worker: number];
 /**
  * The next `count` records belong to request `id`. If it's a duplicate, they're rejected with the original result, which makes it safe to
- * retry a request whose response was lost. See also `atomicBatch`.
+ * retry a request whose response was lost. Since format 2, only workers' claims and reports use it. See also `atomicBatch`.
  */
 export type RequestRecorded = readonly [kind: typeof Kind.REQUEST_RECORDED, id: string, count: number];
+/**
+ * The next `count` records belong to a client's call, and are rejected if it has already finished. Otherwise the state retains `value`,
+ * which is JSON. See `session-table.ts`.
+ */
+export type CallRecorded = readonly [
+  kind: typeof Kind.CALL_RECORDED,
+  client: string,
+  sequence: number,
+  oldestPending: number,
+  count: number,
+  stage: CallStage,
+  value: string,
+];
 /** Replaces the logged copy of a tenant's queue declarations, or of the shared ones if `tenant` is empty. */
 export type QueuesDeclared = readonly [
   kind: typeof Kind.QUEUES_DECLARED,
@@ -558,6 +573,7 @@ export type LogRecord =
   | WorkerHeartbeat
   | WorkerLost
   | RequestRecorded
+  | CallRecorded
   | QueuesDeclared
   | QueuePaused
   | QueueResumed

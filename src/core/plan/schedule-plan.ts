@@ -224,11 +224,6 @@ function labelFields({ tags = noTags, group }: TimerRequest): readonly [tags: re
   return group === undefined ? [tags] : [tags, group];
 }
 
-/** Whether resending the call could cause another run. Other calls describe a desired state, and so are idempotent. */
-export function mayRequestRun({ definition, isDeclared, intent }: TimerRequest): boolean {
-  return isOneShot(definition) && isDeclared !== true && intent !== "edit";
-}
-
 /** Returns a cancelled timer's latest due time, or 0 if there's none or the clock has since been set back. */
 function previousDueMs({ state, nowMs }: PlanContext, timerIndex: number | undefined): number {
   const lastMs = timerIndex === undefined ? 0 : state.timers.lastScheduledAtMs.get(timerIndex);

@@ -38,6 +38,8 @@ export function digest(state: State): string {
   if (state.untrustedClock !== undefined) hasher.value(untrustedClockFields(state.untrustedClock));
   const adminLists = adminListsOf(state);
   if (adminLists !== undefined) hasher.value(adminLists);
+  const sessions = state.sessions.lists();
+  if (sessions !== undefined) hasher.value(sessions);
   return hasher.end();
 }
 

@@ -16,6 +16,7 @@ import { type Pause, Pauses } from "./pauses.ts";
 import { QueueTable } from "./queue-table.ts";
 import { Restarts } from "./restarts.ts";
 import { RunTable } from "./run-table.ts";
+import { SessionTable } from "./session-table.ts";
 import type { Spill } from "./spill.ts";
 import { SyncMarks } from "./sync-marks.ts";
 import { TimerTable } from "./timer-table.ts";
@@ -44,6 +45,7 @@ export class State {
   readonly runs = new RunTable();
   readonly workers = new WorkerTable();
   readonly requests = new RequestTable();
+  readonly sessions = new SessionTable();
   readonly queueStarts = new QueueStarts();
   readonly clockHistory = new ClockHistory();
   untrustedClock: UntrustedClock | undefined;
@@ -268,8 +270,8 @@ export class EvictableTimers {
   }
 }
 
-// Request deduplication. A client that gets no response retries with the same request ID and receives the original result. Only recent
-// requests are retained.
+// Deduplication of workers' claims and reports, whose responses depend on which leases are still valid. Only recent requests are
+// retained. Format 1 also used this for the calls that are now in `SessionTable`.
 
 /** A request that has been applied. */
 export interface AppliedRequest {

@@ -34,6 +34,7 @@ import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Engine } from "../engine.ts";
+import type { Receipt } from "../log-writer.ts";
 import type { Growth } from "./back-pressure.ts";
 import { findTimer, isEvicted } from "./find-timer.ts";
 import type { KeyedMutex } from "./keyed-mutex.ts";
@@ -45,6 +46,7 @@ import {
   taskOf,
   withCurrentClock,
 } from "./registration.ts";
+import type { Call } from "./sessions.ts";
 
 /**
  * The result of `schedule`. `queued` means that the call is held in memory until `start()`, or takes effect once its transaction commits.
@@ -79,17 +81,27 @@ export interface PlanResult {
 /** A `ChangePlan` that looks up its own timer. */
 export type TimerPlan = (context: PlanContext) => readonly LogRecord[];
 
+/** What `changeMany` did with a plan: the position of its main record within the batch, its rejection, or null for a no-op. */
+export type ProposedPlan = number | Rejection | null;
+
+/** Returns the receipt for a plan's main record, if its call needs one. */
+type ReceiptFactory = (main: LogRecord) => Receipt | undefined;
+
+/** Returns the receipt for a batch. `proposed` is filled in before the receipt is written. */
+type BatchReceiptFactory = (proposed: readonly ProposedPlan[]) => Receipt | undefined;
+
 /** The arguments of `schedule`. */
-interface ScheduleCall {
+interface ScheduleArguments {
   readonly registration: Registration;
   readonly attach: ((timerIndex: number) => void) | undefined;
+  readonly call: Call | undefined;
 }
 
 /** The arguments of `trigger`. */
-interface TriggerCall {
+interface TriggerArguments {
   readonly id: string;
   readonly payload: EncodedValue | undefined;
-  readonly requestId: string | undefined;
+  readonly call: Call | undefined;
   readonly by: string | undefined;
   readonly traceparent: string | undefined;
   readonly allowed: AllowedTargets | undefined;
@@ -97,7 +109,7 @@ interface TriggerCall {
 
 /** A `schedule` call that's waiting for the timer's lock. A later call can replace it. */
 interface PendingSchedule {
-  call: ScheduleCall;
+  args: ScheduleArguments;
   readonly result: Promise<ScheduleResult>;
   /** What `whenUnlocked` returns for as long as this call is the last in line. */
   readonly unlocked: Promise<unknown> | undefined;
@@ -131,26 +143,48 @@ export class Commands {
    * Creates or updates the timer. `attach` receives the timer's index before any run can start. Waiting calls are coalesced where
    * `mayReplace` allows, because an app may postpone a timer on every request. Rejects with `KRON_ID_TAKEN`.
    */
-  schedule(registration: Registration, attach?: ScheduleCall["attach"]): Promise<ScheduleResult> {
+  schedule(registration: Registration, attach?: ScheduleArguments["attach"], call?: Call): Promise<ScheduleResult> {
     const { id } = registration;
-    const call: ScheduleCall = { registration, attach };
+    const args: ScheduleArguments = { registration, attach, call };
     const pending = this.#pendingSchedules.get(id);
     // Replacing a call that has other changes behind it would overtake them.
     if (
       pending !== undefined &&
       pending.unlocked === this.#locks.whenUnlocked(id) &&
-      mayReplace(registration, pending.call.registration)
+      pending.args.call === undefined &&
+      mayReplace(registration, pending.args.registration)
     ) {
-      pending.call = call;
+      pending.args = args;
       return resultOf(pending, registration);
     }
-    if ((this.#locks.whenUnlocked(id) ?? this.#shiftProvisional()) !== undefined) return this.#enqueueSchedule(call);
+    if ((this.#locks.whenUnlocked(id) ?? this.#shiftProvisional()) !== undefined) return this.#enqueueSchedule(args);
     let isInFlight = false;
     const result = new Promise<ScheduleResult>((resolve, reject) => {
-      isInFlight = this.#schedule(call, resolve, reject);
+      isInFlight = this.#schedule(args, resolve, reject);
     });
     // At startup, most timers are unchanged, so their calls have already settled and need no lock.
     if (isInFlight) this.#locks.hold(id, result);
+    return result;
+  }
+
+  /** Like `schedule`, for a call that may be resent. See `Sessions.run`. */
+  async scheduleOnce(
+    registration: Registration,
+    attach: (timerIndex: number) => void,
+    requestId: unknown,
+  ): Promise<ScheduleResult> {
+    let isResend = true;
+    const result = await this.#engine.sessions.run(requestId, ["schedule", registration.id], (call) => {
+      isResend = false;
+      return this.schedule(registration, attach, call);
+    });
+
+    // Callbacks aren't in the log, so this leader may not have it yet.
+    const timerIndex = isResend ? this.#timers.indexOf(registration.id) : undefined;
+    if (timerIndex !== undefined) {
+      attach(timerIndex);
+      this.#engine.onCallbackRegistered(timerIndex);
+    }
     return result;
   }
 
@@ -161,70 +195,69 @@ export class Commands {
   async scheduleWithLock(
     id: string,
     buildRegistration: (timerIndex: number | undefined) => Registration,
+    call?: Call,
   ): Promise<ScheduleResult> {
     const change = (): Promise<ScheduleResult> =>
       new Promise((resolve, reject) => {
         const registration = buildRegistration(this.#timers.indexOf(id));
-        this.#schedule({ registration, attach: undefined }, resolve, reject);
+        this.#schedule({ registration, attach: undefined, call }, resolve, reject);
       });
     return this.#withLock(id, change);
   }
 
-  async #enqueueSchedule(call: ScheduleCall): Promise<ScheduleResult> {
-    const { id } = call.registration;
+  async #enqueueSchedule(args: ScheduleArguments): Promise<ScheduleResult> {
+    const { id } = args.registration;
     const result = this.#withLock(id, () => {
       if (this.#pendingSchedules.get(id) === pending) this.#pendingSchedules.delete(id);
       return new Promise<ScheduleResult>((resolve, reject) => {
-        this.#schedule(pending.call, resolve, reject);
+        this.#schedule(pending.args, resolve, reject);
       });
     });
-    const pending: PendingSchedule = { call, result, unlocked: this.#locks.whenUnlocked(id) };
+    const pending: PendingSchedule = { args, result, unlocked: this.#locks.whenUnlocked(id) };
     this.#pendingSchedules.set(id, pending);
-    return resultOf(pending, call.registration);
+    return resultOf(pending, args.registration);
   }
 
   /** Returns whether the call is still in flight, as opposed to already settled. `tries` counts the conflicts so far. */
   #schedule(
-    call: ScheduleCall,
+    args: ScheduleArguments,
     resolve: (result: ScheduleResult) => void,
     reject: (error: KronError | undefined) => void,
     tries = 0,
   ): boolean {
-    const restoring = this.#engine.finishedTimers.restore(call.registration.id);
-    if (restoring === undefined) return this.#scheduleNow(call, resolve, reject, tries);
+    const restoring = this.#engine.finishedTimers.restore(args.registration.id);
+    if (restoring === undefined) return this.#scheduleNow(args, resolve, reject, tries);
     const next = (isRestored: boolean): boolean =>
-      isRestored ? this.#schedule(call, resolve, reject, tries) : this.#scheduleNow(call, resolve, reject, tries);
+      isRestored ? this.#schedule(args, resolve, reject, tries) : this.#scheduleNow(args, resolve, reject, tries);
     restoring.then(next).catch(reject);
     return true;
   }
 
   /** Like `#schedule`, for a timer that doesn't need to be restored from the history. */
   #scheduleNow(
-    call: ScheduleCall,
+    args: ScheduleArguments,
     resolve: (result: ScheduleResult) => void,
     reject: (error: KronError | undefined) => void,
     tries: number,
   ): boolean {
-    const registration = withCurrentClock(call.registration, this.#engine.clock);
+    const registration = withCurrentClock(args.registration, this.#engine.clock);
     const { id, intent } = registration;
-    const attach = (index: number): void => call.attach?.(index);
+    const attach = (index: number): void => args.attach?.(index);
     const { data, taskDefaults, logWriter } = this.#engine;
     const timerIndex = this.#timers.indexOf(id);
     const isNew = timerIndex === undefined || (intent === undefined && data.isIdFree(timerIndex));
-    const requestId = dedupeKeyOf(registration);
-    const isDuplicate = requestId !== undefined && data.requests.get(requestId) !== undefined;
     const filled = taskDefaults.fill(this.#markScheduled(registration, timerIndex), tenantOf(id));
     // Refer to a shared definition by number, which is shorter.
     const definition = data.definitions.numberOf(filled.key) || encodeDefinition(filled.definition);
     let plan: SchedulePlan | undefined;
     try {
-      if (!isDuplicate && intent !== undefined) findTimer(data, id);
+      if (intent !== undefined) findTimer(data, id);
       const takenError =
-        isNew || isDuplicate || intent === "edit"
+        isNew || intent === "edit"
           ? undefined
           : checkIdConflict(data.definitionOf(timerIndex), registration, "schedule");
       if (takenError !== undefined) throw takenError;
-      plan = isDuplicate ? undefined : planSchedule(this.#planContext(), registration, definition);
+      plan = planSchedule(this.#planContext(), registration, definition);
     } catch (error) {
       // This may be a retry from the log's callback, which must not throw.
       if (!isKronError(error)) throw error;
@@ -233,7 +266,6 @@ export class Commands {
     }
     const declaredTime = declaredTimeOf(registration);
     if (plan === undefined) {
-      // For a duplicate request, the timer may be gone by now.
       if (timerIndex !== undefined) {
         attach(timerIndex);
         this.#engine.onCallbackRegistered(timerIndex);
@@ -260,6 +292,7 @@ export class Commands {
       return false;
     }
     const { correction, missed, change, late } = plan;
+    const result: ScheduleResult = { timerId: id, action: change[0] === Kind.TIMER_CREATED ? "created" : "updated" };
     this.#warnIfExhausted(registration, nextAtMsOf(change));
     if (!isNew)
       this.#engine.scheduler.timeline.beginChange(timerIndex, data.isJob(timerIndex) && nextAtMsOf(change) !== -1);
@@ -276,11 +309,11 @@ export class Commands {
         if (this.#timers.liveRuns.get(outcome.timerIndex) > 0) this.#engine.onCallbackRegistered(outcome.timerIndex);
         // A pause requested right after this call must take effect before the first run.
         if (this.#locks.hasWaiters(id)) this.#holdBack(id, outcome.timerIndex);
-        resolve({ timerId: id, action: change[0] === Kind.TIMER_CREATED ? "created" : "updated" });
+        resolve(result);
       } else if (outcome.kind === "rejected" && outcome.code === "KRON_TIMERS_FULL") {
         reject(rejectionError(id, outcome));
       } else {
-        this.#schedule(call, resolve, reject, tries + 1);
+        this.#schedule(args, resolve, reject, tries + 1);
       }
     };
     const startsPaused = change[0] === Kind.TIMER_CREATED && registration.imported?.isPaused === true;
@@ -298,7 +331,7 @@ export class Commands {
       if (correction !== undefined) logWriter.propose(correction);
       // Record occurrences that are already due before their schedule changes. If more fall due in the meantime, the change is retried.
       if (missed !== undefined) logWriter.propose(missed);
-      logWriter.inSameEntry(requestId, propose);
+      logWriter.inSameEntry(args.call?.receipt(result), propose);
     });
     return true;
   }
@@ -323,43 +356,44 @@ export class Commands {
     );
   }
 
-  pause(id: string, requestId?: string): Promise<ChangeResult> {
-    return this.change(id, planPause, requestId);
+  pause(id: string, call?: Call): Promise<ChangeResult> {
+    return this.change(id, planPause, call);
   }
 
   /** A recurring timer's occurrences during the pause are recorded as missed or, with `catchUp`, left to the misfire policy. */
-  resume(id: string, catchUp = false, requestId?: string): Promise<ChangeResult> {
-    return this.change(id, planResume(catchUp), requestId);
+  resume(id: string, catchUp = false, call?: Call): Promise<ChangeResult> {
+    return this.change(id, planResume(catchUp), call);
   }
 
   /** Cancels a timer or job, along with its runs. A running attempt may finish unless `abort` is true. */
-  cancel(id: string, abort: boolean, requestId?: string): Promise<ChangeResult> {
-    return this.change(id, planCancel(abort), requestId);
+  cancel(id: string, abort: boolean, call?: Call): Promise<ChangeResult> {
+    return this.change(id, planCancel(abort), call);
   }
 
   /** Makes a job's pending run due now. */
-  promote(id: string, requestId?: string): Promise<ChangeResult> {
-    return this.change(id, planPromote, requestId);
+  promote(id: string, call?: Call): Promise<ChangeResult> {
+    return this.change(id, planPromote, call);
   }
 
   /** Deletes a timer or job that isn't running, and frees its ID. */
-  async remove(id: string, requestId?: string): Promise<ChangeResult> {
+  async remove(id: string, call?: Call): Promise<ChangeResult> {
     const { data, logWriter } = this.#engine;
+    const receipt = call?.receipt({ timerId: id, changed: true });
     return this.#withLock(id, async () => {
       // Its history has been pruned, so it couldn't be restored, and only the tombstone is left.
-      if (isEvicted(data, id)) await logWriter.submit([Kind.TIMER_REMOVED, id], undefined, requestId);
-      else await this.#change(id, planRemove, requestId);
+      if (isEvicted(data, id)) await logWriter.submit([Kind.TIMER_REMOVED, id], undefined, receipt);
+      else await this.#change(id, planRemove, () => receipt);
       return { timerId: id, changed: true };
     });
   }
 
   /**
    * Changes a timer by proposing the records from `plan`, once earlier changes have completed. No occurrence starts in the meantime, and
-   * if the change loses a race, `plan` is called again. Clients retry requests that get no response, so pass on their `requestId`. Rejects
-   * with `KRON_TIMER_NOT_FOUND`, or with whatever `plan` throws.
+   * if the change loses a race, `plan` is called again. Rejects with `KRON_TIMER_NOT_FOUND`, or with whatever `plan` throws.
    */
-  async change(id: string, plan: ChangePlan, requestId: string | undefined): Promise<ChangeResult> {
-    const { changed } = await this.#withLock(id, () => this.#change(id, plan, requestId));
+  async change(id: string, plan: ChangePlan, call: Call | undefined): Promise<ChangeResult> {
+    const receipt = call?.receipt({ timerId: id, changed: true });
+    const { changed } = await this.#withLock(id, () => this.#change(id, plan, () => receipt));
     return { timerId: id, changed };
   }
 
@@ -367,31 +401,25 @@ export class Commands {
   changeWithAsyncPlan(
     id: string,
     createPlan: () => Promise<ChangePlan>,
-    requestId: string | undefined,
+    receiptOf: ReceiptFactory,
   ): Promise<PlanResult> {
     return this.#engine.finishedTimers.withPinned(new Set([id]), () =>
-      this.#withLock(
-        id,
-        async () => this.#originalResult(requestId) ?? this.#change(id, await createPlan(), requestId),
-      ),
+      this.#withLock(id, async () => this.#change(id, await createPlan(), receiptOf)),
     );
   }
 
-  #originalResult(requestId: string | undefined): PlanResult | undefined {
-    const original = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId);
-    return original && { changed: true, run: original.runs[0] };
-  }
-
-  async #change(id: string, plan: ChangePlan, requestId: string | undefined): Promise<PlanResult> {
+  async #change(id: string, plan: ChangePlan, receiptOf: ReceiptFactory): Promise<PlanResult> {
     const { data, finishedTimers } = this.#engine;
     for (let tries = 0; ; tries++) {
-      const original = this.#originalResult(requestId);
-      if (original !== undefined) return original;
       const timerIndex = findTimer(data, id);
       const records = plan(this.#planContext(), timerIndex);
       if (records.length === 0) return { changed: false };
       this.#engine.requireWritable();
-      const settled = this.#propose(records, this.#engine.backPressure.reserve(records), requestId);
+      const settled = this.#propose(
+        records,
+        this.#engine.backPressure.reserve(records),
+        receiptOf(records.at(-1) as LogRecord),
+      );
       // Without this, a timer with a backlog would always start its next occurrence first.
       this.#engine.scheduler.timeline.beginChange(timerIndex);
       const outcome = await settled.finally(() => {
@@ -407,47 +435,42 @@ export class Commands {
 
   /**
    * Gives a recurring timer an extra run now, subject to its overlap policy. A finished job gets a new run, and an unfinished one is
-   * promoted. Repeating a `requestId` returns the same run.
+   * promoted.
    */
   async trigger(
     id: string,
     payload: EncodedValue | undefined,
-    requestId?: string,
+    call?: Call,
     by?: string,
     traceparent?: string,
     allowed?: AllowedTargets,
   ): Promise<TriggerResult> {
-    const originalRun = requestId === undefined ? undefined : this.#engine.data.requests.get(requestId)?.runs[0];
-    if (originalRun !== undefined) return this.#triggerResult(id, originalRun);
-    const call: TriggerCall = { id, payload, requestId, by, traceparent, allowed };
+    const args: TriggerArguments = { id, payload, call, by, traceparent, allowed };
     const { data } = this.#engine;
     const timerIndex = this.#timers.indexOf(id);
     const isRecurring = timerIndex !== undefined && !data.isJob(timerIndex);
-    if (isRecurring && this.#locks.whenUnlocked(id) === undefined) return this.#triggerRecurring(call);
+    if (isRecurring && this.#locks.whenUnlocked(id) === undefined) return this.#triggerRecurring(args);
     // A recurring timer's trigger releases the lock as soon as it's proposed, so that a burst of them shares a log entry.
     const { result } = await this.#withLock<{ result: TriggerResult | Promise<TriggerResult> }>(id, async () => ({
-      result: data.isJob(findTimer(data, id)) ? await this.#triggerJob(call) : this.#triggerRecurring(call),
+      result: data.isJob(findTimer(data, id)) ? await this.#triggerJob(args) : this.#triggerRecurring(args),
     }));
     return result;
   }
 
   /** Returns the index of the timer to trigger. Throws if it doesn't exist, the log isn't writable, or the caller can't pass a payload. */
-  #findTimerToTrigger({ id, payload, allowed }: TriggerCall): number {
+  #findTimerToTrigger({ id, payload, allowed }: TriggerArguments): number {
     const timerIndex = findTimer(this.#engine.data, id);
     this.#engine.requireWritable();
     if (payload !== undefined) checkMayPassPayload(this.#engine.data.definitionOf(timerIndex), allowed);
     return timerIndex;
   }
 
-  async #triggerRecurring(call: TriggerCall): Promise<TriggerResult> {
-    const { id, payload, requestId, by, traceparent } = call;
+  async #triggerRecurring(args: TriggerArguments): Promise<TriggerResult> {
+    const { id, payload, call, by, traceparent } = args;
     for (let tries = 0; ; tries++) {
-      // The original may have committed while a resend was waiting, and the overlap policy must not be applied against it.
-      const originalRun = this.#originalResult(requestId)?.run;
-      if (originalRun !== undefined) return this.#triggerResult(id, originalRun);
-      const timerIndex = this.#findTimerToTrigger(call);
+      const timerIndex = this.#findTimerToTrigger(args);
       // It may have become a job while the last try was in flight.
-      if (this.#engine.data.isJob(timerIndex)) return this.#withLock(id, () => this.#triggerJob(call));
+      if (this.#engine.data.isJob(timerIndex)) return this.#withLock(id, () => this.#triggerJob(args));
       this.#checkCanTrigger(id, timerIndex);
       const worker = this.#engine.scheduler.starter.pickExecutorForNewRun(timerIndex)?.worker;
       const startsNow = worker !== undefined;
@@ -457,26 +480,28 @@ export class Commands {
       if (startsNow) this.#engine.scheduler.starter.reserveSlot(record, timerIndex, worker);
       else if (this.#engine.data.definitionOf(timerIndex).overlap === "replace")
         this.#engine.scheduler.occurrences.replaceRuns(timerIndex);
-      const outcome = await this.#propose([record], growth, requestId);
-      if (outcome.kind === "rejected" && outcome.originalRuns?.[0] !== undefined) {
-        return this.#triggerResult(id, outcome.originalRuns[0]);
-      }
-      if (outcome.kind === "run") {
-        return { timerId: id, runId: formatRunId(outcome.id), state: startsNow ? "running" : "waiting" };
-      }
+      const result: TriggerResult = { timerId: id, runId: "", state: startsNow ? "running" : "waiting" };
+      const outcome = await this.#propose([record], growth, call?.receipt(result));
+      if (outcome.kind === "run") return { ...result, runId: formatRunId(outcome.id) };
       // Another run started in the meantime, but this one can still be queued.
       const canRetry = outcome.kind === "rejected" && outcome.code === "KRON_CONFLICT" && tries < maxConflictRetries;
       if (!canRetry) throw rejectionError(id, outcome);
     }
   }
 
-  async #triggerJob(call: TriggerCall): Promise<TriggerResult> {
-    const { id, payload, requestId, by, traceparent } = call;
+  async #triggerJob(args: TriggerArguments): Promise<TriggerResult> {
+    const { id, payload, call, by, traceparent } = args;
     const { data } = this.#engine;
-    this.#findTimerToTrigger(call);
+    this.#findTimerToTrigger(args);
     const plan = this.planTrigger(payload, by, traceparent);
     let liveRun: number | undefined;
     let wasFinished = false;
+    const describe = (changed: boolean, run = liveRun ?? 0): TriggerResult => {
+      const state = data.runs.get(run)?.state === "running" ? "running" : "waiting";
+      const result = { timerId: id, runId: formatRunId(run), state } as const;
+      return wasFinished ? result : { ...result, action: changed ? "promoted" : "unchanged" };
+    };
+
     const { changed, run } = await this.#change(
       id,
       (context, timerIndex) => {
@@ -484,17 +509,9 @@ export class Commands {
         wasFinished = data.evictable.has(timerIndex);
         return plan(context, timerIndex);
       },
-      requestId,
+      () => call?.receipt(describe(true)),
     );
-    // A repeated request that only promoted the job has no run of its own.
-    const result = this.#triggerResult(id, run ?? liveRun ?? data.runs.ofTimer(findTimer(data, id))[0]?.id ?? 0);
-    return wasFinished ? result : { ...result, action: changed ? "promoted" : "unchanged" };
-  }
-
-  /** Describes a run that may have started or finished since it was triggered. */
-  #triggerResult(timerId: string, run: number): TriggerResult {
-    const state = (this.#engine.data.runs.get(run)?.state ?? "running") === "running" ? "running" : "waiting";
-    return { timerId, runId: formatRunId(run), state };
+    return describe(changed, run);
   }
 
   #checkCanTrigger(id: string, timerIndex: number): void {
@@ -520,19 +537,19 @@ export class Commands {
   }
 
   /** Proposes a `ChangePlan`'s records, and resolves to the outcome of its main change. Releases `growth` once it settles. */
-  async #propose(records: readonly LogRecord[], growth: Growth, requestId?: string): Promise<Outcome> {
+  async #propose(records: readonly LogRecord[], growth: Growth, receipt?: Receipt): Promise<Outcome> {
     const { logWriter, backPressure } = this.#engine;
     const main = records.at(-1) as LogRecord;
     const isRemoval = main[0] === Kind.TIMER_CANCELLED && main[2] === CancelMode.UNLESS_RUNNING;
     const settled = logWriter.inSameEntry(undefined, () => {
       for (const record of records.slice(0, -1)) logWriter.propose(record, ignoreOutcome);
-      return logWriter.submit(main, 64 + payloadBytesOf(main), isRemoval ? undefined : requestId);
+      return logWriter.submit(main, 64 + payloadBytesOf(main), isRemoval ? undefined : receipt);
     });
     const outcome = await settled.finally(() => backPressure.release(growth));
     if (outcome.kind !== "timer" || !isRemoval) return outcome;
-    // The second step of `planRemove`. It carries the request ID, so that a resend after a crash between the steps completes the removal.
+    // The second step of `planRemove`. It carries the receipt, so that a resend after a crash between the steps completes the removal.
     const id = this.#timers.idOf(outcome.timerIndex);
-    if (id !== undefined) await logWriter.submit([Kind.TIMER_REMOVED, id], undefined, requestId);
+    if (id !== undefined) await logWriter.submit([Kind.TIMER_REMOVED, id], undefined, receipt);
     return outcome;
   }
 
@@ -540,14 +557,20 @@ export class Commands {
    * Changes many timers in one log entry, once their earlier changes have completed. `plans` is keyed by timer ID. If a plan throws a
    * `KronError`, its timer is left unchanged. Resolves to the outcomes in the same order, with undefined for each no-op.
    */
-  async changeMany(plans: ReadonlyMap<string, TimerPlan>, requestId?: string): Promise<(Outcome | undefined)[]> {
+  async changeMany(
+    plans: ReadonlyMap<string, TimerPlan>,
+    receiptOf?: BatchReceiptFactory,
+  ): Promise<(Outcome | undefined)[]> {
     const ids = [...plans.keys()];
-    const result = Promise.all(ids.map((id) => this.#locks.waitFor(id))).then(() => this.#changeMany(plans, requestId));
+    const result = Promise.all(ids.map((id) => this.#locks.waitFor(id))).then(() => this.#changeMany(plans, receiptOf));
     for (const id of ids) this.#locks.hold(id, result);
     return result;
   }
 
-  async #changeMany(plans: ReadonlyMap<string, TimerPlan>, requestId?: string): Promise<(Outcome | undefined)[]> {
+  async #changeMany(
+    plans: ReadonlyMap<string, TimerPlan>,
+    receiptOf?: BatchReceiptFactory,
+  ): Promise<(Outcome | undefined)[]> {
     const { logWriter, scheduler } = this.#engine;
     this.#engine.requireWritable();
     const timerIndexes = [...plans.keys()].flatMap((id) => this.#timers.indexOf(id) ?? []);
@@ -558,8 +581,14 @@ export class Commands {
       await Promise.all([this.#shiftProvisional(), logWriter.caughtUp()]);
       this.#engine.requireWritable();
       const outcomes: (Promise<Outcome> | Outcome | undefined)[] = [];
-      logWriter.writeSeparately(requestId, (nowMs) => {
-        for (const plan of plans.values()) outcomes.push(this.#proposePlan(plan, nowMs));
+      const proposed: ProposedPlan[] = [];
+      logWriter.writeSeparately(receiptOf?.(proposed), (nowMs) => {
+        const start = logWriter.batchSize;
+        for (const plan of plans.values()) {
+          const outcome = this.#proposePlan(plan, nowMs);
+          outcomes.push(outcome);
+          proposed.push(outcome instanceof Promise ? logWriter.batchSize - 1 - start : (outcome ?? null));
+        }
       });
       return await Promise.all(outcomes);
     } finally {
@@ -568,7 +597,7 @@ export class Commands {
     }
   }
 
-  #proposePlan(plan: TimerPlan, nowMs: number): Promise<Outcome> | Outcome | undefined {
+  #proposePlan(plan: TimerPlan, nowMs: number): Promise<Outcome> | Rejection | undefined {
     const { data, scheduler } = this.#engine;
     const records = this.tryPlan(plan, nowMs);
     if ("kind" in records) return records;
@@ -677,24 +706,19 @@ function triggerRecord(
   return worker ? [...record, worker] : record;
 }
 
-/** Returns the request's deduplication key, or undefined if it has no ID. The key includes the timer ID, and so the tenant. */
-function dedupeKeyOf({ id, requestId }: Registration): string | undefined {
-  return requestId === undefined ? undefined : `schedule ${id}\n${requestId}`;
-}
-
 /**
  * Whether a later call makes an earlier one redundant. Declarations always execute, in order. An outbox row or a call for a different task
  * might be rejected, so it can't replace anything.
  */
 function mayReplace(later: Registration, earlier: Registration): boolean {
   if (later.isOutboxRow === true || later.isDeclared === true || earlier.isDeclared === true) return false;
-  return earlier.requestId === undefined && taskOf(later.definition) === taskOf(earlier.definition);
+  return taskOf(later.definition) === taskOf(earlier.definition);
 }
 
 /** Returns the result for the call that passed `registration`. */
 async function resultOf(pending: PendingSchedule, registration: Registration): Promise<ScheduleResult> {
   const result = await pending.result;
-  return pending.call.registration === registration ? result : { timerId: registration.id, action: "replaced" };
+  return pending.args.registration === registration ? result : { timerId: registration.id, action: "replaced" };
 }
 
 function payloadInUseError({ id, definition: { target } }: Registration): KronError {

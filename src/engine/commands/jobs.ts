@@ -18,7 +18,7 @@ import { planSchedule } from "../../core/plan/schedule-plan.ts";
 import { assert } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { Engine } from "../engine.ts";
-import type { Settle } from "../log-writer.ts";
+import type { Receipt, Settle } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 import type { ScheduleResult } from "./commands.ts";
 import {
@@ -29,6 +29,7 @@ import {
   type Registration,
   rejectTakenIds,
 } from "./registration.ts";
+import type { Call } from "./sessions.ts";
 
 /** The limit on a batch's payloads, IDs, tags, and groups. It's half of a log entry, which leaves room for the rest of each record. */
 const maxBatchBytes = 8 * 1024 * 1024;
@@ -69,16 +70,6 @@ export function parseJobRegistration(
     intent,
     omitsMisfire,
   };
-}
-
-/** Makes a batch safe to resend. Its job IDs aren't enough, because cancelling frees an ID, and coalescing can add another run. */
-export function withBatchRequestId(
-  jobs: readonly Registration[],
-  createId: () => string | undefined,
-): readonly Registration[] {
-  const [first] = jobs;
-  if (first === undefined || first.requestId !== undefined) return jobs;
-  return jobs.with(0, { ...first, requestId: createId() });
 }
 
 const maxCachedDefinitions = 1_000;
@@ -124,15 +115,23 @@ export class Jobs {
     this.#engine = engine;
   }
 
+  /** Like `enqueue`, for a call that may be resent. A resend has the same IDs, so only the actions are retained. See `Sessions.run`. */
+  async enqueueOnce(jobs: readonly Registration[], areIdsNew: boolean, requestId: unknown): Promise<ScheduleResult[]> {
+    const packed = await this.#engine.sessions.run(requestId, ["enqueue", jobs[0]?.id], (call) =>
+      this.enqueue(jobs, areIdsNew, call.map(packActions)).then(packActions),
+    );
+    return jobs.map(({ id }, at) => ({ timerId: id, action: actions[packed[at] as number] ?? "unchanged" }));
+  }
+
   /**
    * Creates jobs in a single log entry, and resolves once they're durable. A job whose ID already exists is reported as `unchanged`,
-   * or as `updated` if it coalesces. The first job's `requestId` deduplicates the whole batch. Rejects with `KRON_ID_TAKEN`,
+   * or as `updated` if it coalesces. Rejects with `KRON_ID_TAKEN`,
    * `KRON_QUEUE_FULL`, or `KRON_PAYLOAD_INVALID` if the batch is too large. See `Runtime.enqueue` for `areIdsNew`.
    */
-  enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<ScheduleResult[]> {
+  enqueue(jobs: readonly Registration[], areIdsNew = false, call?: Call): Promise<ScheduleResult[]> {
     const { data, locks } = this.#engine;
     const enqueue = (): Promise<ScheduleResult[]> =>
-      new Promise((resolve, reject) => this.#enqueue(jobs, areIdsNew, resolve, reject));
+      new Promise((resolve, reject) => this.#enqueue(jobs, areIdsNew, call, resolve, reject));
     if (areIdsNew) return enqueue();
     // Without the lock, an `update` could write back the payload that this call replaces, or a pending `cancel` could swallow the call.
     const mayChangeTimer = ({ id, intent }: Registration): boolean =>
@@ -149,6 +148,7 @@ export class Jobs {
   #enqueue(
     jobs: readonly Registration[],
     areIdsNew: boolean,
+    call: Call | undefined,
     resolve: (results: ScheduleResult[]) => void,
     reject: (error: unknown) => void,
   ): void {
@@ -160,11 +160,10 @@ export class Jobs {
         { hint: "Split the batch across several calls. Each call is atomic on its own" },
       );
     }
-    const { data } = this.#engine;
     this.#engine.requireWritable();
     const tryAgain = (): void => {
       try {
-        this.#enqueue(jobs, areIdsNew, resolve, reject);
+        this.#enqueue(jobs, areIdsNew, call, resolve, reject);
       } catch (error) {
         reject(error);
       }
@@ -172,12 +171,6 @@ export class Jobs {
     const restoring = areIdsNew ? undefined : this.#restoreReused(jobs);
     if (restoring !== undefined) {
       restoring.then(tryAgain, reject);
-      return;
-    }
-    const [first] = jobs;
-    const requestId = first?.requestId === undefined ? undefined : `enqueue ${first.id}\n${first.requestId}`;
-    if (requestId !== undefined && data.requests.get(requestId) !== undefined) {
-      resolve(jobs.map(({ id }) => ({ timerId: id, action: "unchanged" })));
       return;
     }
     rejectTakenIds(jobs, (id) => this.#definitionOf(id));
@@ -196,7 +189,7 @@ export class Jobs {
     const batch = [...planned.values()];
     const growth = this.#engine.backPressure.reserve(batch.map(({ record }) => record));
     this.#engine.pendingEnqueues += 1;
-    this.#propose(batch, requestId, (outcome, error) => {
+    this.#propose(batch, call?.receipt(results), (outcome, error) => {
       this.#engine.backPressure.release(growth);
       this.#engine.pendingEnqueues -= 1;
       if (outcome === undefined) reject(error);
@@ -286,11 +279,11 @@ export class Jobs {
   }
 
   /** The batch is created or rejected as a whole, so `settle` is only attached to the first job. */
-  #propose(jobs: readonly PlannedJob[], requestId: string | undefined, settle: Settle): void {
+  #propose(jobs: readonly PlannedJob[], receipt: Receipt | undefined, settle: Settle): void {
     const { logWriter, scheduler } = this.#engine;
     // If the jobs differ in task, priority, or group, the first ones may not be the ones that should start first.
     const isInOrder = jobs.every((job) => isInSameLane(job, jobs[0] ?? job));
-    logWriter.inSameEntry(requestId ?? (jobs.length > 1 ? atomicBatch : undefined), () => {
+    logWriter.inSameEntry(receipt ?? (jobs.length > 1 ? atomicBatch : undefined), () => {
       for (const [index, { record, definition, nowMs, estimatedBytes }] of jobs.entries()) {
         logWriter.propose(record, index === 0 ? settle : undefined, estimatedBytes);
         if (record[0] === Kind.TIMER_CREATED) scheduler.starter.onJobCreated(definition, record, nowMs, isInOrder);
@@ -333,4 +326,10 @@ function isInSameLane(a: PlannedJob, b: PlannedJob): boolean {
   if (a.record[0] !== Kind.TIMER_CREATED || b.record[0] !== Kind.TIMER_CREATED) return false;
   const [{ 7: group }, { 7: otherGroup }] = [a.record, b.record];
   return a.definition === b.definition && group === otherGroup;
+}
+
+const actions: readonly ScheduleResult["action"][] = ["created", "updated", "unchanged"];
+
+function packActions(results: readonly ScheduleResult[]): number[] {
+  return results.map(({ action }) => actions.indexOf(action));
 }

@@ -19,8 +19,6 @@ import type { Recurrences } from "../scheduling/recurrences.ts";
 
 /** A parsed and validated `schedule` call. */
 export interface Registration extends TimerRequest {
-  /** Deduplicates a call that may be resent because its response was lost. */
-  readonly requestId?: string | undefined;
   /** Whether this came from an outbox row, which may only change jobs. See `checkOutboxRowChange`. */
   readonly isOutboxRow?: boolean | undefined;
   /** Whether an `enqueue` left out `misfire`. The definition only records that for the options that a task can provide. */

@@ -14,6 +14,7 @@ import { didYouMeanRun } from "../../primitives/suggest.ts";
 import type { Engine } from "../engine.ts";
 import type { Commands } from "./commands.ts";
 import { findTimer } from "./find-timer.ts";
+import type { Call } from "./sessions.ts";
 
 /** One `retry` skips the backoff of at most this many runs, so that its records fit in a log entry. */
 const maxAdvancedRuns = 10_000;
@@ -79,11 +80,16 @@ export class RunCommands {
   }
 
   /** Cancels a run. A running attempt is aborted, and the run finishes when it stops. */
-  async cancel(runId: string): Promise<RunCancelResult> {
+  async cancel(runId: string, call?: Call): Promise<RunCancelResult> {
     const run = this.find(runId);
     const timerId = this.#engine.data.timers.idOf(run.timerIndex) ?? "";
     this.#engine.requireWritable();
-    const outcome = await this.#engine.logWriter.submit([Kind.RUN_CANCEL_REQUESTED, run.id, "requested", 1]);
+    const receipt = call?.receipt({ timerId, runId, state: run.state === "running" ? "stopping" : "cancelled" });
+    const outcome = await this.#engine.logWriter.submit(
+      [Kind.RUN_CANCEL_REQUESTED, run.id, "requested", 1],
+      undefined,
+      receipt,
+    );
     if (outcome.kind === "rejected")
       throw new KronError(outcome.code, `Cannot cancel run "${runId}": ${outcome.reason}`);
     return { timerId, runId, state: run.finishedBy?.[0] === Kind.RUN_CANCEL_REQUESTED ? "cancelled" : "stopping" };
@@ -91,16 +97,20 @@ export class RunCommands {
 
   /**
    * Skips the backoff of the timer's retrying runs or, if it has none, reopens its last run. Throws `KRON_TIMER_STATE` if there's nothing
-   * to retry. Idempotent for a given `requestId`.
+   * to retry.
    */
-  async retry(timerId: string, requestId?: string, by?: string): Promise<RetryResult> {
+  async retry(timerId: string, call?: Call, by?: string): Promise<RetryResult> {
     const { data } = this.#engine;
+    let isNewRun = false;
     const { run = 0 } = await this.#commands.changeWithAsyncPlan(
       timerId,
       () => this.planRetry(findTimer(data, timerId), by),
-      requestId,
+      ([kind]) => {
+        isNewRun = kind === Kind.RUN_REOPENED;
+        return call?.receipt(this.#retryResult(timerId, 0, isNewRun));
+      },
     );
-    return this.#retryResult(timerId, run, requestId);
+    return this.#retryResult(timerId, run, isNewRun);
   }
 
   /** Returns the plan for `retry`. The history is read up front, so that the plan itself is synchronous. */
@@ -158,32 +168,22 @@ export class RunCommands {
   }
 
   /** Makes a run's next attempt due now. Throws `KRON_TIMER_STATE` unless the run is waiting to retry. */
-  async retryRun(runId: string, requestId?: string): Promise<RetryResult> {
+  async retryRun(runId: string, call?: Call): Promise<RetryResult> {
     const { data, logWriter } = this.#engine;
-    const timerIdOf = (run: Run | undefined): string => (run && data.timers.idOf(run.timerIndex)) ?? "";
-    const [original] = (requestId === undefined ? undefined : data.requests.get(requestId)?.runs) ?? [];
-    if (original !== undefined) return this.#retryResult(timerIdOf(data.runs.get(original)), original, requestId);
     const run = this.find(runId);
-    const timerId = timerIdOf(run);
+    const timerId = data.timers.idOf(run.timerIndex) ?? "";
     const notRetrying = new KronError("KRON_TIMER_STATE", `Run "${runId}" isn't waiting for a retry`);
     if (!isBackingOff(run)) throw notRetrying;
     this.#engine.requireWritable();
-    const outcome = await logWriter.submit([Kind.RUN_RETRY_ADVANCED, run.id], undefined, requestId);
-    if (outcome.kind === "rejected" && outcome.originalRuns === undefined) throw notRetrying;
-    return this.#retryResult(timerId, run.id, requestId);
+
+    const result = this.#retryResult(timerId, run.id, false);
+    const outcome = await logWriter.submit([Kind.RUN_RETRY_ADVANCED, run.id], undefined, call?.receipt(result));
+    if (outcome.kind === "rejected") throw notRetrying;
+    return result;
   }
 
-  #retryResult(timerId: string, id: number, requestId: string | undefined): RetryResult {
-    const { runs, requests } = this.#engine.data;
-    const run = runs.get(id);
-    // A request stores a token of 0 for a run that it created without starting.
-    const token = requestId === undefined ? undefined : requests.get(requestId)?.runs[1];
-    const isNewRun = token === undefined ? run?.failures === null : token === 0;
-    return {
-      timerId,
-      runId: formatRunId(id),
-      state: (run?.state ?? "running") === "running" ? "running" : "waiting",
-      isNewRun,
-    };
+  #retryResult(timerId: string, id: number, isNewRun: boolean): RetryResult {
+    const state = this.#engine.data.runs.get(id)?.state === "running" ? "running" : "waiting";
+    return { timerId, runId: formatRunId(id), state, isNewRun };
   }
 }

@@ -410,6 +410,7 @@ type WithoutEvent =
       | "TIMER_OPTIONS_INHERITED"
       | "IDS_DROPPED"
       | "REQUEST_RECORDED"
+      | "CALL_RECORDED"
       | "RULES_DECLARED"
       | "DEADLINES_PASSED"
     >;

@@ -25,7 +25,7 @@ import {
   untrustedClockHint,
 } from "../../core/state/clock-history.ts";
 import type { Clock, Logger } from "../../ports.ts";
-import type { LogWriter } from "../log-writer.ts";
+import type { LogWriter, Receipt } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import { rewindRecords } from "./clock-correction.ts";
@@ -160,11 +160,11 @@ export class ClockMonitor {
   }
 
   /** Accepts the clock at an operator's request. Resolves once timers have been moved back, or with false if it was already trusted. */
-  async trust(): Promise<boolean> {
+  async trust(receipt?: Receipt): Promise<boolean> {
     this.#observe();
     if (this.#untilMs === undefined && this.isInSync) return false;
     this.#setUntil(undefined);
-    await this.#logWriter.submit([Kind.CLOCK_STEPPED, 0]);
+    await this.#logWriter.submit([Kind.CLOCK_STEPPED, 0], undefined, receipt);
     await this.#logWriter.caughtUp();
     return true;
   }

@@ -8,6 +8,7 @@ import type { HandlerName } from "../../api/handlers/handlers.ts";
 import { maxIdsPerRequest, packRegistration } from "../../api/workers/app-requests.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import { maxFormat } from "../../core/model/format.ts";
+import type { RequestIdSource } from "../../core/model/request-id.ts";
 import { formatProcess } from "../../core/model/run-details.ts";
 import { isPlainObject } from "../../core/options/option-parser.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
@@ -122,7 +123,11 @@ export class AppConnection implements AppCalls {
     }
   }
 
-  async schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+  async schedule(
+    registration: Registration,
+    callback: Callback | undefined,
+    requestId?: RequestIdSource,
+  ): Promise<ScheduleResult> {
     const { callbacks } = this.#options.handlers;
     const { id } = registration;
     const previous = callbacks.get(id);
@@ -130,7 +135,8 @@ export class AppConnection implements AppCalls {
     const entry = callback === undefined ? undefined : { callback, isScheduling: true };
     if (entry !== undefined) callbacks.set(id, entry);
     try {
-      return (await this.client.call("app.schedule", this.#pack(registration))) as ScheduleResult;
+      const params = { timer: this.#pack(registration), requestId: requestId?.() };
+      return (await this.client.call("app.schedule", params)) as ScheduleResult;
     } catch (error) {
       if (entry === undefined || callbacks.get(id) !== entry) throw error;
       if (previous === undefined) callbacks.delete(id);
@@ -141,16 +147,23 @@ export class AppConnection implements AppCalls {
     }
   }
 
-  execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
-    return callOperation(this.client as RuntimeClient, name, input);
+  execute<Name extends HandlerName>(
+    name: Name,
+    input: InputOf<Name>,
+    requestId?: RequestIdSource,
+  ): Promise<ResponseOf<Name>> {
+    return callOperation(this.client as RuntimeClient, name, requestId ? { ...input, requestId: requestId() } : input);
   }
 
-  enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
+  enqueue(
+    jobs: readonly Registration[],
+    _areIdsNew?: boolean,
+    requestId?: RequestIdSource,
+  ): Promise<readonly ScheduleResult[]> {
     // Read the clock once. Otherwise the jobs that are packed later would seem older, and start first.
     const nowMs = this.#options.settings.clock.nowMs();
-    return this.client.call("app.enqueue", { jobs: jobs.map((job) => this.#pack(job, nowMs)) }) as Promise<
-      ScheduleResult[]
-    >;
+    const params = { jobs: jobs.map((job) => this.#pack(job, nowMs)), requestId: requestId?.() };
+    return this.client.call("app.enqueue", params) as Promise<ScheduleResult[]>;
   }
 
   async finished(id: string, { runId, signal }: FinishedOptions): Promise<RunResult> {

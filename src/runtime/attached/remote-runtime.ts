@@ -9,17 +9,16 @@
  */
 
 import type { FinishedOptions, RunResult } from "../../api/contract/finished.ts";
-import { type InputOf, operations, type ResponseOf, takesRequestId } from "../../api/contract/operations.ts";
+import { type InputOf, isLoggedChange, type ResponseOf } from "../../api/contract/operations.ts";
 import type { HandlerName } from "../../api/handlers/handlers.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
-import { mayRequestRun } from "../../core/plan/schedule-plan.ts";
+import { ClientSession, clientIdBytes, type RequestIdSource } from "../../core/model/request-id.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
-import { withBatchRequestId } from "../../engine/commands/jobs.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import { FromApp } from "../../engine/execution/app-protocol.ts";
-import type { CancelWait, Clock, Logger, Random } from "../../ports.ts";
+import type { CancelWait, Clock, Logger } from "../../ports.ts";
 import { isKronError, isMissingResponse, KronError, outcomeUnknown } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
 import type { Supervision } from "../../supervisor/supervision.ts";
@@ -113,6 +112,7 @@ export class RemoteRuntime implements Runtime {
   readonly #dataDir: string;
   readonly #deps: RemoteRuntimeDeps;
   readonly #clock: Clock = systemClock();
+  readonly #session = new ClientSession(randomId(systemRandom(), clientIdBytes), this.#clock);
   readonly #handlers = new AppHandlers();
   readonly #attempts: AppAttempts;
   #phase: Phase = "starting";
@@ -151,19 +151,29 @@ export class RemoteRuntime implements Runtime {
     }
   }
 
-  schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
-    const idempotent = withRequestId(registration, this.#deps.settings.random);
-    return this.#call((calls) => calls.schedule(idempotent, callback), "change");
+  schedule(
+    registration: Registration,
+    callback: Callback | undefined,
+    requestId?: RequestIdSource,
+  ): Promise<ScheduleResult> {
+    return this.#change((calls, id) => calls.schedule(registration, callback, id), requestId);
   }
 
-  execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
-    const request = takesRequestId(name) ? { requestId: randomId(systemRandom()), ...input } : input;
-    return this.#call((calls) => calls.execute(name, request), callKindOf(name));
+  execute<Name extends HandlerName>(
+    name: Name,
+    input: InputOf<Name>,
+    requestId?: RequestIdSource,
+  ): Promise<ResponseOf<Name>> {
+    if (!isLoggedChange(name)) return this.#call((calls) => calls.execute(name, input), "read");
+    return this.#change((calls, id) => calls.execute(name, input, id), requestId ?? ownRequestIdOf(input));
   }
 
-  enqueue(jobs: readonly Registration[]): Promise<readonly ScheduleResult[]> {
-    const idempotent = withBatchRequestId(jobs, () => randomId(this.#deps.settings.random));
-    return this.#call((calls) => calls.enqueue(idempotent), "change");
+  enqueue(
+    jobs: readonly Registration[],
+    _areIdsNew?: boolean,
+    requestId?: RequestIdSource,
+  ): Promise<readonly ScheduleResult[]> {
+    return this.#change((calls, id) => calls.enqueue(jobs, false, id), requestId);
   }
 
   /** Once a wait has started, it carries over to the next leader, however long that takes. */
@@ -302,9 +312,17 @@ export class RemoteRuntime implements Runtime {
     return this.#drained;
   }
 
+  #change<Result>(
+    change: (calls: AppCalls, requestId: RequestIdSource) => Promise<Result>,
+    requestId: RequestIdSource | undefined,
+  ): Promise<Result> {
+    const send = (id: RequestIdSource): Promise<Result> => this.#call((calls) => change(calls, id), "change");
+    return requestId === undefined ? this.#session.call(send) : send(requestId);
+  }
+
   /**
-   * Makes a call as soon as there's a leader, and retries it if the connection drops before the response. See `CallKind` for the
-   * exception. A change that never gets a response rejects with `KRON_OUTCOME_UNKNOWN`.
+   * Makes a call as soon as there's a leader, and retries it if the connection drops before the response. A change that never gets a
+   * response rejects with `KRON_OUTCOME_UNKNOWN`.
    */
   async #call<Result>(call: (calls: AppCalls) => Promise<Result>, kind: CallKind): Promise<Result> {
     let lostResponseError: KronError | undefined;
@@ -317,8 +335,8 @@ export class RemoteRuntime implements Runtime {
       } catch (error) {
         if (!isMissingResponse(error))
           throw lostResponseError !== undefined && isKronError(error, "KRON_STOPPED") ? lostResponseError : error;
-        lostResponseError = kind.endsWith("change") ? outcomeUnknown(error) : error;
-        const canResend = kind !== "non-idempotent change" && this.#phase !== "starting" && sends < maxSends;
+        lostResponseError = kind === "change" ? outcomeUnknown(error) : error;
+        const canResend = this.#phase !== "starting" && sends < maxSends;
         if (!canResend || error.code !== "KRON_DISCONNECTED") throw lostResponseError;
       }
     }
@@ -475,19 +493,13 @@ export class RemoteRuntime implements Runtime {
   }
 }
 
-/** A `wait` is a read that can take arbitrarily long. A `non-idempotent change` has no request ID, so it's never resent once it may have arrived. */
-export type CallKind = "read" | "wait" | "change" | "non-idempotent change";
+/** A `wait` is a read that can take arbitrarily long. */
+export type CallKind = "read" | "wait" | "change";
 
-/** Returns the kind of call that an operation is. */
-export function callKindOf(name: HandlerName): CallKind {
-  if (operations[name].kind !== "change") return "read";
-  return takesRequestId(name) ? "change" : "non-idempotent change";
-}
-
-/** Adds a request ID to a call that requests a run, which makes it safe to retry. */
-export function withRequestId(registration: Registration, random: Random): Registration {
-  const needsId = registration.requestId === undefined && mayRequestRun(registration);
-  return needsId ? { ...registration, requestId: randomId(random) } : registration;
+/** Returns the request ID in an operation's input, if any. Its sender, such as the dashboard, may repeat the whole call. */
+export function ownRequestIdOf(input: object): RequestIdSource | undefined {
+  const { requestId } = input as { readonly requestId?: string };
+  return requestId === undefined ? undefined : () => requestId;
 }
 
 /** Options for `Reconnector`. */

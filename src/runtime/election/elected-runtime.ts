@@ -4,26 +4,25 @@
  * registered again. Attempts keep running throughout, even on a deposed leader or while there's no leader at all.
  */
 
-import { type InputOf, type ResponseOf, takesRequestId } from "../../api/contract/operations.ts";
+import { type InputOf, isLoggedChange, type ResponseOf } from "../../api/contract/operations.ts";
 import type { HandlerName } from "../../api/handlers/handlers.ts";
+import { ClientSession, clientIdBytes, type RequestIdSource } from "../../core/model/request-id.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
-import { withBatchRequestId } from "../../engine/commands/jobs.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { Clock } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 import { isKronError, isMissingResponse, KronError, outcomeUnknown } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
-import { randomId, systemClock } from "../../system/system.ts";
+import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 import { sleep } from "../../system/waiting.ts";
 import { AppAttempts } from "../attached/app-attempts.ts";
 import {
   type CallKind,
-  callKindOf,
+  ownRequestIdOf,
   RemoteRuntime,
   type RemoteRuntimeDeps,
   type SuccessorState,
-  withRequestId,
 } from "../attached/remote-runtime.ts";
 import { shutdownTimeoutError, stoppedEarlyError } from "../call-arguments.ts";
 import { LocalRuntime } from "../local/local-runtime.ts";
@@ -35,7 +34,7 @@ const callRetryDelayMs = 50;
 const rejoinDelayMs = 1_000;
 
 /** Makes a call on the current runtime. */
-type Call<Result> = (runtime: Runtime, isRetry: boolean) => Promise<Result>;
+type Call<Result> = (runtime: Runtime, isRetry: boolean, requestId?: RequestIdSource) => Promise<Result>;
 
 type ElectedRuntimeDeps = Pick<RemoteRuntimeDeps, "settings" | "events">;
 
@@ -44,6 +43,7 @@ export class ElectedRuntime implements Runtime {
   readonly #deps: ElectedRuntimeDeps;
   readonly #election: Election;
   readonly #clock: Clock = systemClock();
+  readonly #session = new ClientSession(randomId(systemRandom(), clientIdBytes), this.#clock);
   readonly #queues = new Map<string, QueueDeclaration>();
   readonly #tasks = new Map<string, TaskHandler>();
   readonly #attempts: AppAttempts;
@@ -95,31 +95,40 @@ export class ElectedRuntime implements Runtime {
     return this.#current?.hasEngine === true || this.#election.isLeading === true;
   }
 
-  async schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
-    // The request ID lets the next leader tell whether the call already took effect.
-    const call = withRequestId(this.#toLeaderTime(registration), this.#deps.settings.random);
-    const result = await this.#call((runtime) => runtime.schedule(call, callback), "change");
+  async schedule(
+    registration: Registration,
+    callback: Callback | undefined,
+    requestId?: RequestIdSource,
+  ): Promise<ScheduleResult> {
+    const adjusted = this.#toLeaderTime(registration);
+    const result = await this.#change((runtime, _isRetry, id) => runtime.schedule(adjusted, callback, id), requestId);
     if (callback !== undefined) this.#election.onCallbackScheduled?.(registration, result);
     return result;
   }
 
-  enqueue(jobs: readonly Registration[], areIdsNew = false): Promise<readonly ScheduleResult[]> {
-    // The leader's own jobs are deduplicated by their generated IDs, which the caller can't cancel until this call resolves.
-    const needsRequestId =
-      !areIdsNew || !(this.#current instanceof LocalRuntime) || jobs.some(({ intent }) => intent === "coalesce");
-    const idempotent = needsRequestId ? withBatchRequestId(jobs, () => randomId(this.#deps.settings.random)) : jobs;
-    const adjusted = idempotent.map((job) => this.#toLeaderTime(job));
-    return this.#call((runtime, isRetry) => runtime.enqueue(adjusted, areIdsNew && !isRetry), "change");
+  enqueue(
+    jobs: readonly Registration[],
+    areIdsNew = false,
+    requestId?: RequestIdSource,
+  ): Promise<readonly ScheduleResult[]> {
+    const adjusted = jobs.map((job) => this.#toLeaderTime(job));
+    return this.#change((runtime, isRetry, id) => runtime.enqueue(adjusted, areIdsNew && !isRetry, id), requestId);
   }
 
   #toLeaderTime(registration: Registration): Registration {
     return this.#election.toLeaderTime?.(registration) ?? registration;
   }
 
-  execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
-    // The request ID is stored in the log, so the next leader can tell whether the call already took effect.
-    const request = takesRequestId(name) ? { requestId: randomId(this.#deps.settings.random), ...input } : input;
-    return this.#call((runtime) => runtime.execute(name, request), callKindOf(name));
+  execute<Name extends HandlerName>(
+    name: Name,
+    input: InputOf<Name>,
+    requestId?: RequestIdSource,
+  ): Promise<ResponseOf<Name>> {
+    if (!isLoggedChange(name)) return this.#call((runtime) => runtime.execute(name, input), "read");
+    return this.#change(
+      (runtime, _isRetry, id) => runtime.execute(name, input, id),
+      requestId ?? ownRequestIdOf(input),
+    );
   }
 
   queue(declaration: QueueDeclaration): void {
@@ -190,6 +199,15 @@ export class ElectedRuntime implements Runtime {
     return call as Runtime[Name];
   }
 
+  #change<Result>(invoke: Call<Result>, requestId: RequestIdSource | undefined): Promise<Result> {
+    // A directory's lock holder leads until it closes, so it never resends a call.
+    const leadsForGood = this.#current instanceof LocalRuntime && this.#election.onDeposed === undefined;
+    if (leadsForGood && requestId === undefined) return this.#call(invoke, "change");
+
+    const send = (id: RequestIdSource) => this.#call((runtime, isRetry) => invoke(runtime, isRetry, id), "change");
+    return requestId === undefined ? this.#session.call(send) : send(requestId);
+  }
+
   /**
    * Makes a call as soon as there's a leader, and retries it on the next leader if necessary. If we give up on a change that may have
    * arrived, rejects with `KRON_OUTCOME_UNKNOWN` instead of the last retry's error.
@@ -216,13 +234,12 @@ export class ElectedRuntime implements Runtime {
     let [error, sinceMs, sentMs] = [firstError, calledMs, calledMs];
     let unknownOutcomeError: KronError | undefined;
     while (isMissingResponse(error) || isNotReceived(error)) {
-      if (isMissingResponse(error) && kind.endsWith("change")) unknownOutcomeError ??= outcomeUnknown(error);
+      if (isMissingResponse(error) && kind === "change") unknownOutcomeError ??= outcomeUnknown(error);
       const nowMs = this.#clock.monotonicMs();
       if (kind === "wait" && nowMs - sentMs > timeoutMs / 2) sinceMs = nowMs;
       const shouldGiveUp =
         this.#isClosing ||
         (this.#isDraining && this.#current instanceof LocalRuntime && isKronError(error, "KRON_STOPPED")) ||
-        (kind === "non-idempotent change" && unknownOutcomeError !== undefined) ||
         nowMs - sinceMs >= timeoutMs;
       if (shouldGiveUp) {
         const unreachable = isKronError(error, "KRON_UNREACHABLE") ? this.#election.unreachable : undefined;

@@ -258,11 +258,12 @@ export class EngineHost {
   }
 
   /** Schedules a timer, and registers its callback if it has one. */
-  schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+  schedule(registration: Registration, callback: Callback | undefined, requestId?: string): Promise<ScheduleResult> {
     const { callbacks } = this.#opened;
     const attach = (timerIndex: number): void => {
       if (callback !== undefined) callbacks.register(timerIndex, callback);
     };
+    if (requestId !== undefined) return this.commands.scheduleOnce(registration, attach, requestId);
     return this.commands.schedule(registration, attach);
   }
 

@@ -7,6 +7,7 @@ import { executeOperation, type HandlerName } from "../../api/handlers/handlers.
 import type { QueryContext } from "../../api/handlers/reads.ts";
 import { engineStats, type RuntimePhase, type ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
+import type { RequestIdSource } from "../../core/model/request-id.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { Jobs } from "../../engine/commands/jobs.ts";
@@ -109,16 +110,28 @@ export class LocalRuntime implements Runtime {
     return this.#host.engine.state === "failed";
   }
 
-  schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
-    return this.#host.schedule(registration, callback);
+  schedule(
+    registration: Registration,
+    callback: Callback | undefined,
+    requestId?: RequestIdSource,
+  ): Promise<ScheduleResult> {
+    return this.#host.schedule(registration, callback, requestId?.());
   }
 
-  execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
-    return executeOperation(this.#context, name, input);
+  execute<Name extends HandlerName>(
+    name: Name,
+    input: InputOf<Name>,
+    requestId?: RequestIdSource,
+  ): Promise<ResponseOf<Name>> {
+    return executeOperation(this.#context, name, requestId ? { ...input, requestId: requestId() } : input);
   }
 
-  enqueue(jobs: readonly Registration[], areIdsNew?: boolean): Promise<readonly ScheduleResult[]> {
-    return this.#jobs.enqueue(jobs, areIdsNew);
+  enqueue(
+    jobs: readonly Registration[],
+    areIdsNew = false,
+    requestId?: RequestIdSource,
+  ): Promise<readonly ScheduleResult[]> {
+    return requestId ? this.#jobs.enqueueOnce(jobs, areIdsNew, requestId()) : this.#jobs.enqueue(jobs, areIdsNew);
   }
 
   queue(declaration: QueueDeclaration): void {

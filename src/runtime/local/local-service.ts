@@ -18,6 +18,8 @@ export interface LocalServiceOptions extends Pick<AttachOptions, AppListener> {
   readonly mode: ServedRuntime["mode"];
   readonly events: EventHub;
   readonly disk: Disk | undefined;
+  /** Set if the log is in PostgreSQL. */
+  readonly store?: object | undefined;
   phase(): RuntimePhase;
   drainMs(): number;
   /** Shuts down at a client's request. */
@@ -56,6 +58,7 @@ export function createLocalService(host: EngineHost, options: LocalServiceOption
     taskProcesses: () => [{ pid: process.pid, tasks: host.tasks }, ...(appService?.taskProcesses() ?? [])],
     hosts: () => host.hosts?.views() ?? [],
     cluster: () => host.cluster,
+    hasStore: options.store !== undefined,
     isRunningElsewhere: false,
     attaching: {
       output,

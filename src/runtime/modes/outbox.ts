@@ -383,7 +383,7 @@ export class Outbox {
       const results = rows.map((row, index) => {
         if (isReplaced(row)) return "taken";
 
-        const consume = () => this.#consumeRow(runtime, row, jobs[index]?.text);
+        const consume = () => this.#consumeRow(runtime, row, jobs[index] as OutboxJob);
         if ("error" in row) return consume();
 
         const earlier = latestById.get(row.timer.id);
@@ -418,13 +418,13 @@ export class Outbox {
       // A virtual clock hasn't moved since the transaction.
       const waitedMs = this.#deps.settings.clock.beforeAdvance === undefined ? ageMs : 0;
       if (waitedMs > timer.requestedAtMs) throw optionError("created_at", "The row's timestamp is before 1970");
-      return { timer: { ...timer, requestedAtMs: timer.requestedAtMs - waitedMs, requestId: `row ${key}` }, isJob };
+      return { timer: { ...timer, requestedAtMs: timer.requestedAtMs - waitedMs }, isJob };
     } catch (error) {
       return { error };
     }
   }
 
-  async #consumeRow(runtime: Runtime, row: Row, text: string | undefined): Promise<OutboxResult> {
+  async #consumeRow(runtime: Runtime, row: Row, { key, text }: OutboxJob): Promise<OutboxResult> {
     const reject = (error: unknown): OutboxResult => {
       const rejection = messageOf(error);
       const details = { job: text?.slice(0, 200), reason: rejection };
@@ -433,8 +433,11 @@ export class Outbox {
     };
     if ("error" in row) return reject(row.error);
     const { timer, isJob } = row;
+    const requestId = (): string => `row ${key}`;
     try {
-      await (isJob ? runtime.enqueue([timer]) : runtime.schedule({ ...timer, isOutboxRow: true }, undefined));
+      await (isJob
+        ? runtime.enqueue([timer], false, requestId)
+        : runtime.schedule({ ...timer, isOutboxRow: true }, undefined, requestId));
       return "taken";
     } catch (error) {
       if (isKronError(error) && (permanentErrorCodes.has(error.code) || exceedsMaxBacklog(error))) return reject(error);

@@ -10,7 +10,8 @@
  *     [stoppedAtMs, restart, …]   see `Restarts`
  *     untrustedClock?  see `UntrustedClockFields`, or null
  *     admin?        see `AdminLists`, or null
- *     queues?       the result of `QueueTable.lists`
+ *     queues?       the result of `QueueTable.lists`, or null
+ *     sessions?     the result of `SessionTable.lists`
  *
  * List order matters, because it determines what's evicted next. The value is omitted if there's nothing to store.
  */
@@ -23,6 +24,7 @@ import { type Span, type UntrustedClockFields, untrustedClockFields } from "../.
 import { type Pause, pauseOf } from "../../core/state/pauses.ts";
 import type { QueueLists } from "../../core/state/queue-table.ts";
 import type { Restart } from "../../core/state/restarts.ts";
+import type { SessionLists } from "../../core/state/session-table.ts";
 import type { AppliedRequest, Starts, State } from "../../core/state/state.ts";
 import {
   buildGroups,
@@ -52,6 +54,7 @@ export interface FrozenAuxiliaryState {
   readonly untrustedClock: UntrustedClockFields | undefined;
   readonly admin: AdminLists | undefined;
   readonly queueLists: QueueLists | undefined;
+  readonly sessions: SessionLists | undefined;
 }
 
 /** Copies the auxiliary state for a checkpoint. */
@@ -63,6 +66,7 @@ export function freezeAuxiliaryState(state: State): FrozenAuxiliaryState {
     spans: [...clockHistory.spans],
     pauses: pauses.all,
     queueLists: state.queues.lists(),
+    sessions: state.sessions.lists(),
     alerts: alerts.lists(),
     restarts: [restarts.stoppedAtMs, ...restarts.all],
     untrustedClock: untrustedClock && untrustedClockFields(untrustedClock),
@@ -85,9 +89,13 @@ export function encodeAuxiliaryState({
   untrustedClock,
   admin,
   queueLists,
+  sessions,
 }: FrozenAuxiliaryState): Uint8Array | undefined {
   const listedCount = workers.length + requests.length + spans.length + starts.length + pauses.length;
-  if (listedCount === 0 && (alerts ?? untrustedClock ?? admin ?? queueLists) === undefined) return undefined;
+  const optional = [untrustedClock, admin, queueLists, sessions];
+  const optionalCount = optional.findLastIndex((list) => list !== undefined) + 1;
+  if (listedCount + optionalCount === 0 && alerts === undefined) return undefined;
+
   const lists = [
     workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, queues, process, tags }) => {
       const fields = [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost ? 1 : 0];
@@ -101,9 +109,7 @@ export function encodeAuxiliaryState({
     pauses.map(({ tenant, sinceMs, untilMs = 0, reason = "" }) => [tenant ?? "", sinceMs, untilMs, reason]),
     alerts ?? null,
     restarts,
-    ...((untrustedClock ?? admin ?? queueLists) === undefined ? [] : [untrustedClock ?? null]),
-    ...((admin ?? queueLists) === undefined ? [] : [admin ?? null]),
-    ...(queueLists === undefined ? [] : [queueLists]),
+    ...optional.slice(0, optionalCount).map((list) => list ?? null),
   ];
   // Each list has its own limit, but with long IDs they add up to more than a frame. Snapshot values aren't framed.
   return packCopy(lists, false, Number.POSITIVE_INFINITY);
@@ -137,6 +143,7 @@ export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: U
     untrustedClock,
     admin,
     queueLists,
+    sessions,
   ] = (bytes === undefined ? [[], []] : unpackValue(bytes, 0, bytes.length)) as [
     WorkerFields[],
     RequestFields[],
@@ -147,7 +154,8 @@ export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: U
     [number, ...Restart[]]?,
     (UntrustedClockFields | null)?,
     (AdminLists | null)?,
-    QueueLists?,
+    (QueueLists | null)?,
+    SessionLists?,
   ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount)
     throw incompleteSnapshotError("some workers or requests");
@@ -176,6 +184,7 @@ export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: U
   state.clockHistory.restore(spans.map(([fromMs, toMs]) => ({ fromMs, toMs })));
   if (admin) restoreAdminLists(state, admin);
   if (queueLists) state.queues.restore(queueLists);
+  if (sessions) state.sessions.restore(sessions);
   if (!untrustedClock) return;
   const [untilMs, shiftMs, timers, runs] = untrustedClock;
   state.untrustedClock = { untilMs, shiftMs, timers: new Set(timers), runs: new Set(runs) };

@@ -157,7 +157,7 @@ test("run.retry starts a retrying run's next attempt immediately", async () => {
   const response = { timerId: "a", runId: first.runId, state: "waiting", isNewRun: false };
   assert.equal(await rig.settle(api.call("run.retry", { ...own, requestId: "r" })), response);
   assert.is((await rig.settle(next))[0]?.attempt, 2);
-  assert.equal(await api.call("run.retry", { ...own, requestId: "r" }), { ...response, state: "running" });
+  assert.equal(await api.call("run.retry", { ...own, requestId: "r" }), response);
 });
 
 test("Kron for Python's history format includes each attempt's fencing token", async () => {

@@ -92,8 +92,12 @@ test("validates an attached app's registration like a local one", async () => {
     [changed(3, "x".repeat(300_000)), "KRON_PAYLOAD_INVALID"],
     [changed(4, -1), "KRON_IPC_PROTOCOL"],
   ];
-  for (const [params, code] of codes) assert.is(await codeOf(() => client.call("app.schedule", params)), code);
-  assert.equal(await client.call("app.schedule", tuple), { timerId: "t", action: "created" });
+  for (const [params, code] of codes)
+    assert.is(await codeOf(() => client.call("app.schedule", { timer: params, requestId: "r" })), code);
+  assert.equal(await client.call("app.schedule", { timer: tuple, requestId: "r" }), {
+    timerId: "t",
+    action: "created",
+  });
   assert.equal((await leader.status("t"))?.payload, { n: 1 });
 });
 
@@ -112,7 +116,10 @@ test("app.register accepts active timers and returns the IDs it doesn't recogniz
 
 test("a draining app takes no new runs, and loses its active run when it disconnects", async () => {
   const client = await attach();
-  await client.call("app.schedule", packRegistration(parse("away", { every: "1h", overlap: "allow" }), 0));
+  await client.call("app.schedule", {
+    timer: packRegistration(parse("away", { every: "1h", overlap: "allow" }), 0),
+    requestId: "r",
+  });
   await client.call("app.ready", { concurrency: 2 });
   const lost = new Promise((resolve) =>
     leader.on("run", ({ type, timerId }) => {

@@ -142,7 +142,9 @@ test("change() applies once per request ID, and the timer continues from the new
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   await rig.add("a", { cron: "0 * * * *" }, work.run);
-  const changes = ["first", "first", "second"].map((request) => rig.commands.change("a", planSkipNext, request));
+  const changes = ["first", "first", "second"].map((request) =>
+    rig.once(request, (call) => rig.commands.change("a", planSkipNext, call)),
+  );
   for (const { changed } of await rig.settle(Promise.all(changes))) assert.is(changed, true);
   await rig.clock.advance("150m");
   assert.is(work.startedAt.length, 0);
@@ -159,9 +161,9 @@ test("change() replans when its record is rejected, and reports when there's not
   ];
   const plans = [outdated, planSkipNext];
   const plan: ChangePlan = (planning, timerIndex) => plans.shift()?.(planning, timerIndex) ?? [];
-  assert.is((await rig.settle(rig.commands.change("a", plan, "first"))).changed, true);
+  assert.is((await rig.settle(rig.once("first", (call) => rig.commands.change("a", plan, call)))).changed, true);
   assert.is(rig.eventsOf("missed").length, 1);
-  assert.is((await rig.settle(rig.commands.change("a", plan, "second"))).changed, false);
+  assert.is((await rig.settle(rig.once("second", (call) => rig.commands.change("a", plan, call)))).changed, false);
 });
 
 test.run();

@@ -150,14 +150,14 @@ test("a remove that's resent after a crash finishes the removal, but spares a la
   const rig = new EngineRig();
   await rig.settle(enqueue(rig, "a", { after: "1m" }));
   rig.log.isHeld = true;
-  void rig.commands.remove("a", "request");
+  void rig.once("request", (call) => rig.commands.remove("a", call));
   await rig.clock.settle();
   rig.log.commit(1);
   rig.restart();
-  await rig.settle(rig.commands.remove("a", "request"));
+  await rig.settle(rig.once("request", (call) => rig.commands.remove("a", call)));
   assert.is(rig.engine.data.timers.size, 0);
   await rig.settle(enqueue(rig, "a", { after: "1m" }));
-  await rig.settle(rig.commands.remove("a", "request"));
+  await rig.settle(rig.once("request", (call) => rig.commands.remove("a", call)));
   assert.is(rig.view("a").state, "scheduled");
 });
 
@@ -168,7 +168,7 @@ test("a resent trigger that waits behind another change returns the original run
       await rig.sleep(1_000);
       signal.throwIfAborted();
     });
-    const trigger = () => rig.commands.trigger("a", undefined, "request");
+    const trigger = () => rig.once("request", (call) => rig.commands.trigger("a", undefined, call));
     const [original, , resent] = await rig.settle(Promise.all([trigger(), rig.commands.pause("a"), trigger()]));
     await rig.clock.advance("1m");
     assert.is(resent.runId, original.runId);

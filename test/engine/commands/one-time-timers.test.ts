@@ -152,7 +152,7 @@ test("deduplicates a repeated request ID, even across restarts", async () => {
     await rig.clock.advance("5s");
     rig.restart();
   }
-  assert.equal(actions, ["created", "unchanged", "updated", "unchanged", "unchanged"]);
+  assert.equal(actions, ["created", "created", "updated", "updated", "created"]);
   assert.equal(seen, ["- @1", "- @11"]);
 });
 

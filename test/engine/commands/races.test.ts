@@ -2,7 +2,6 @@
 
 import { equal, is } from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
-import type { Commands } from "../../../src/engine/commands/commands.ts";
 import { Jobs } from "../../../src/engine/commands/jobs.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
@@ -11,40 +10,12 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("racing changes");
 
-type Change = (commands: Commands, requestId?: string) => Promise<unknown>;
-
-test("a resent change applies once, even after a restart and another change", async () => {
-  const job = { task: "mail", after: "1h" } as const;
-  const pause: Change = (commands, requestId) => commands.pause("t", requestId);
-  const resume: Change = (commands, requestId) => commands.resume("t", false, requestId);
-  const reschedule = (rig: EngineRig) => rig.schedule("t", job);
-  const cases: Record<string, { change: Change; undo: (rig: EngineRig) => Promise<unknown> }> = {
-    cancel: { change: (commands, requestId) => commands.cancel("t", false, requestId), undo: reschedule },
-    promote: { change: (commands, requestId) => commands.promote("t", requestId), undo: reschedule },
-    remove: { change: (commands, requestId) => commands.remove("t", requestId), undo: reschedule },
-    pause: { change: pause, undo: ({ commands }) => resume(commands) },
-    resume: { change: resume, undo: ({ commands }) => pause(commands) },
-  };
-  for (const [name, { change, undo }] of Object.entries(cases)) {
-    const rig = new EngineRig();
-    await rig.add("t", job);
-    if (name === "resume") await rig.settle(pause(rig.commands));
-    const send = () => rig.settle(change(rig.commands, "request"));
-    equal(await send(), { timerId: "t", changed: true }, name);
-    await rig.settle(undo(rig));
-    rig.restart();
-    await rig.clock.settle();
-    const entries = rig.store.length;
-    equal([await send(), rig.store.length], [{ timerId: "t", changed: true }, entries], name);
-  }
-});
-
 test("a resent unique enqueue runs once, whether it arrives with the original or after the job has run", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 10);
   const enqueue = (requestId: string) => {
     const job = rig.registrationOf("t", { task: "index", after: 0 });
-    return new Jobs(rig.engine).enqueue([{ ...job, intent: "coalesce", requestId }]);
+    return new Jobs(rig.engine).enqueueOnce([{ ...job, intent: "coalesce" }], false, requestId);
   };
   const runCounts: number[] = [];
   for (const requestIds of [["a", "a"], ["a"], ["b", "b"], ["b"]]) {

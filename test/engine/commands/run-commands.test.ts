@@ -231,7 +231,7 @@ test("retry() deduplicates by request ID, even after later changes", async () =>
     throw new Error("no");
   });
   await rig.clock.advance("1s");
-  const retry = (requestId: string) => commandsOf(rig).retry("t", requestId);
+  const retry = (requestId: string) => rig.once(requestId, (call) => commandsOf(rig).retry("t", call));
   const both = await rig.settle(Promise.all([retry("a"), retry("a")]));
   assert.equal(both[0], both[1]);
   assert.is(both[0]?.isNewRun, false);

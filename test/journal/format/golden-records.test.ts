@@ -266,6 +266,8 @@ const entries: Entry[] = [
   [5_000, [Kind.FORMAT_RAISED, 2], [Kind.RUNTIME_STARTED, "upgraded"]],
   [5_001, [Kind.TIMER_CREATED, "encoded", bounded, 5_001, 9_000, Buffer.from("81a26174d6ff00000005", "hex")]],
   [5_002, [Kind.TIMER_CREATED, "scheduled job", scheduledJob, 9_000, 9_000, null]],
+  [5_002, [Kind.CALL_RECORDED, "client", 1, 1, 1, 0, "null"], [Kind.QUEUE_PAUSED, "media", 0, "", ""]],
+  [5_002, [Kind.CALL_RECORDED, "client", 2, 2, 1, 1, "true"], [Kind.QUEUE_RESUMED, "media", 0]],
 ];
 
 async function write(): Promise<SimDisk> {

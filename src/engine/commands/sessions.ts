@@ -1,0 +1,191 @@
+/**
+ * Makes each call take effect once, however often it's sent. See `core/state/session-table.ts` for what's retained.
+ *
+ * A crash must not separate a call's effect from the record of it, so a change writes a **receipt** in the same entry as its records:
+ *
+ * | the call                                | its entry has   | a resend                            |
+ * | --------------------------------------- | --------------- | ----------------------------------- |
+ * | takes one entry, and knows its response | the response    | gets that response                  |
+ * | has more to write or read afterward     | its progress    | executes again, from that progress  |
+ *
+ * A call that ends without having recorded a response, such as a no-op, gets an entry for that before it's answered. A deposed leader can't
+ * commit one, so it never answers from its stale state.
+ */
+
+import { type CallRecorded, Kind } from "../../core/model/record.ts";
+import { parseRequestId } from "../../core/model/request-id.ts";
+import { formatRunId } from "../../core/model/run.ts";
+import { type CallId, CallStage, onlyCall, type RecordedCall } from "../../core/state/session-table.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
+import { isKronError, KronError, type KronErrorCode } from "../../primitives/errors.ts";
+import type { Engine } from "../engine.ts";
+import { type Receipt, receiptBytesOf } from "../log-writer.ts";
+
+/** Executes the calls that have a request ID. */
+export class Sessions {
+  readonly #engine: Engine;
+  readonly #executing = new ChurnMap<string, Promise<unknown>>();
+
+  constructor(engine: Engine) {
+    this.#engine = engine;
+  }
+
+  /**
+   * Calls `execute` synchronously, unless this is a resend of a call that has finished or is still executing, which gets the original's
+   * result. That must be JSON data. See `parseRequestId` for `scope`. Rejects with `KRON_OUTCOME_UNKNOWN` if the result is no longer retained.
+   */
+  async run<Result>(
+    requestId: unknown,
+    scope: readonly unknown[],
+    execute: (call: Call) => Result | Promise<Result>,
+  ): Promise<Result> {
+    const { sessions } = this.#engine.data;
+    const id = parseRequestId(requestId, scope);
+    const key = `${id.sequence} ${id.client}`;
+    const original = this.#executing.get(key);
+    if (original !== undefined) return original as Promise<Result>;
+
+    const recorded = sessions.get(id);
+    if (recorded === undefined && sessions.mayHaveDropped(id, id.ageMs)) throw notRetainedError();
+    if (recorded !== undefined && stageOf(recorded) !== CallStage.STARTED) return replay(recorded) as Result;
+
+    const result = this.#execute(id, new Call(id, recorded && decode(recorded)), execute);
+    this.#executing.set(key, result);
+    try {
+      return await result;
+    } finally {
+      this.#executing.delete(key);
+    }
+  }
+
+  /** Proves that this process still has the log, by writing to it. Rejects like any other change if it doesn't. */
+  confirmLeadership(): Promise<void> {
+    return this.#write(undefined);
+  }
+
+  async #execute<Result>(id: CallId, call: Call, execute: (call: Call) => Result | Promise<Result>): Promise<Result> {
+    let result: Result;
+    try {
+      result = await execute(call);
+    } catch (error) {
+      // A request ID that the caller chose stays usable after an error.
+      if (isStateError(error) && id.sequence !== onlyCall) {
+        const { code, message, hint, details } = error;
+        await this.#write(callRecord(id, 0, CallStage.REJECTED, { code, message, hint, details }));
+      }
+      throw error;
+    }
+
+    const stage = stageOf(this.#engine.data.sessions.get(id));
+    if (stage === CallStage.RESOLVED) return result;
+
+    await this.#write(callRecord(id, 0, CallStage.RESOLVED, result)).catch((error: unknown) => {
+      // The recorded progress already covers the whole effect, so the call has succeeded either way.
+      if (stage !== CallStage.STARTED) throw error;
+    });
+    return result;
+  }
+
+  async #write(record: CallRecorded | undefined): Promise<void> {
+    const { logWriter } = this.#engine;
+    try {
+      this.#engine.requireWritable();
+      await logWriter.submit(record ?? [Kind.DEADLINES_PASSED, [], []], record && receiptBytesOf(record));
+    } catch (error) {
+      // Otherwise an app couldn't start on a full disk, because it redeclares its timers.
+      if (!isKronError(error, "KRON_DISK_FULL")) throw error;
+    }
+  }
+}
+
+/** What an interrupted call last recorded, and the outcomes of the records that came with it (see `RecordedCall`). */
+export interface Progress {
+  readonly value: unknown;
+  readonly outcomes: readonly number[];
+}
+
+/** A call that may be resent. Pass one of its receipts to the `LogWriter` with every write that's part of its effect. */
+export class Call {
+  /** Set if an earlier execution was interrupted after a `progressReceipt`. */
+  readonly progress: Progress | undefined;
+  readonly #id: CallId;
+  readonly #toResponse: (result: unknown) => unknown;
+
+  constructor(id: CallId, progress: Progress | undefined, toResponse: (result: unknown) => unknown = identity) {
+    this.#id = id;
+    this.progress = progress;
+    this.#toResponse = toResponse;
+  }
+
+  /**
+   * Completes the call with `result`, unless the write's first record is rejected. A new run has no ID yet, so a `runId` property is
+   * replaced by the ID of the run that this record creates or changes.
+   */
+  receipt(result: unknown): Receipt {
+    return (count) => callRecord(this.#id, count, CallStage.RESOLVED, this.#toResponse(result));
+  }
+
+  /** Records how far the call has got with this write. `getProgress` is called once the write's records have been proposed. */
+  progressReceipt(getProgress: () => unknown): Receipt {
+    return (count) => callRecord(this.#id, count, CallStage.STARTED, getProgress());
+  }
+
+  /** Returns the call to pass to a function whose result the caller converts with `convert`. */
+  map<Result>(convert: (result: Result) => unknown): Call {
+    return new Call(this.#id, this.progress, (result) => this.#toResponse(convert(result as Result)));
+  }
+}
+
+/** Whether an error was decided from this process's state alone, which is stale if it has been deposed. */
+export function isStateError(error: unknown): error is KronError {
+  return isKronError(error) && stateErrorCodes.includes(error.code);
+}
+
+const stateErrorCodes: readonly KronErrorCode[] = [
+  "KRON_CONFLICT",
+  "KRON_ID_TAKEN",
+  "KRON_JOB_NOT_FOUND",
+  "KRON_QUEUE_FULL",
+  "KRON_QUEUE_NOT_FOUND",
+  "KRON_RUN_NOT_FOUND",
+  "KRON_TIMER_NOT_FOUND",
+  "KRON_TIMER_STATE",
+  "KRON_TIMERS_FULL",
+  "KRON_WORKERS_FULL",
+];
+
+/** A longer value is recorded as empty. Its call still takes effect once, but a resend can't be answered. */
+const maxValueLength = 1024 * 1024;
+
+const identity = (value: unknown): unknown => value;
+const stageOf = (call: RecordedCall | undefined): CallStage | undefined => call?.[1];
+
+function callRecord(id: CallId, count: number, stage: CallStage, value: unknown): CallRecorded {
+  const json = JSON.stringify(value ?? null);
+  const stored = json.length > maxValueLength ? "" : json;
+  return [Kind.CALL_RECORDED, id.client, id.sequence, id.oldestPending, count, stage, stored];
+}
+
+function decode({ 2: json, 3: outcomes }: RecordedCall): Progress {
+  if (json === "") throw notRetainedError();
+  return { value: JSON.parse(json), outcomes };
+}
+
+/** Returns a finished call's response, or throws its error. */
+function replay(recorded: RecordedCall): unknown {
+  const { value, outcomes } = decode(recorded);
+  if (stageOf(recorded) === CallStage.REJECTED) {
+    const { code, message, ...options } = value as Pick<KronError, "code" | "message">;
+    throw new KronError(code, message, options);
+  }
+
+  const [run = 0] = outcomes;
+  const hasRunId = run > 0 && typeof value === "object" && value !== null && "runId" in value;
+  return hasRunId ? { ...value, runId: formatRunId(run) } : value;
+}
+
+function notRetainedError(): KronError {
+  return new KronError("KRON_OUTCOME_UNKNOWN", "The change was resent, but Kron no longer has its result", {
+    hint: "Check whether the change took effect before retrying",
+  });
+}
