@@ -4,6 +4,7 @@
  */
 
 import { EventEmitter } from "node:events";
+import { scopeOf } from "./api/contract/call-order.ts";
 import type {
   DefinedCallback,
   DefinedTimerOptions,
@@ -53,6 +54,7 @@ import { createQueueHandle, type Queue, type QueueCaller } from "./api/contract/
 import type { QueueView } from "./api/contract/queue-schemas.ts";
 import type { PauseResult, RuntimeView } from "./api/contract/results.ts";
 import { fillPage, parseSearchQuery, type SearchQuery } from "./api/contract/search-query.ts";
+import type { HandlerName } from "./api/handlers/handlers.ts";
 import { type KronOptions, type KronSettings, parseKronOptions } from "./config/kron-options.ts";
 import { extractCallback, type TaskChoice, type WorkChoice, withDefaultZone } from "./config/schedule-call.ts";
 import type { Health } from "./core/health/health.ts";
@@ -96,7 +98,7 @@ import {
   type StartOptions,
   stoppedError,
 } from "./runtime/call-arguments.ts";
-import { Lifecycle } from "./runtime/lifecycle.ts";
+import { Lifecycle, timerPipeline } from "./runtime/lifecycle.ts";
 import { createListenerSink } from "./runtime/listener-sink.ts";
 import { Outbox, type Transaction, type WithinTransaction } from "./runtime/modes/outbox.ts";
 import type { Runtime, TimerCalls } from "./runtime/runtime.ts";
@@ -290,21 +292,22 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       const parsed = parseRegistration(id, withZone, this.#recurrences, clock.nowMs(), isDeclared, clock.monotonicMs());
       const registration = withActiveTrace(scopeToTenant(tenant, parsed));
       const checked = checkCallback(registration, extracted.callback);
-      const checking = this.#tasks.check(registration, schema);
-      return checking === undefined
-        ? this.#schedule(registration, checked)
-        : checking.then(() => this.#schedule(registration, checked));
+      return this.#schedule(registration, checked, schema);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  #schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+  #schedule(
+    registration: Registration,
+    callback: Callback | undefined,
+    schema: StandardSchema | undefined,
+  ): Promise<ScheduleResult> {
     const { state } = this.#lifecycle;
     if (state === "stopped") throw stoppedError();
     if (callback === undefined) this.#warnings.checkTarget(registration);
     else if (state === "open") this.#warnings.checkCallback(registration);
-    return this.#lifecycle.schedule(registration, callback);
+    return this.#lifecycle.schedule(registration, callback, this.#tasks.check(registration, schema));
   }
 
   /**
@@ -383,9 +386,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #queueFor(tenant: string | undefined, queue: string): Queue {
     const call: QueueCaller = (name, request) => {
       const input = { ...request, tenant, isDeclared: this.#tasks.queues.has(queue) };
-      const execute = (runtime: TimerCalls) => runtime.execute(name, input);
-      const response =
-        name === "queue.get" ? this.#lifecycle.read(name, input) : this.#lifecycle.change(execute, { kind: "many" });
+      const response = name === "queue.get" ? this.#lifecycle.read(name, input) : this.#changeMany(name, input);
       // The compiler can't resolve an operation's types while its name is generic.
       return response as Promise<never>;
     };
@@ -450,13 +451,15 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     try {
       const jobs = this.#tasks.parseJobs(call).map((job) => withActiveTrace(scopeToTenant(tenant, job)));
       const areIdsNew = hasOnlyGeneratedIds(call);
-      const submit = (): Promise<Enqueued> => {
-        const submitted = this.#lifecycle.requireRuntime().enqueue(jobs, areIdsNew);
-        this.#lifecycle.calls.begin();
-        return submitted.then(onEnqueued, this.#onEnqueueFailed);
+      // An ID that the caller chose may belong to a job in any queue.
+      const scope = {
+        keys: areIdsNew ? [] : jobs.map(({ id }) => id),
+        tenant,
+        queue: areIdsNew ? this.#tasks.queueOf(jobs) : undefined,
+        pipeline: timerPipeline,
       };
-      const ready = this.#tasks.checkAll(jobs, call)?.then(() => this.#lifecycle.starting) ?? this.#lifecycle.starting;
-      return ready === undefined ? submit() : ready.then(submit);
+      const enqueue = () => this.#lifecycle.requireRuntime().enqueue(jobs, areIdsNew);
+      return this.#lifecycle.admit(scope, enqueue, this.#tasks.checkAll(jobs, call)).then(onEnqueued);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -464,15 +467,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   // These complete an `#enqueueFor` call. They're fields so that each call doesn't have to allocate closures.
   readonly #onJobEnqueued = (results: readonly ScheduleResult[]) => this.#onJobsEnqueued(results)[0] as EnqueuedJob;
-  readonly #onJobsEnqueued = (results: readonly ScheduleResult[]): readonly EnqueuedJob[] => {
-    this.#lifecycle.calls.end();
-    return results.map(({ timerId, action }) => toEnqueuedJob(timerId, action, this.#waitForResult));
-  };
+  readonly #onJobsEnqueued = (results: readonly ScheduleResult[]): readonly EnqueuedJob[] =>
+    results.map(({ timerId, action }) => toEnqueuedJob(timerId, action, this.#waitForResult));
   readonly #waitForResult = (id: string, options: FinishedOptions) => this.finished(id, options);
-  readonly #onEnqueueFailed = (error: unknown): never => {
-    this.#lifecycle.calls.end();
-    throw error;
-  };
 
   /**
    * Returns an API scoped to one tenant, such as a customer of your app. Each tenant has its own ID namespace.
@@ -575,9 +572,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async update<Payload = unknown>(id: string, options: TimerChanges<Payload>): Promise<TimerView> {
     const input = { id: parseId(id), options: toPlainOptions(options), timezone: this.#settings.timezone };
     const needsValidation = this.#tasks.hasSchemas && (options.task !== undefined || options.payload !== undefined);
-    if (needsValidation) await this.#validatePayload(id, input.options);
-    await this.#lifecycle.change((runtime) => runtime.execute("timer.update", input), { kind: "one", id: input.id });
-    return ((await this.#lifecycle.read("timer.get", { id })) as TimerRow).timer;
+
+    return this.#lifecycle.admit(scopeOf(input), async () => {
+      if (needsValidation) await this.#validatePayload(id, input.options);
+      await this.#lifecycle.change((runtime) => runtime.execute("timer.update", input), { kind: "one", id: input.id });
+      return ((await this.#lifecycle.read("timer.get", { id })) as TimerRow).timer;
+    });
   }
 
   /** Validates the payload that the timer would have after applying `options` against its task's schema. */
@@ -678,7 +678,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #changePause(name: "all.pause" | "all.resume", tenant: string | undefined, options: PauseAllOptions) {
     const input = { ...parsePauseOptions(name, options), tenant };
-    return this.#lifecycle.change((runtime) => runtime.execute(name, input), { kind: "many" });
+    return this.#changeMany(name, input);
   }
 
   /**
@@ -718,12 +718,13 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   ): Promise<TriggeredRun<Received<Result>>> {
     // Parse up front. During startup the call waits, and the caller might mutate the options in the meantime.
     const { payload, by } = parseTrigger(options);
-    if (payload !== undefined && this.#tasks.hasSchemas) await this.#validatePayload(id, { payload });
-    const run = await this.#lifecycle.call((runtime) =>
-      runtime.execute(
-        "timer.trigger",
-        withActiveTrace({ id: parseId(id), by, ...(payload !== undefined && { payload }) }),
-      ),
+    const input = withActiveTrace({ id: parseId(id), by, ...(payload !== undefined && { payload }) });
+
+    const needsValidation = payload !== undefined && this.#tasks.hasSchemas;
+    const run = await this.#lifecycle.admit(
+      { ...scopeOf(input), pipeline: timerPipeline },
+      () => this.#lifecycle.changeStarted((runtime) => runtime.execute("timer.trigger", input)),
+      needsValidation ? this.#validatePayload(id, { payload }) : undefined,
     );
     return toTriggeredRun(run, this.#waitForResult) as TriggeredRun<Received<Result>>;
   }
@@ -773,7 +774,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   retry(id: string): Promise<RetryResult>;
   async retry(id: string, options?: unknown): Promise<RetryResult> {
     rejectOptions(options);
-    return this.#lifecycle.call((runtime) => runtime.execute("timer.retry", { id: parseId(id) }));
+    return this.#changeRuns("timer.retry", { id: parseId(id) });
   }
 
   /**
@@ -799,10 +800,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       const input = { ...request, timezone, tenant: tenant ?? "", isDeclared: this.#tasks.queues.has(queue) };
       if (!("action" in input)) return this.#lifecycle.read(name as "job.list" | "job.count", input);
 
-      const execute = (runtime: TimerCalls) => runtime.execute(name as "job.change" | "timer.change", input);
+      const operation = name as "job.change" | "timer.change";
       // As with a single timer, runs can only be created after `start()`.
       const startsRuns = input.action === "trigger" || input.action === "retry";
-      return startsRuns ? this.#lifecycle.call(execute) : this.#lifecycle.change(execute, { kind: "many" });
+      return startsRuns ? this.#changeRuns(operation, input) : this.#changeMany(operation, input);
     };
     return call as JobCaller;
   }
@@ -819,7 +820,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #changeRun<Name extends "run.cancel" | "run.retry">(name: Name, tenant: string | undefined, runId: string) {
     const input = { runId: validateRunId(runId), tenant } as InputOf<Name>;
-    return withoutTenant(await this.#lifecycle.call((runtime) => runtime.execute(name, input)));
+    return withoutTenant(await this.#changeRuns(name, input));
   }
 
   /**
@@ -1019,7 +1020,22 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /** Changes one timer. Also works before `start()`. */
   #change(name: TimerOperationName, id: string, options: object = {}): Promise<ChangeResult> {
     const input = parseTimerChange(name, parseId(id), options);
-    return this.#lifecycle.change((runtime) => runtime.execute(name, input), { kind: "one", id: parseId(id) });
+    const execute = (runtime: TimerCalls) => runtime.execute(name, input);
+
+    // With an outbox, a call that finds no timer is made again, so later ones have to wait for it.
+    const scope = { ...scopeOf(input), pipeline: this.#outbox === undefined ? timerPipeline : undefined };
+    return this.#lifecycle.admit(scope, () => this.#lifecycle.change(execute, { kind: "one", id: input.id }));
+  }
+
+  #changeMany<Name extends HandlerName>(name: Name, input: InputOf<Name> & object) {
+    const execute = (runtime: TimerCalls) => runtime.execute(name, input);
+    return this.#lifecycle.admit(scopeOf(input), () => this.#lifecycle.change(execute, { kind: "many" }));
+  }
+
+  /** Unlike timers, runs can't be changed before `start()`. */
+  #changeRuns<Name extends HandlerName>(name: Name, input: InputOf<Name> & object) {
+    const execute = (runtime: TimerCalls) => runtime.execute(name, input);
+    return this.#lifecycle.admit(scopeOf(input), () => this.#lifecycle.changeStarted(execute));
   }
 }
 

@@ -1,5 +1,6 @@
 /** The public `Client`, which manages a server's timers, runs and workers over HTTP. */
 
+import { scopeOf, withValidationTimeout } from "../api/contract/call-order.ts";
 import type {
   DefinedTimerOptions,
   EnqueueArguments,
@@ -54,7 +55,7 @@ import type { WorkerInfo } from "../api/contract/work-api.ts";
 import type { Health } from "../core/health/health.ts";
 import { maxTimerIdBytes, parseTimerId } from "../core/model/ids.ts";
 import { copyPayload } from "../core/model/payload.ts";
-import { parsePayload } from "../core/model/payload-schema.ts";
+import { parsePayload, type StandardSchema } from "../core/model/payload-schema.ts";
 import { ClientSession, clientIdBytes } from "../core/model/request-id.ts";
 import {
   type EnqueueCall,
@@ -80,6 +81,8 @@ import type { ChangeResult } from "../engine/commands/commands.ts";
 import type { RetryResult, RunCancelResult } from "../engine/commands/run-commands.ts";
 import { withActiveTrace } from "../engine/execution/tracing.ts";
 import type { ToDate } from "../ports.ts";
+import { AdmissionQueue, type Scope } from "../primitives/admission-queue.ts";
+import { KronError } from "../primitives/errors.ts";
 import type { Received } from "../runners/received.ts";
 import { withCallerStack, withCallerStacks } from "../system/caller-stack.ts";
 import { withLinkedSignal } from "../system/link-signals.ts";
@@ -170,6 +173,8 @@ export class Client implements Disposable {
   readonly #session = new ClientSession(randomId(this.#random, clientIdBytes), this.#clock);
   readonly #deadlineMs: number;
   readonly #tenant: string | undefined;
+  /** Requests can overtake each other on the way, so a change isn't sent until the earlier ones that it conflicts with have settled. */
+  readonly #admission = new AdmissionQueue();
   #calls: Promise<ServerCalls> | undefined;
 
   /** `server` is an address such as `https://host:7379`, or an array of cluster node addresses. The client connects on its first call. */
@@ -216,10 +221,9 @@ export class Client implements Disposable {
 
     const { options: named, schema } = extractSchema(options);
     const body = toPlainOptions(named);
-    if (schema !== undefined) await parsePayload(schema, copyPayload(body.payload), String(body.task));
 
     const input = withActiveTrace({ ...body, id: validateId(id), ifAbsent });
-    const response = await this.#call("timer.define", input);
+    const response = await this.#call("timer.define", input, { validation: validatePayloads([body], [schema]) });
     return { timerId: response.id, action: response.action ?? "updated", timer: toTimerView(response) };
   }
 
@@ -256,14 +260,16 @@ export class Client implements Disposable {
       task: options.task,
     }));
 
-    for (const [index, job] of sent.entries()) {
-      const schema = schemaOfJob(call, index);
-      if (schema !== undefined) await parsePayload(schema, copyPayload((job as JobInput).payload), job.task);
-    }
+    const scope = { keys: sent.map(({ id }) => id) };
+    const validation = validatePayloads(
+      sent,
+      sent.map((_, index) => schemaOfJob(call, index)),
+    );
 
     const response = await this.#call(
       "job.enqueue",
       withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"] }),
+      { scope, validation },
     );
     return response.map(({ id, action }) => toEnqueuedJob(id, action, (...input) => this.finished(...input)));
   }
@@ -529,13 +535,45 @@ export class Client implements Disposable {
   async #call<Name extends HttpName>(
     name: Name,
     input: RouteInput<Name>,
-    callOptions: Partial<HttpCallOptions> = {},
+    { scope, validation, ...callOptions }: CallOptions = {},
   ): Promise<RouteOutput<Name>> {
-    const calls = await this.#open();
-    const options = { ...this.#callOptions, ...callOptions };
-    if (!isLoggedChange(name)) return calls.call(name, input, options);
-    return this.#session.call((requestId) => calls.call(name, { ...input, requestId: requestId() }, options));
+    const send = async () => {
+      const calls = await this.#open();
+      const options = { ...this.#callOptions, ...callOptions };
+      if (!isLoggedChange(name)) return calls.call(name, input, options);
+      return this.#session.call((requestId) => calls.call(name, { ...input, requestId: requestId() }, options));
+    };
+    if (!isLoggedChange(name)) return send();
+
+    const calledMs = this.#clock.monotonicMs();
+    const sendIfInTime = () => {
+      if (this.#clock.monotonicMs() - calledMs <= this.#deadlineMs) return send();
+      const message = `The call wasn't sent, because it waited more than ${this.#deadlineMs} ms for its turn`;
+      throw new KronError("KRON_DEADLINE", message, { hint: "Await earlier calls before making more" });
+    };
+    return this.#admission.run(scope ?? scopeOf(input), sendIfInTime, validation);
   }
+}
+
+interface CallOptions extends Partial<HttpCallOptions> {
+  /** Defaults to what the input selects. */
+  readonly scope?: Scope;
+  /** The change is only sent once this resolves. */
+  readonly validation?: Promise<unknown> | undefined;
+}
+
+/** Validates each job's payload against the schema at the same index. Returns undefined if there are no schemas. */
+function validatePayloads(
+  jobs: readonly { readonly task?: unknown; readonly payload?: unknown }[],
+  schemas: readonly (StandardSchema | undefined)[],
+): Promise<unknown> | undefined {
+  const validate = async (): Promise<void> => {
+    for (const [index, { task, payload }] of jobs.entries()) {
+      const schema = schemas[index];
+      if (schema !== undefined) await parsePayload(schema, copyPayload(payload), String(task));
+    }
+  };
+  return schemas.some((schema) => schema !== undefined) ? withValidationTimeout(validate()) : undefined;
 }
 
 /** Validates a list filter and fills in its defaults. Throws `KRON_OPTION_INVALID`. */

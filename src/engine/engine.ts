@@ -14,10 +14,11 @@ import { type Entry, Kind, type LoggedError, type LogRecord, type RunFailed } fr
 import { formatRunId, type Run } from "../core/model/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
+import { AdmissionQueue } from "../primitives/admission-queue.ts";
 import { unreachable } from "../primitives/assert.ts";
 import type { KronError } from "../primitives/errors.ts";
 import { type BacklogLimits, BackPressure } from "./commands/back-pressure.ts";
-import { KeyedMutex } from "./commands/keyed-mutex.ts";
+import { MergesInFlight } from "./commands/merges-in-flight.ts";
 import { Sessions } from "./commands/sessions.ts";
 import { TaskDefaults } from "./commands/task-defaults.ts";
 import { type EngineAction, type EngineEvent, type EngineState, engineTable, isInService } from "./engine-table.ts";
@@ -98,12 +99,12 @@ export class Engine implements LogWriterListener {
   readonly dispatcher: Dispatcher;
   readonly apps: Apps;
   readonly backPressure: BackPressure;
-  /** Orders the changes to each timer. */
-  readonly locks = new KeyedMutex();
-  /** Orders pauses, resumes, and queue updates. Otherwise a call would look like a no-op while the opposite one is in flight. */
-  readonly settingLocks = new KeyedMutex();
-  /** The number of `enqueue` batches that have been proposed, but not yet applied or rejected. */
-  pendingEnqueues = 0;
+  /**
+   * Orders all callers' changes to each timer or setting, because each is planned against the state that the previous one left. A setting's
+   * key starts with a newline, which no timer ID contains.
+   */
+  readonly admission = new AdmissionQueue();
+  readonly mergesInFlight: MergesInFlight = new MergesInFlight(this);
   /** Notifies the worker API of events. */
   readonly signals = new WorkerSignals();
   /** Each returns the newest format that some group of the log's readers supports, or 0 while that's unknown. */
@@ -153,7 +154,8 @@ export class Engine implements LogWriterListener {
       history: options.history,
       requireWritable: () => this.requireWritable(),
       isChanging: (timerIndex) =>
-        !this.locks.isIdle && this.locks.whenUnlocked(this.data.timers.idOf(timerIndex) as string) !== undefined,
+        !this.admission.isIdle &&
+        this.admission.lastTicketOf(this.data.timers.idOf(timerIndex) as string) !== undefined,
       isStarting: () => this.#state === "paused",
       hasDueWork: ({ runs }) =>
         this.dispatcher.activeCount > this.dispatcher.executingCount ||

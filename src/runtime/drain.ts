@@ -4,6 +4,7 @@
  */
 
 import type { Clock, Logger } from "../ports.ts";
+import type { AdmissionQueue } from "../primitives/admission-queue.ts";
 import { listeningServers, openRequests } from "../system/net/http-activity.ts";
 import { systemClock, yieldToEventLoop } from "../system/system.ts";
 import { resolvesWithin, sleep, withRealTime } from "../system/waiting.ts";
@@ -14,6 +15,7 @@ export interface DrainDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly calls: InFlightCalls;
+  readonly admission: AdmissionQueue;
   /** Whether the app is going to close its web servers. If so, the drain continues until it has closed one of them. */
   readonly isAppClosingServers: () => boolean;
 }
@@ -24,7 +26,7 @@ const callsTimeoutMs = 2_000;
 
 /** Drains `runtime` for up to `timeoutMs`, and resolves to the milliseconds remaining. Never rejects. */
 export async function drain(runtime: Pick<Runtime, "drain">, timeoutMs: number, deps: DrainDeps): Promise<number> {
-  const { logger, calls, isAppClosingServers } = deps;
+  const { logger, isAppClosingServers } = deps;
   const clock = withRealTime(deps.clock);
   const deadlineMs = clock.monotonicMs() + timeoutMs;
   const remainingMs = (): number => Math.max(0, deadlineMs - clock.monotonicMs());
@@ -46,8 +48,15 @@ export async function drain(runtime: Pick<Runtime, "drain">, timeoutMs: number, 
       "Shutting down with HTTP requests still in flight. Any calls they make to Kron will be rejected",
     );
   }
-  await resolvesWithin(systemClock(), calls.whenIdle(), callsTimeoutMs);
+  await resolvesWithin(systemClock(), waitForCalls(deps), callsTimeoutMs);
   return remainingMs();
+}
+
+async function waitForCalls({ admission, calls }: DrainDeps): Promise<void> {
+  do {
+    await admission.settled();
+    await calls.whenIdle();
+  } while (!admission.isIdle);
 }
 
 /** Counts a runtime's in-flight calls. */
@@ -64,7 +73,7 @@ export class InFlightCalls {
     if (this.#count === 0) this.#onIdle?.();
   }
 
-  /** Resolves once no calls are in flight and the last response hasn't triggered another. Call at most once. */
+  /** Resolves once no calls are in flight and the last response hasn't triggered another. Only one caller may wait at a time. */
   async whenIdle(): Promise<void> {
     await yieldToEventLoop();
     while (this.#count > 0) {

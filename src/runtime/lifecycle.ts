@@ -13,12 +13,14 @@ import type { EmbeddedNodeSettings } from "../config/cluster-options.ts";
 import { fromConfigFile, type KronSettings } from "../config/kron-options.ts";
 import type { StoreSettings } from "../config/store-options.ts";
 import type { Health } from "../core/health/health.ts";
+import { tenantOf } from "../core/model/ids.ts";
 import { defaultDrainMs, type NetworkAddress, optionError } from "../core/options/option-parser.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 import type { Registration } from "../engine/commands/registration.ts";
 import type { EventHub } from "../engine/events/event-hub.ts";
 import type { KronEvents } from "../engine/events/events.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
+import { AdmissionQueue, type Scope } from "../primitives/admission-queue.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { inMicrotask } from "../primitives/microtask.ts";
 import type { Callback } from "../runners/callback-context.ts";
@@ -47,6 +49,9 @@ import type { Tasks } from "./tasks.ts";
 
 /** How many times a start is retried because the outcome of a queued change is unknown. */
 const maxStartRetries = 5;
+
+/** The pipeline for changes to single timers. A runtime delivers them in order, and its engine admits them as they arrive. */
+export const timerPipeline = "timers";
 
 /** Read when Kron is loaded, so that child processes aren't mistaken for the supervised app. */
 const supervision = joinSupervision();
@@ -78,6 +83,7 @@ export class Lifecycle {
     return new InMemoryCopy(dataDir, this.#settings, this.#deps.recurrences);
   });
   readonly #deps: LifecycleDeps;
+  readonly #admission = new AdmissionQueue();
 
   #settings: KronSettings;
   #state: LifecycleState = "new";
@@ -88,6 +94,8 @@ export class Lifecycle {
   /** Set once a start has found the directory locked by another process. */
   #canLead = false;
   #isService = false;
+  /** Whether the start is waiting for the calls that were made before it. */
+  #hasEarlyCalls = false;
   #drainMs = (): number => defaultDrainMs;
   #isForwardingListeners = false;
   #stopMetrics: (() => void) | undefined;
@@ -147,6 +155,27 @@ export class Lifecycle {
     throw new KronError("KRON_NOT_STARTED", "Kron hasn't been started", { hint: "Call await kron.start() first" });
   }
 
+  /** Whether calls go to `beforeStart`. */
+  get #isBeforeStart(): boolean {
+    return this.#state === "new" || this.#hasEarlyCalls;
+  }
+
+  /**
+   * Makes a change in its turn: after `validation`, a start in progress, and this instance's earlier changes that conflict with `scope`.
+   * Call it before any `await`. A shutdown waits for the change.
+   */
+  admit<Result>(scope: Scope, change: () => Promise<Result>, validation?: Promise<unknown>): Promise<Result> {
+    const starting = this.#starting;
+    const ready = validation?.then(() => starting) ?? starting;
+    return this.#admission.run(scope, change, ready);
+  }
+
+  /** Like `call`, for a change that `admit` has let through. If it was made before `start()`, throws `KRON_NOT_STARTED`. */
+  changeStarted<Result>(request: (runtime: Runtime) => Promise<Result>): Promise<Result> {
+    this.requireRuntime();
+    return this.call(request);
+  }
+
   /** Calls the runtime, after waiting for a start in progress. With `calls: null`, a shutdown doesn't wait for the call. */
   async call<Result>(
     request: (runtime: Runtime) => Promise<Result>,
@@ -178,7 +207,7 @@ export class Lifecycle {
   /** Like `call`, but before `start()` it reads from a copy of the stored state. */
   read<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
     const query = (runtime: TimerCalls) => runtime.execute(name, input);
-    return this.#state === "new" ? this.beforeStart.query(query) : this.call(query);
+    return this.#isBeforeStart ? this.beforeStart.query(query) : this.call(query);
   }
 
   /** Runs the health checks. Before `start()`, they run on the stored state. */
@@ -187,18 +216,28 @@ export class Lifecycle {
     return this.call((runtime) => callHealth(runtime, tenant, this.#settings.clock));
   }
 
-  /** Like `call`, but before `start()` it queues the change. */
+  /** Like `changeStarted`, but before `start()` it queues the change. */
   change<Result>(request: (runtime: TimerCalls) => Promise<Result>, scope: ChangeScope): Promise<Result> {
-    return this.#state === "new" ? this.beforeStart.change(request, scope) : this.call(request);
+    return this.#isBeforeStart ? this.beforeStart.change(request, scope) : this.call(request);
   }
 
   /** Schedules a timer, or queues it if `start()` hasn't been called. */
-  schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
+  schedule(
+    registration: Registration,
+    callback: Callback | undefined,
+    validation: Promise<unknown> | undefined,
+  ): Promise<ScheduleResult> {
+    // An app may declare 100,000 timers, and queuing one takes effect at once.
+    if (this.#state === "new" && this.#admission.isIdle && validation === undefined)
+      return this.#schedule(registration, callback);
+
+    const scope = { keys: [registration.id], tenant: tenantOf(registration.id), pipeline: timerPipeline };
+    return this.admit(scope, () => this.#schedule(registration, callback), validation);
+  }
+
+  #schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const { id } = registration;
-    // A local engine applies all pending changes before it closes, so the call doesn't need to be counted.
-    if (this.#starting === undefined && this.#runtime instanceof LocalRuntime)
-      return this.#runtime.schedule(registration, callback);
-    if (this.#state !== "new") return this.call((runtime) => runtime.schedule(registration, callback));
+    if (!this.#isBeforeStart) return this.requireRuntime().schedule(registration, callback);
     this.beforeStart.schedule(registration, callback);
     return Promise.resolve({ timerId: id, action: "queued" });
   }
@@ -292,6 +331,10 @@ export class Lifecycle {
   }
 
   async #openWithRetries(startSettings: StartSettings): Promise<void> {
+    this.#hasEarlyCalls = !this.#admission.isIdle;
+    if (this.#hasEarlyCalls) await this.#admission.settled();
+    this.#hasEarlyCalls = false;
+
     let retriesLeft = maxStartRetries;
     try {
       for (;;) {
@@ -456,6 +499,7 @@ export class Lifecycle {
       const remainingMs = await drain(this.requireRuntime(), drainMs, {
         ...this.#settings,
         calls: this.calls,
+        admission: this.#admission,
         isAppClosingServers: () => this.#isAppClosingServers?.() === true,
       });
       await this.#deps.outbox?.close();

@@ -1,5 +1,6 @@
 /** Queues, tasks, and their jobs: the implementation behind `kron.queue`, `kron.task`, and `kron.enqueue`. */
 
+import { withValidationTimeout } from "../api/contract/call-order.ts";
 import type {
   EnqueueArguments,
   JobInput,
@@ -26,7 +27,7 @@ import { parseQueueName, parseQueueOptions, QueueDefinitions } from "../core/opt
 import { decodeValue } from "../core/values/encoded-value.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 import { parseJobRegistration } from "../engine/commands/jobs.ts";
-import type { Registration } from "../engine/commands/registration.ts";
+import { type Registration, taskOf } from "../engine/commands/registration.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { withSchema } from "../runners/callback.ts";
@@ -164,6 +165,17 @@ export class Tasks {
     standaloneTasks.set(handle, this.#standalone.get(handle.name) as StandaloneTask);
   }
 
+  /** Returns the queue that all of the jobs go to. Undefined if there are several, or if this process doesn't define their task. */
+  queueOf(jobs: readonly Registration[]): string | undefined {
+    let shared: string | undefined;
+    for (const { definition } of jobs) {
+      const queue = this.#standalone.get(taskOf(definition) ?? "")?.queue;
+      if (queue === undefined || queue !== (shared ?? queue)) return undefined;
+      shared = queue;
+    }
+    return shared;
+  }
+
   /** Whether any task has a payload schema. */
   get hasSchemas(): boolean {
     return [...this.#tasks.values()].some(({ schema }) => schema !== undefined);
@@ -181,7 +193,7 @@ export class Tasks {
     const schema = target.kind === "task" ? (this.#tasks.get(target.task)?.schema ?? definedSchema) : undefined;
     if (target.kind !== "task" || schema === undefined) return undefined;
     const parsed = parsePayload(schema, decodeValue(payload), target.task);
-    return isThenable(parsed) ? Promise.resolve(parsed) : undefined;
+    return isThenable(parsed) ? withValidationTimeout(Promise.resolve(parsed)) : undefined;
   }
 
   /** Calls `check` for each job in turn, starting at index `from`. */

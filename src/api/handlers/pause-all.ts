@@ -109,7 +109,7 @@ export function listPauses({ engine }: QueryContext, { tenant }: InputOf<"pause.
 }
 
 function inCallOrder<Result>(engine: Engine, tenant: Tenant, change: () => Promise<Result>): Promise<Result> {
-  return engine.settingLocks.run(`pause ${tenant ?? ""}`, change);
+  return engine.admission.run({ keys: [`\npause ${tenant ?? ""}`] }, change);
 }
 
 function isCoveredBy(tenant: Tenant, paused: Tenant): boolean {

@@ -76,15 +76,12 @@ export async function clearQueue(context: QueryContext, input: InputOf<"queue.cl
 }
 
 async function execute(context: QueryContext, request: BulkRequest, progress: BulkProgress): Promise<BulkResult> {
-  const { engine, commands } = context;
+  const { engine } = context;
   const { scope, input } = request;
   const matcher = await JobMatcher.create(context, scope, input, defaultStatesOf(request));
   if (input.queue !== undefined) await getQueue(context, { ...input, queue: input.queue });
 
   const change = async (): Promise<BulkResult> => {
-    // Wait so that the selection reflects earlier calls.
-    await commands.settled();
-    if (engine.pendingEnqueues > 0) await engine.logWriter.caughtUp();
     progress.cutoff ??= await findCutoff(context, request, matcher);
     return new BulkChange(context, {
       ...request,

@@ -97,9 +97,9 @@ async function changeQueue(
   });
   if (call?.progress !== undefined) return describe(call.progress.outcomes[0] !== rejectedOutcome);
 
-  return engine.settingLocks.run(`queue ${input.queue}`, async () => {
+  return engine.admission.run({ keys: [`\nqueue ${input.queue}`] }, async () => {
     const before = await getQueue(context, input);
-    // The end of a timed pause is written without the lock, and may be in flight.
+    // The end of a timed pause is written without a ticket, and may be in flight.
     await engine.logWriter.caughtUp();
     const record = plan(queueKey(before.tenant, before.name), before);
     if (record === undefined || input.dryRun === true) return { changed: record !== undefined, queue: before };

@@ -31,13 +31,13 @@ import { declaredTimeOf, type PlanContext, planSchedule, type SchedulePlan } fro
 import { type AllowedTargets, checkMayPassPayload } from "../../core/policy/privileges.ts";
 import { isReboot } from "../../core/state/definition-table.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
+import type { AdmissionQueue } from "../../primitives/admission-queue.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Engine } from "../engine.ts";
 import type { Receipt } from "../log-writer.ts";
 import type { Growth } from "./back-pressure.ts";
 import { findTimer, isEvicted } from "./find-timer.ts";
-import type { KeyedMutex } from "./keyed-mutex.ts";
 import {
   checkIdConflict,
   checkOutboxRowChange,
@@ -107,12 +107,11 @@ interface TriggerArguments {
   readonly allowed: AllowedTargets | undefined;
 }
 
-/** A `schedule` call that's waiting for the timer's lock. A later call can replace it. */
+/** A `schedule` call that's waiting for its turn. A later call can replace it. */
 interface PendingSchedule {
   args: ScheduleArguments;
   readonly result: Promise<ScheduleResult>;
-  /** What `whenUnlocked` returns for as long as this call is the last in line. */
-  readonly unlocked: Promise<unknown> | undefined;
+  readonly ticket: object | undefined;
 }
 
 /** How many times to retry a change that loses a race with another. */
@@ -125,7 +124,7 @@ const ignoreOutcome = (): void => undefined;
 export class Commands {
   readonly #engine: Engine;
   readonly #maxWaiting: number;
-  readonly #locks: KeyedMutex;
+  readonly #admission: AdmissionQueue;
   /** Each timer's latest waiting `schedule` call. */
   readonly #pendingSchedules = new ChurnMap<string, PendingSchedule>();
 
@@ -135,7 +134,7 @@ export class Commands {
   /** `maxWaiting` limits the waiting runs per timer. */
   constructor(engine: Engine, maxWaiting: number) {
     this.#engine = engine;
-    this.#locks = engine.locks;
+    this.#admission = engine.admission;
     this.#maxWaiting = maxWaiting;
   }
 
@@ -150,21 +149,21 @@ export class Commands {
     // Replacing a call that has other changes behind it would overtake them.
     if (
       pending !== undefined &&
-      pending.unlocked === this.#locks.whenUnlocked(id) &&
+      pending.ticket === this.#admission.lastTicketOf(id) &&
       pending.args.call === undefined &&
       mayReplace(registration, pending.args.registration)
     ) {
       pending.args = args;
       return resultOf(pending, registration);
     }
-    if ((this.#locks.whenUnlocked(id) ?? this.#shiftProvisional()) !== undefined) return this.#enqueueSchedule(args);
+    if ((this.#admission.lastTicketOf(id) ?? this.#shiftProvisional()) !== undefined)
+      return this.#enqueueSchedule(args);
     let isInFlight = false;
     const result = new Promise<ScheduleResult>((resolve, reject) => {
       isInFlight = this.#schedule(args, resolve, reject);
     });
-    // At startup, most timers are unchanged, so their calls have already settled and need no lock.
-    if (isInFlight) this.#locks.hold(id, result);
-    return result;
+    // At startup, most timers are unchanged, so their calls have already settled and need no ticket.
+    return isInFlight ? this.#admit(id, () => result) : result;
   }
 
   /** Like `schedule`, for a call that may be resent. See `Sessions.run`. */
@@ -207,14 +206,16 @@ export class Commands {
 
   async #enqueueSchedule(args: ScheduleArguments): Promise<ScheduleResult> {
     const { id } = args.registration;
+    const ticketAhead = this.#admission.lastTicketOf(id);
     const result = this.#withLock(id, () => {
       if (this.#pendingSchedules.get(id) === pending) this.#pendingSchedules.delete(id);
       return new Promise<ScheduleResult>((resolve, reject) => {
         this.#schedule(pending.args, resolve, reject);
       });
     });
-    const pending: PendingSchedule = { args, result, unlocked: this.#locks.whenUnlocked(id) };
-    this.#pendingSchedules.set(id, pending);
+    const pending: PendingSchedule = { args, result, ticket: this.#admission.lastTicketOf(id) };
+    // The call gets no ticket if too many are waiting.
+    if (pending.ticket !== ticketAhead) this.#pendingSchedules.set(id, pending);
     return resultOf(pending, args.registration);
   }
 
@@ -308,7 +309,7 @@ export class Commands {
         // The timer itself is about to be rechecked anyway, but runs left over from an earlier process aren't.
         if (this.#timers.liveRuns.get(outcome.timerIndex) > 0) this.#engine.onCallbackRegistered(outcome.timerIndex);
         // A pause requested right after this call must take effect before the first run.
-        if (this.#locks.hasWaiters(id)) this.#holdBack(id, outcome.timerIndex);
+        if (this.#admission.hasWaiters(id)) this.#holdBack(id, outcome.timerIndex);
         resolve(result);
       } else if (outcome.kind === "rejected" && outcome.code === "KRON_TIMERS_FULL") {
         reject(rejectionError(id, outcome));
@@ -447,14 +448,16 @@ export class Commands {
   ): Promise<TriggerResult> {
     const args: TriggerArguments = { id, payload, call, by, traceparent, allowed };
     const { data } = this.#engine;
-    const timerIndex = this.#timers.indexOf(id);
-    const isRecurring = timerIndex !== undefined && !data.isJob(timerIndex);
-    if (isRecurring && this.#locks.whenUnlocked(id) === undefined) return this.#triggerRecurring(args);
-    // A recurring timer's trigger releases the lock as soon as it's proposed, so that a burst of them shares a log entry.
-    const { result } = await this.#withLock<{ result: TriggerResult | Promise<TriggerResult> }>(id, async () => ({
-      result: data.isJob(findTimer(data, id)) ? await this.#triggerJob(args) : this.#triggerRecurring(args),
-    }));
-    return result;
+    const trigger = () => (data.isJob(findTimer(data, id)) ? this.#triggerJob(args) : this.#triggerRecurring(args));
+
+    // A burst of triggers for a recurring timer shares a log entry.
+    return this.#admission.run({ keys: [id], pipeline: "trigger" }, () => {
+      const timerIndex = this.#timers.indexOf(id);
+      if (timerIndex !== undefined && !data.isJob(timerIndex)) return trigger();
+
+      this.#admission.closePipeline([id]);
+      return this.#whenPlannable(id, trigger);
+    });
   }
 
   /** Returns the index of the timer to trigger. Throws if it doesn't exist, the log isn't writable, or the caller can't pass a payload. */
@@ -469,8 +472,6 @@ export class Commands {
     const { id, payload, call, by, traceparent } = args;
     for (let tries = 0; ; tries++) {
       const timerIndex = this.#findTimerToTrigger(args);
-      // It may have become a job while the last try was in flight.
-      if (this.#engine.data.isJob(timerIndex)) return this.#withLock(id, () => this.#triggerJob(args));
       this.#checkCanTrigger(id, timerIndex);
       const worker = this.#engine.scheduler.starter.pickExecutorForNewRun(timerIndex)?.worker;
       const startsNow = worker !== undefined;
@@ -486,6 +487,7 @@ export class Commands {
       // Another run started in the meantime, but this one can still be queued.
       const canRetry = outcome.kind === "rejected" && outcome.code === "KRON_CONFLICT" && tries < maxConflictRetries;
       if (!canRetry) throw rejectionError(id, outcome);
+      this.#admission.closePipeline([id]);
     }
   }
 
@@ -561,10 +563,7 @@ export class Commands {
     plans: ReadonlyMap<string, TimerPlan>,
     receiptOf?: BatchReceiptFactory,
   ): Promise<(Outcome | undefined)[]> {
-    const ids = [...plans.keys()];
-    const result = Promise.all(ids.map((id) => this.#locks.waitFor(id))).then(() => this.#changeMany(plans, receiptOf));
-    for (const id of ids) this.#locks.hold(id, result);
-    return result;
+    return this.#admission.run({ keys: [...plans.keys()] }, () => this.#changeMany(plans, receiptOf));
   }
 
   async #changeMany(
@@ -639,30 +638,36 @@ export class Commands {
     };
   }
 
-  /** Resolves once every change requested so far has been applied or rejected, including those still waiting for a lock. */
-  settled(): Promise<void> {
-    return this.#locks.settled();
-  }
-
   /** Calls `change` once the timer's earlier changes have settled, or synchronously if there's nothing to wait for. */
   #withLock<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
-    return this.#locks.run(id, () => {
-      const { finishedTimers, logWriter, pendingEnqueues } = this.#engine;
-      const restoreAndChange = (): Promise<Result> => {
-        this.#release(id);
-        return finishedTimers.restore(id)?.then(change) ?? change();
-      };
-      const timerIndex = this.#timers.indexOf(id);
-      const shifted = this.#shiftProvisional();
-      // For speed, `enqueue` doesn't lock an ID that it's creating, so an unknown job may be in flight.
-      if (timerIndex === undefined && pendingEnqueues > 0) return logWriter.caughtUp().then(restoreAndChange);
-      if (shifted === undefined) return restoreAndChange();
-      if (timerIndex !== undefined) this.#holdBack(id, timerIndex, true);
-      return shifted.then(restoreAndChange);
+    return this.#admit(id, () => this.#whenPlannable(id, change));
+  }
+
+  /** If `change` leaves the timer held back, it's released just before the next change starts. */
+  #admit<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
+    const release = (): void => this.#release(id);
+    return this.#admission.run({ keys: [id] }, () => {
+      const result = change();
+      result.then(release, release);
+      return result;
     });
   }
 
-  /** Keeps the timer's next occurrence, and optionally its runs, from starting until `#withLock` gets to the waiting change. */
+  /** Calls `change` once the timer is back in the state if it was evicted, and its due time has followed any clock step. */
+  #whenPlannable<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
+    const restoreAndChange = (): Promise<Result> => this.#engine.finishedTimers.restore(id)?.then(change) ?? change();
+    const shifted = this.#shiftProvisional();
+    if (shifted === undefined) return restoreAndChange();
+
+    const timerIndex = this.#timers.indexOf(id);
+    if (timerIndex !== undefined) this.#holdBack(id, timerIndex, true);
+    return shifted.then(() => {
+      this.#release(id);
+      return restoreAndChange();
+    });
+  }
+
+  /** Keeps the timer's next occurrence, and optionally its runs, from starting ahead of a waiting change. */
   #holdBack(id: string, timerIndex: number, includesRuns = false): void {
     this.#heldTimers.set(id, timerIndex);
     this.#engine.scheduler.timeline.beginChange(timerIndex, includesRuns);

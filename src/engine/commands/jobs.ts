@@ -1,5 +1,6 @@
 /** Enqueues jobs, singly or in atomic batches. */
 
+import type { Outcome } from "../../core/apply/applied.ts";
 import { tombstoneOf } from "../../core/apply/apply-eviction.ts";
 import { hasPendingRun } from "../../core/apply/apply-job.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
@@ -129,50 +130,47 @@ export class Jobs {
    * `KRON_QUEUE_FULL`, or `KRON_PAYLOAD_INVALID` if the batch is too large. See `Runtime.enqueue` for `areIdsNew`.
    */
   enqueue(jobs: readonly Registration[], areIdsNew = false, call?: Call): Promise<ScheduleResult[]> {
-    const { data, locks } = this.#engine;
-    const enqueue = (): Promise<ScheduleResult[]> =>
-      new Promise((resolve, reject) => this.#enqueue(jobs, areIdsNew, call, resolve, reject));
-    if (areIdsNew) return enqueue();
-    // Without the lock, an `update` could write back the payload that this call replaces, or a pending `cancel` could swallow the call.
-    const mayChangeTimer = ({ id, intent }: Registration): boolean =>
-      intent === "coalesce" || locks.whenUnlocked(id) !== undefined || data.timers.indexOf(id) !== undefined;
-    // A batch that waits for a restore locks all of its IDs, so that later calls can't overtake it and its jobs aren't evicted again.
-    const locked = jobs.some((job) => this.#needsRestore(job)) ? jobs : jobs.filter(mayChangeTimer);
-    try {
-      return locks.share(lockModesOf(locked), enqueue);
-    } catch (error) {
-      return Promise.reject(error);
-    }
+    // No other call can name an ID that was just generated.
+    if (areIdsNew) return this.#enqueue(jobs, true, call);
+    return this.#engine.admission.run({ keys: idsOf(jobs), pipeline: "enqueue" }, () =>
+      this.#enqueue(jobs, false, call),
+    );
   }
 
-  #enqueue(
-    jobs: readonly Registration[],
-    areIdsNew: boolean,
-    call: Call | undefined,
-    resolve: (results: ScheduleResult[]) => void,
-    reject: (error: unknown) => void,
-  ): void {
-    const bytes = jobs.reduce((sum, job) => sum + dataBytesOf(job), 0);
-    if (bytes > maxBatchBytes) {
-      throw new KronError(
-        "KRON_PAYLOAD_INVALID",
-        `Expected at most ${maxBatchBytes} bytes of payloads, IDs, and tags in one call, got ${bytes}`,
-        { hint: "Split the batch across several calls. Each call is atomic on its own" },
-      );
-    }
+  async #enqueue(jobs: readonly Registration[], areIdsNew: boolean, call: Call | undefined): Promise<ScheduleResult[]> {
+    validateBatchSize(jobs);
     this.#engine.requireWritable();
-    const tryAgain = (): void => {
-      try {
-        this.#enqueue(jobs, areIdsNew, call, resolve, reject);
-      } catch (error) {
-        reject(error);
-      }
-    };
-    const restoring = areIdsNew ? undefined : this.#restoreReused(jobs);
-    if (restoring !== undefined) {
-      restoring.then(tryAgain, reject);
-      return;
-    }
+
+    // An evicted job's last run decides whether its ID can be reused.
+    while (!areIdsNew && jobs.some((job) => this.#needsRestore(job))) await this.#restoreReused(jobs);
+
+    const { batch, results } = this.#planBatch(jobs, areIdsNew);
+    if (batch.length === 0) return results;
+    if (!areIdsNew && !batch.every((job) => this.#isSureToApply(job))) this.#closePipeline(jobs);
+
+    const outcome = await this.#commit(batch, call?.receipt(results));
+    if (outcome.kind !== "rejected") return results;
+    if (outcome.code !== "KRON_TIMER_NOT_FOUND" && outcome.code !== "KRON_CONFLICT")
+      throw new KronError(outcome.code, `Cannot enqueue: ${outcome.reason}`);
+
+    // A job was evicted or a shared definition is gone. Nothing changed, so start over with the new state.
+    this.#closePipeline(jobs);
+    return this.#enqueue(jobs, areIdsNew, call);
+  }
+
+  /** Makes later enqueues of these IDs wait for this one's outcome, instead of sharing its log entry. */
+  #closePipeline(jobs: readonly Registration[]): void {
+    this.#engine.admission.closePipeline(idsOf(jobs));
+  }
+
+  /** Whether later requests can be planned on top of this one. They can't refer to a job that's still being created. */
+  #isSureToApply(job: PlannedJob): boolean {
+    const { data, finishedTimers } = this.#engine;
+    return isMerge(job) && !finishedTimers.isEvicting(data.timers.indexOf(job.request.id) as number);
+  }
+
+  /** Returns each job's result, and a record for each ID that changes. */
+  #planBatch(jobs: readonly Registration[], areIdsNew: boolean): { batch: PlannedJob[]; results: ScheduleResult[] } {
     rejectTakenIds(jobs, (id) => this.#definitionOf(id));
     const planned = new Map<string, PlannedJob>();
     const results = jobs.map((job): ScheduleResult => {
@@ -182,28 +180,29 @@ export class Jobs {
       planned.set(id, this.#plan(exists ? this.#coalesce(job, planned.get(id)?.request) : job));
       return { timerId: id, action: exists ? "updated" : "created" };
     });
-    if (planned.size === 0) {
-      resolve(results);
-      return;
-    }
-    const batch = [...planned.values()];
-    const growth = this.#engine.backPressure.reserve(batch.map(({ record }) => record));
-    this.#engine.pendingEnqueues += 1;
-    this.#propose(batch, call?.receipt(results), (outcome, error) => {
-      this.#engine.backPressure.release(growth);
-      this.#engine.pendingEnqueues -= 1;
-      if (outcome === undefined) reject(error);
-      else if (outcome.kind !== "rejected") resolve(results);
-      // A concurrent call took one of the IDs, or a job or shared definition is gone. Nothing changed, so start over with the new state.
-      else if (outcome.code === "KRON_TIMER_NOT_FOUND" || outcome.code === "KRON_CONFLICT") tryAgain();
-      else reject(new KronError(outcome.code, `Cannot enqueue: ${outcome.reason}`));
+    return { batch: [...planned.values()], results };
+  }
+
+  /** Writes the batch, and resolves to its outcome. Throws `KRON_QUEUE_FULL`. */
+  #commit(batch: readonly PlannedJob[], receipt: Receipt | undefined): Promise<Outcome> {
+    const { backPressure, mergesInFlight } = this.#engine;
+    const growth = backPressure.reserve(batch.map(({ record }) => record));
+    for (const job of batch) if (isMerge(job)) mergesInFlight.add(job.request);
+
+    return new Promise((resolve, reject) => {
+      this.#propose(batch, receipt, (outcome, error) => {
+        backPressure.release(growth);
+        for (const job of batch) if (isMerge(job)) mergesInFlight.delete(job.request);
+        if (outcome === undefined) reject(error);
+        else resolve(outcome);
+      });
     });
   }
 
-  /** Restores the evicted jobs that the batch needs. Returns undefined if there are none. */
-  #restoreReused(jobs: readonly Registration[]): Promise<unknown> | undefined {
+  /** Restores the evicted jobs that the batch needs. */
+  #restoreReused(jobs: readonly Registration[]): Promise<unknown> {
+    this.#closePipeline(jobs);
     const reused = jobs.filter((job) => this.#needsRestore(job));
-    if (reused.length === 0) return undefined;
     for (const job of reused) this.#restoreTried.add(job);
 
     const restore = async (job: Registration): Promise<void> => {
@@ -239,7 +238,9 @@ export class Jobs {
   #plan(job: Registration): PlannedJob {
     const { data, recurrences, clock, taskDefaults } = this.#engine;
     const { definition, key } = taskDefaults.fill(job, tenantOf(job.id));
-    const definitionField = data.definitions.numberOf(key) || encodeDefinition(definition);
+    // A number is shorter, but a change in flight may release it, and later requests count on a merge to succeed.
+    const mayMerge = job.intent === "coalesce" && data.timers.indexOf(job.id) !== undefined;
+    const definitionField = (!mayMerge && data.definitions.numberOf(key)) || encodeDefinition(definition);
     const nowMs = clock.nowMs();
     const record = planSchedule({ state: data, recurrences, nowMs }, job, definitionField)?.change;
     assert(record !== undefined, "a request for a run always has a record");
@@ -248,7 +249,7 @@ export class Jobs {
 
   /** A request that coalesces with a pending run keeps the options that it omits, and never makes that run less urgent. */
   #coalesce(job: Registration, earlierInBatch: JobSettings | undefined): Registration {
-    const pending = earlierInBatch ?? this.#pendingSettingsOf(job.id);
+    const pending = earlierInBatch ?? this.#engine.mergesInFlight.settingsOf(job.id) ?? this.#pendingSettingsOf(job.id);
     if (pending === undefined) return job;
 
     const priorityOf = ({ definition }: JobSettings): number => {
@@ -312,14 +313,22 @@ export class Jobs {
   }
 }
 
-/** Requests only share a lock if they set the same options, apart from the delay, because each is merged with the job's stored ones. */
-function lockModesOf(jobs: readonly Registration[]): Map<string, string> {
-  const modes = new Map<string, string>();
-  for (const { id, definition, tags, group, omitsMisfire } of jobs) {
-    const key = definitionKey({ ...definition, schedule: { kind: "at" } });
-    modes.set(id, (modes.get(id) ?? "") + JSON.stringify([key, tags, group, omitsMisfire]));
-  }
-  return modes;
+function validateBatchSize(jobs: readonly Registration[]): void {
+  const bytes = jobs.reduce((sum, job) => sum + dataBytesOf(job), 0);
+  if (bytes <= maxBatchBytes) return;
+  throw new KronError(
+    "KRON_PAYLOAD_INVALID",
+    `Expected at most ${maxBatchBytes} bytes of payloads, IDs, and tags in one call, got ${bytes}`,
+    { hint: "Split the batch across several calls. Each call is atomic on its own" },
+  );
+}
+
+function idsOf(jobs: readonly Registration[]): string[] {
+  return jobs.map(({ id }) => id);
+}
+
+function isMerge({ record }: PlannedJob): boolean {
+  return record[0] === Kind.TIMER_UPDATED;
 }
 
 function isInSameLane(a: PlannedJob, b: PlannedJob): boolean {

@@ -274,7 +274,11 @@ export class EngineHost {
 
   /** Steps down so that another process can lead. Other processes' runs continue. */
   async stepDown(): Promise<void> {
-    await resolvesWithin(this.#clock, Promise.all([this.#step("drain"), this.commands.settled()]), abortGraceMs);
+    await resolvesWithin(
+      this.#clock,
+      Promise.all([this.#step("drain"), this.engine.admission.settled()]),
+      abortGraceMs,
+    );
     await this.closeNow();
   }
 
@@ -336,7 +340,7 @@ export class EngineHost {
     const remainingMs = (): number => Math.max(0, deadlineMs - this.#clock.monotonicMs());
     if (this.#canRetire) await resolvesWithin(this.#clock, this.#retire(), timeoutMs);
     // Changes that are queued behind others are still applied.
-    const idle = this.#step("drain").then(() => this.commands.settled());
+    const idle = this.#step("drain").then(() => this.engine.admission.settled());
     if (apps.isBusy(() => true)) {
       await resolvesWithin(
         this.#clock,

@@ -98,6 +98,27 @@ test("concurrent requests for one job share a log entry, and the last one's payl
   assert.equal([timers.groups.get(timerIndex), timers.payload(timerIndex)], ["first", 2]);
 });
 
+test("a request keeps the options that one in flight has set", async () => {
+  const rig = new EngineRig();
+  await rig.settle(enqueue(rig, "a", { group: "old" }));
+  await rig.settle(Promise.all([{ group: "new" }, {}].map((options) => enqueue(rig, "a", options, "coalesce"))));
+  assert.is(rig.engine.data.timers.groups.get(findTimer(rig.engine.data, "a")), "new");
+});
+
+test("a request that arrives while its job is being created isn't overtaken", async () => {
+  const rig = new EngineRig();
+  const calls: Promise<unknown>[] = [];
+  rig.log.isHeld = true;
+  for (const payload of [1, 2, 3]) {
+    if (payload === 3) rig.log.commit(1);
+    calls.push(enqueue(rig, "a", { payload }, "coalesce"));
+    await rig.clock.settle();
+  }
+  rig.log.release();
+  await rig.settle(Promise.all(calls));
+  assert.is(rig.engine.data.timers.payload(findTimer(rig.engine.data, "a")), 3);
+});
+
 test("concurrent requests for one job keep the most urgent priority", async () => {
   const rig = new EngineRig();
   await rig.settle(enqueue(rig, "a", {}));

@@ -1,0 +1,45 @@
+import type { JobSettings } from "../../core/options/merge-job-options.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
+import type { Engine } from "../engine.ts";
+import type { Registration } from "./registration.ts";
+
+/** Tracks the `unique: "waiting"` requests that are being written, so that the next one can build on them and share their log entry. */
+export class MergesInFlight {
+  readonly #engine: Engine;
+  readonly #latest = new ChurnMap<string, Registration>();
+  /** For each job that's moving to another group, the latest request that moves it. */
+  readonly #moves = new ChurnMap<string, { readonly request: Registration; readonly timerIndex: number }>();
+
+  constructor(engine: Engine) {
+    this.#engine = engine;
+  }
+
+  /** Returns the settings that the job is about to have, if a request for it is in flight. */
+  settingsOf(id: string): JobSettings | undefined {
+    return this.#latest.get(id);
+  }
+
+  /** Call when a request for an existing job is proposed. */
+  add(request: Registration): void {
+    const { data, scheduler } = this.#engine;
+    const timerIndex = data.timers.indexOf(request.id) as number;
+    const previous = this.#latest.get(request.id);
+    const previousGroup = previous === undefined ? data.timers.groups.get(timerIndex) : previous.group;
+    this.#latest.set(request.id, request);
+    if (request.group === previousGroup) return;
+
+    // The job must not start on its old group's slot. Other requests don't hold it back, or a steady stream of them would starve it.
+    this.#moves.set(request.id, { request, timerIndex });
+    scheduler.timeline.beginChange(timerIndex, true);
+  }
+
+  /** Call once the request has been applied or rejected. */
+  delete(request: Registration): void {
+    if (this.#latest.get(request.id) === request) this.#latest.delete(request.id);
+
+    const move = this.#moves.get(request.id);
+    if (move?.request !== request) return;
+    this.#moves.delete(request.id);
+    this.#engine.scheduler.timeline.endChange(move.timerIndex);
+  }
+}
