@@ -23,6 +23,7 @@ interface SavedProgress {
   readonly nextTimerIndex: number;
   readonly matchedCount: number;
   readonly changedCount: number;
+  readonly removing: readonly number[];
   readonly listed: readonly (readonly [MatchKey, MatchOutcome])[];
   /** The batch that's being written, and the keys of its matches that will be listed. */
   readonly batch: readonly ProposedPlan[];
@@ -43,6 +44,8 @@ export class BulkProgress {
   nextTimerIndex = 0;
   matchedCount = 0;
   changedCount = 0;
+  /** References to the timers that the latest batch removes, which can take a second write. */
+  removing: readonly number[] = [];
   /** The matches that the response lists, by name. */
   readonly listed = new Map<string, MatchOutcome>();
   readonly #ids: readonly string[] | undefined;
@@ -63,11 +66,11 @@ export class BulkProgress {
 
   /** Returns the progress to log with a batch, whose outcomes aren't known yet. */
   save(names: readonly string[], batch: readonly ProposedPlan[]): SavedProgress {
-    const { cutoff, nextTimerIndex, matchedCount, changedCount } = this;
+    const { cutoff, nextTimerIndex, matchedCount, changedCount, removing } = this;
     const keyOf = (name: string): MatchKey => this.#positions.get(name) ?? name;
     const listed = Array.from(this.listed, ([name, outcome]) => [keyOf(name), outcome] as const);
     const batchKeys = names.slice(0, this.#roomInList).map(keyOf);
-    return { cutoff, nextTimerIndex, matchedCount, changedCount, listed, batch, batchKeys };
+    return { cutoff, nextTimerIndex, matchedCount, changedCount, removing, listed, batch, batchKeys };
   }
 
   #restore({ listed, batch, batchKeys, ...totals }: SavedProgress, outcomes: readonly number[]): void {

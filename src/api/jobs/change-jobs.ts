@@ -79,9 +79,12 @@ async function execute(context: QueryContext, request: BulkRequest, progress: Bu
   const { engine } = context;
   const { scope, input } = request;
   const matcher = await JobMatcher.create(context, scope, input, defaultStatesOf(request));
-  if (input.queue !== undefined) await getQueue(context, { ...input, queue: input.queue });
+  // A queue can disappear along with its last job, so only check before the change begins.
+  if (input.queue !== undefined && progress.cutoff === undefined)
+    await getQueue(context, { ...input, queue: input.queue });
 
   const change = async (): Promise<BulkResult> => {
+    await Promise.all(progress.removing.map((timer) => context.commands.finishRemoval(timer)));
     progress.cutoff ??= await findCutoff(context, request, matcher);
     return new BulkChange(context, {
       ...request,
@@ -235,6 +238,11 @@ class BulkChange {
       else plans.set(id, this.#withRecheck(id, await planOf(id)));
     }
     if (plans.size === 0) return;
+
+    if (input.action === "remove" && call !== undefined) {
+      const { timers } = engine.data;
+      progress.removing = batch.flatMap(({ id }) => timers.indexOf(id) ?? []).map((index) => timers.reference(index));
+    }
 
     const names = [...plans.keys()].map((id) => this.#nameOf(id));
     const outcomes =

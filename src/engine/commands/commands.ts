@@ -30,6 +30,7 @@ import {
 import { declaredTimeOf, type PlanContext, planSchedule, type SchedulePlan } from "../../core/plan/schedule-plan.ts";
 import { type AllowedTargets, checkMayPassPayload } from "../../core/policy/privileges.ts";
 import { isReboot } from "../../core/state/definition-table.ts";
+import { rejectedOutcome } from "../../core/state/session-table.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { AdmissionQueue } from "../../primitives/admission-queue.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
@@ -145,12 +146,15 @@ export class Commands {
   schedule(registration: Registration, attach?: ScheduleArguments["attach"], call?: Call): Promise<ScheduleResult> {
     const { id } = registration;
     const args: ScheduleArguments = { registration, attach, call };
+    // If a call that may be resent were replaced, it would have no receipt.
+    if (call !== undefined)
+      return this.#withLock(id, () => new Promise((resolve, reject) => this.#schedule(args, resolve, reject)), call);
+
     const pending = this.#pendingSchedules.get(id);
     // Replacing a call that has other changes behind it would overtake them.
     if (
       pending !== undefined &&
       pending.ticket === this.#admission.lastTicketOf(id) &&
-      pending.args.call === undefined &&
       mayReplace(registration, pending.args.registration)
     ) {
       pending.args = args;
@@ -201,7 +205,7 @@ export class Commands {
         const registration = buildRegistration(this.#timers.indexOf(id));
         this.#schedule({ registration, attach: undefined, call }, resolve, reject);
       });
-    return this.#withLock(id, change);
+    return this.#withLock(id, change, call);
   }
 
   async #enqueueSchedule(args: ScheduleArguments): Promise<ScheduleResult> {
@@ -379,13 +383,27 @@ export class Commands {
   /** Deletes a timer or job that isn't running, and frees its ID. */
   async remove(id: string, call?: Call): Promise<ChangeResult> {
     const { data, logWriter } = this.#engine;
-    const receipt = call?.receipt({ timerId: id, changed: true });
-    return this.#withLock(id, async () => {
+    const result = { timerId: id, changed: true };
+    const receiptOf: ReceiptFactory = (main) =>
+      main[0] === Kind.TIMER_CANCELLED ? call?.progressReceipt(() => timerOf(main)) : call?.receipt(result);
+
+    const remove = async (): Promise<ChangeResult> => {
+      const progress = call?.progress;
+      if (progress !== undefined && progress.outcomes[0] !== rejectedOutcome)
+        await this.finishRemoval(progress.value as number);
       // Its history has been pruned, so it couldn't be restored, and only the tombstone is left.
-      if (isEvicted(data, id)) await logWriter.submit([Kind.TIMER_REMOVED, id], undefined, receipt);
-      else await this.#change(id, planRemove, () => receipt);
-      return { timerId: id, changed: true };
-    });
+      else if (isEvicted(data, id)) await logWriter.submit([Kind.TIMER_REMOVED, id], undefined, call?.receipt(result));
+      else await this.#change(id, planRemove, receiptOf);
+      return result;
+    };
+    return this.#withLock(id, remove, call);
+  }
+
+  /** The second step of `planRemove`, given the timer's reference. After a crash between the steps, its ID may be in use again. */
+  async finishRemoval(timer: number): Promise<void> {
+    const timerIndex = this.#timers.resolve(timer);
+    if (timerIndex === undefined || this.#timers.status.get(timerIndex) !== Status.CANCELLED) return;
+    await this.#engine.logWriter.submit([Kind.TIMER_REMOVED, this.#timers.idOf(timerIndex) as string]);
   }
 
   /**
@@ -394,8 +412,11 @@ export class Commands {
    */
   async change(id: string, plan: ChangePlan, call: Call | undefined): Promise<ChangeResult> {
     const receipt = call?.receipt({ timerId: id, changed: true });
-    const { changed } = await this.#withLock(id, () => this.#change(id, plan, () => receipt));
-    return { timerId: id, changed };
+    const change = async (): Promise<ChangeResult> => {
+      const { changed } = await this.#change(id, plan, () => receipt);
+      return { timerId: id, changed };
+    };
+    return this.#withLock(id, change, call);
   }
 
   /** Like `change`, for a plan that has to read the history first. The timer stays in the state until the change has completed. */
@@ -403,9 +424,10 @@ export class Commands {
     id: string,
     createPlan: () => Promise<ChangePlan>,
     receiptOf: ReceiptFactory,
+    call: Call | undefined,
   ): Promise<PlanResult> {
     return this.#engine.finishedTimers.withPinned(new Set([id]), () =>
-      this.#withLock(id, async () => this.#change(id, await createPlan(), receiptOf)),
+      this.#withLock(id, async () => this.#change(id, await createPlan(), receiptOf), call),
     );
   }
 
@@ -448,7 +470,8 @@ export class Commands {
   ): Promise<TriggerResult> {
     const args: TriggerArguments = { id, payload, call, by, traceparent, allowed };
     const { data } = this.#engine;
-    const trigger = () => (data.isJob(findTimer(data, id)) ? this.#triggerJob(args) : this.#triggerRecurring(args));
+    const change = () => (data.isJob(findTimer(data, id)) ? this.#triggerJob(args) : this.#triggerRecurring(args));
+    const trigger = () => call?.conclude(change) ?? change();
 
     // A burst of triggers for a recurring timer shares a log entry.
     return this.#admission.run({ keys: [id], pipeline: "trigger" }, () => {
@@ -545,13 +568,10 @@ export class Commands {
     const isRemoval = main[0] === Kind.TIMER_CANCELLED && main[2] === CancelMode.UNLESS_RUNNING;
     const settled = logWriter.inSameEntry(undefined, () => {
       for (const record of records.slice(0, -1)) logWriter.propose(record, ignoreOutcome);
-      return logWriter.submit(main, 64 + payloadBytesOf(main), isRemoval ? undefined : receipt);
+      return logWriter.submit(main, 64 + payloadBytesOf(main), receipt);
     });
     const outcome = await settled.finally(() => backPressure.release(growth));
-    if (outcome.kind !== "timer" || !isRemoval) return outcome;
-    // The second step of `planRemove`. It carries the receipt, so that a resend after a crash between the steps completes the removal.
-    const id = this.#timers.idOf(outcome.timerIndex);
-    if (id !== undefined) await logWriter.submit([Kind.TIMER_REMOVED, id], undefined, receipt);
+    if (outcome.kind === "timer" && isRemoval) await this.finishRemoval(timerOf(main));
     return outcome;
   }
 
@@ -639,8 +659,8 @@ export class Commands {
   }
 
   /** Calls `change` once the timer's earlier changes have settled, or synchronously if there's nothing to wait for. */
-  #withLock<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
-    return this.#admit(id, () => this.#whenPlannable(id, change));
+  #withLock<Result>(id: string, change: () => Promise<Result>, call?: Call): Promise<Result> {
+    return this.#admit(id, () => this.#whenPlannable(id, () => call?.conclude(change) ?? change()));
   }
 
   /** If `change` leaves the timer held back, it's released just before the next change starts. */

@@ -132,8 +132,11 @@ export class Jobs {
   enqueue(jobs: readonly Registration[], areIdsNew = false, call?: Call): Promise<ScheduleResult[]> {
     // No other call can name an ID that was just generated.
     if (areIdsNew) return this.#enqueue(jobs, true, call);
-    return this.#engine.admission.run({ keys: idsOf(jobs), pipeline: "enqueue" }, () =>
-      this.#enqueue(jobs, false, call),
+
+    const enqueue = () => this.#enqueue(jobs, false, call);
+    return this.#engine.admission.run(
+      { keys: idsOf(jobs), pipeline: "enqueue" },
+      () => call?.conclude(enqueue) ?? enqueue(),
     );
   }
 

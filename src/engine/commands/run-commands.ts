@@ -109,6 +109,7 @@ export class RunCommands {
         isNewRun = kind === Kind.RUN_REOPENED;
         return call?.receipt(this.#retryResult(timerId, 0, isNewRun));
       },
+      call,
     );
     return this.#retryResult(timerId, run, isNewRun);
   }

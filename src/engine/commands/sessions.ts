@@ -12,7 +12,7 @@
  * commit one, so it never answers from its stale state.
  */
 
-import { type CallRecorded, Kind } from "../../core/model/record.ts";
+import { type CallRecorded, Kind, type LogRecord } from "../../core/model/record.ts";
 import { parseRequestId } from "../../core/model/request-id.ts";
 import { formatRunId } from "../../core/model/run.ts";
 import { type CallId, CallStage, onlyCall, type RecordedCall } from "../../core/state/session-table.ts";
@@ -49,7 +49,7 @@ export class Sessions {
     if (recorded === undefined && sessions.mayHaveDropped(id, id.ageMs)) throw notRetainedError();
     if (recorded !== undefined && stageOf(recorded) !== CallStage.STARTED) return replay(recorded) as Result;
 
-    const result = this.#execute(id, new Call(id, recorded && decode(recorded)), execute);
+    const result = new Execution(this.#engine, id, recorded && decode(recorded)).run(execute);
     this.#executing.set(key, result);
     try {
       return await result;
@@ -60,41 +60,7 @@ export class Sessions {
 
   /** Proves that this process still has the log, by writing to it. Rejects like any other change if it doesn't. */
   confirmLeadership(): Promise<void> {
-    return this.#write(undefined);
-  }
-
-  async #execute<Result>(id: CallId, call: Call, execute: (call: Call) => Result | Promise<Result>): Promise<Result> {
-    let result: Result;
-    try {
-      result = await execute(call);
-    } catch (error) {
-      // A request ID that the caller chose stays usable after an error.
-      if (isStateError(error) && id.sequence !== onlyCall) {
-        const { code, message, hint, details } = error;
-        await this.#write(callRecord(id, 0, CallStage.REJECTED, { code, message, hint, details }));
-      }
-      throw error;
-    }
-
-    const stage = stageOf(this.#engine.data.sessions.get(id));
-    if (stage === CallStage.RESOLVED) return result;
-
-    await this.#write(callRecord(id, 0, CallStage.RESOLVED, result)).catch((error: unknown) => {
-      // The recorded progress already covers the whole effect, so the call has succeeded either way.
-      if (stage !== CallStage.STARTED) throw error;
-    });
-    return result;
-  }
-
-  async #write(record: CallRecorded | undefined): Promise<void> {
-    const { logWriter } = this.#engine;
-    try {
-      this.#engine.requireWritable();
-      await logWriter.submit(record ?? [Kind.DEADLINES_PASSED, [], []], record && receiptBytesOf(record));
-    } catch (error) {
-      // Otherwise an app couldn't start on a full disk, because it redeclares its timers.
-      if (!isKronError(error, "KRON_DISK_FULL")) throw error;
-    }
+    return write(this.#engine, [Kind.DEADLINES_PASSED, [], []]);
   }
 }
 
@@ -108,12 +74,12 @@ export interface Progress {
 export class Call {
   /** Set if an earlier execution was interrupted after a `progressReceipt`. */
   readonly progress: Progress | undefined;
-  readonly #id: CallId;
+  readonly #execution: Execution;
   readonly #toResponse: (result: unknown) => unknown;
 
-  constructor(id: CallId, progress: Progress | undefined, toResponse: (result: unknown) => unknown = identity) {
-    this.#id = id;
-    this.progress = progress;
+  constructor(execution: Execution, toResponse: (result: unknown) => unknown = identity) {
+    this.progress = execution.progress;
+    this.#execution = execution;
     this.#toResponse = toResponse;
   }
 
@@ -122,17 +88,94 @@ export class Call {
    * replaced by the ID of the run that this record creates or changes.
    */
   receipt(result: unknown): Receipt {
-    return (count) => callRecord(this.#id, count, CallStage.RESOLVED, this.#toResponse(result));
+    return (count) => callRecord(this.#execution.id, count, CallStage.RESOLVED, this.#toResponse(result));
   }
 
   /** Records how far the call has got with this write. `getProgress` is called once the write's records have been proposed. */
   progressReceipt(getProgress: () => unknown): Receipt {
-    return (count) => callRecord(this.#id, count, CallStage.STARTED, getProgress());
+    return (count) => callRecord(this.#execution.id, count, CallStage.STARTED, getProgress());
   }
 
   /** Returns the call to pass to a function whose result the caller converts with `convert`. */
   map<Result>(convert: (result: Result) => unknown): Call {
-    return new Call(this.#id, this.progress, (result) => this.#toResponse(convert(result as Result)));
+    return new Call(this.#execution, (result) => this.#toResponse(convert(result as Result)));
+  }
+
+  /**
+   * Makes the call's change, and proposes its response right away if it had no effect. Use this within an admission ticket. Otherwise the
+   * next call could commit first, and a resend after a crash would then be executed after it.
+   */
+  async conclude<Result>(change: () => Promise<Result>): Promise<Result> {
+    try {
+      const result = await change();
+      this.#execution.resolve(this.#toResponse(result));
+      return result;
+    } catch (error) {
+      this.#execution.reject(error);
+      throw error;
+    }
+  }
+}
+
+/** One leader's execution of a call, which ends with its response in the log. */
+class Execution {
+  readonly id: CallId;
+  readonly progress: Progress | undefined;
+  readonly #engine: Engine;
+  /** Set if the response needed its own write. Resolves to the error if that fails. */
+  #recording: Promise<unknown> | undefined;
+
+  constructor(engine: Engine, id: CallId, progress: Progress | undefined) {
+    this.#engine = engine;
+    this.id = id;
+    this.progress = progress;
+  }
+
+  async run<Result>(execute: (call: Call) => Result | Promise<Result>): Promise<Result> {
+    let result: Result;
+    try {
+      result = await execute(new Call(this));
+    } catch (error) {
+      this.reject(error);
+      throw (await this.#recording) ?? error;
+    }
+
+    this.resolve(result);
+    const failure = this.#recording && (await this.#recording);
+    // Recorded progress already covers the whole effect, so such a call has succeeded either way.
+    if (failure !== undefined && this.#stage !== CallStage.STARTED) throw failure;
+    return result;
+  }
+
+  resolve(response: unknown): void {
+    if (this.#stage !== CallStage.RESOLVED) this.#record(CallStage.RESOLVED, response);
+  }
+
+  reject(error: unknown): void {
+    // A request ID that the caller chose stays usable after an error.
+    if (!isStateError(error) || this.id.sequence === onlyCall) return;
+    const { code, message, hint, details } = error;
+    this.#record(CallStage.REJECTED, { code, message, hint, details });
+  }
+
+  get #stage(): CallStage | undefined {
+    return stageOf(this.#engine.data.sessions.get(this.id));
+  }
+
+  #record(stage: CallStage, value: unknown): void {
+    if (this.#recording !== undefined) return;
+    const record = callRecord(this.id, 0, stage, value);
+    this.#recording = write(this.#engine, record, receiptBytesOf(record)).catch(identity);
+  }
+}
+
+async function write(engine: Engine, record: LogRecord, estimatedBytes?: number): Promise<void> {
+  try {
+    engine.requireWritable();
+    await engine.logWriter.submit(record, estimatedBytes);
+  } catch (error) {
+    // Otherwise an app couldn't start on a full disk, because it redeclares its timers.
+    if (!isKronError(error, "KRON_DISK_FULL")) throw error;
   }
 }
 

@@ -222,7 +222,7 @@ test("a bulk retry covers evicted jobs and several batches, preserves idempotenc
   // They've all died again. Neither a second click nor a resend after a failover may retry them.
   is((await shop.change("retry", { ...selection, requestId: "two" })).matchedCount, 0);
   shop.restart();
-  is((await shop.change("retry", { ...selection, query: "old", asOf: undefined })).matchedCount, 0);
+  equal(await shop.change("retry", { ...selection, query: "old", asOf: undefined }), result);
   equal(shop.started.map(({ key }) => key).sort(), keys.map(({ key }) => key).sort());
   assertLogVerifies(shop.rig.store.entries());
 });

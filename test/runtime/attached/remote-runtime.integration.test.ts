@@ -415,12 +415,12 @@ test("a resent update() doesn't overwrite a later one", async () => {
   assert.equal([code, oldJob?.payload], [undefined, "later"]);
 });
 
-test("clear() isn't resent, so it spares later jobs", async () => {
+test("a resent clear() spares later jobs", async () => {
   const { code, newJob } = await loseResponse(
     (attached) => attached.queue("mail").clear(),
     (leader) => leader.enqueue("mail", null, { id: "new", after: "1h" }),
   );
-  assert.equal([code, newJob?.state], ["KRON_OUTCOME_UNKNOWN", "scheduled"]);
+  assert.equal([code, newJob?.state], [undefined, "scheduled"]);
 });
 
 test("retries retry() after a lost response, and creates only one more run", async () => {

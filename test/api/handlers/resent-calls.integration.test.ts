@@ -1,0 +1,267 @@
+/** Every change in the operations table takes effect once, wherever the leader crashes and whatever happens before the resend. */
+
+import { rejects } from "node:assert/strict";
+import { equal, is, ok } from "uvu/assert";
+import {
+  type InputOf,
+  isLoggedChange,
+  type MethodName,
+  methodNames,
+  type operations,
+} from "../../../src/api/contract/operations.ts";
+import { createServiceMethods } from "../../../src/api/handlers/service.ts";
+import { formatRunId } from "../../../src/core/model/run.ts";
+import { sessionLimits } from "../../../src/core/state/session-table.ts";
+import { KronError } from "../../../src/primitives/errors.ts";
+import { ServiceRig } from "../../support/service-rig.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("resent calls");
+
+type ChangeName = {
+  [Name in MethodName<"change">]: (typeof operations)[Name]["requiresLeader"] extends true ? Name : never;
+}[MethodName<"change">];
+
+type Step = { [Name in ChangeName]: readonly [Name, InputOf<Name>] }[ChangeName];
+
+interface Scenario<Input = object> {
+  readonly before?: readonly Step[];
+  /** An empty `runId` stands for the run of the job named "retrying". */
+  readonly input: Input;
+  /** Another caller's change, which executing the call again would undo or be confused by. */
+  readonly conflict?: Step;
+}
+
+const later = { task: "mail", after: "1h" };
+const job = { id: "job" };
+const queue = { queue: "mail" };
+const token = ["ci", "a".repeat(64), "reader", null, null, null] as const;
+/** More than one batch of a bulk change. */
+const many = Array.from({ length: 250 }, (_, n) => `many-${n}`);
+
+const enqueue = (...ids: string[]): Step => ["job.enqueue", { jobs: ids.map((id) => ({ id, ...later })) }];
+const recur = (id: string): Step => [
+  "timer.schedule",
+  { id, options: { task: "mail", every: "1d", overlap: "allow" } },
+];
+const postpone: Step = ["timer.update", { ...job, options: { after: "5h" } }];
+
+const scenarios: { readonly [Name in ChangeName]: readonly Scenario<InputOf<Name>>[] } = {
+  "timer.schedule": [
+    { input: { id: "new", options: later, ifAbsent: true }, conflict: ["timer.cancel", { id: "new" }] },
+  ],
+  "timer.update": [{ input: { ...job, options: { after: "2h" } }, conflict: postpone }],
+  "timer.cancel": [
+    { input: job, conflict: enqueue("job") },
+    { input: { id: "missing" }, conflict: enqueue("missing") },
+  ],
+  "timer.pause": [{ input: job, conflict: ["timer.resume", job] }],
+  "timer.resume": [
+    { before: [["timer.pause", job]], input: job, conflict: ["timer.pause", job] },
+    { input: job, conflict: ["timer.pause", job] },
+  ],
+  "timer.promote": [{ input: job, conflict: postpone }],
+  "timer.dismiss": [{ input: { id: "dead" }, conflict: ["timer.remove", { id: "dead" }] }],
+  "timer.remove": [
+    { input: job },
+    { input: job, conflict: enqueue("job") },
+    { input: { id: "dead" }, conflict: enqueue("dead") },
+  ],
+  "timer.trigger": [
+    { before: [recur("daily")], input: { id: "daily" } },
+    { input: job, conflict: ["timer.cancel", job] },
+    { input: { id: "dead" } },
+  ],
+  "timer.retry": [{ input: { id: "dead" }, conflict: ["timer.cancel", { id: "dead" }] }, { input: { id: "retrying" } }],
+  "timer.change": [{ before: many.map(recur), input: { action: "trigger", prefix: "many" } }],
+  "job.enqueue": [
+    { input: { jobs: [{ id: "new", ...later }] }, conflict: ["timer.cancel", { id: "new" }] },
+    { input: { jobs: [{ ...job, ...later }] }, conflict: ["timer.cancel", job] },
+  ],
+  "job.change": [
+    { before: [enqueue(...many)], input: { action: "pause", ...queue }, conflict: ["timer.resume", job] },
+    { before: [enqueue(...many)], input: { action: "remove", ids: ["job", ...many] }, conflict: enqueue("job") },
+  ],
+  "job.act": [{ input: { ...job, action: "cancel" }, conflict: enqueue("job") }],
+  "job.copy": [{ input: { ...job, copyId: "copy" }, conflict: ["timer.cancel", { id: "copy" }] }],
+  "all.pause": [{ input: {}, conflict: ["all.resume", {}] }],
+  "all.resume": [{ before: [["all.pause", {}]], input: {}, conflict: ["all.pause", {}] }],
+  "queue.pause": [{ input: queue, conflict: ["queue.resume", queue] }],
+  "queue.resume": [{ before: [["queue.pause", queue]], input: queue, conflict: ["queue.pause", queue] }],
+  "queue.update": [
+    {
+      input: { ...queue, limits: { concurrency: 2 } },
+      conflict: ["queue.update", { ...queue, limits: { concurrency: 3 } }],
+    },
+  ],
+  "queue.clear": [
+    { before: [enqueue(...many)], input: queue, conflict: enqueue("job", "new") },
+    { input: { queue: "fail", state: ["retrying", "dead"] } },
+  ],
+  "run.cancel": [{ input: { runId: "" } }],
+  "run.retry": [{ input: { runId: "" }, conflict: ["timer.cancel", { id: "retrying" }] }],
+  "notify.test": [{ input: {} }],
+  "clock.trust": [{ input: {} }],
+  "sync.mark": [
+    { input: { marks: [["job", "shop", "a", ""]] }, conflict: ["sync.mark", { marks: [["job", "shop", "b", ""]] }] },
+  ],
+  "token.create": [{ input: { token }, conflict: ["token.revoke", { name: "ci" }] }],
+  "token.revoke": [
+    { before: [["token.create", { token }]], input: { name: "ci" }, conflict: ["token.create", { token }] },
+  ],
+  "token.import": [{ input: { tokens: [token] }, conflict: ["token.revoke", { name: "ci" }] }],
+};
+
+const requestIdOf = (sequence: number, oldestPending = 1, client = "a"): string =>
+  `kron_${client.repeat(20)}_${sequence}_${oldestPending}`;
+
+/** A leader with a scheduled job, a retrying one, and a dead one, and no handlers. */
+class Leader extends ServiceRig {
+  static async create(before: readonly Step[] = []): Promise<Leader> {
+    const leader = new Leader();
+    leader.rig.task("fail", () => Promise.reject(new Error("no")));
+    const retrying = { id: "retrying", task: "fail", retry: { base: "1h" } };
+    await leader.call("job.enqueue", {
+      jobs: [{ ...job, ...later }, retrying, { id: "dead", task: "fail", retry: false }],
+    });
+
+    await leader.restart();
+    await Promise.all(before.map(([name, input]) => leader.call(name, input)));
+    return leader;
+  }
+
+  async restart(): Promise<void> {
+    this.rig.restart();
+    const { engine, commands, runHistory: history } = this.rig;
+    for (const [name, method] of createServiceMethods({ ...this.runtime, engine, commands, history }))
+      this.methods.set(name, method);
+    await this.rig.clock.settle();
+  }
+
+  /** Makes the calls at once, and crashes after `entryCount` entries. Returns false if they had all finished by then. */
+  async crashDuring(calls: readonly (readonly [name: string, input: object])[], entryCount: number): Promise<boolean> {
+    const { log, clock } = this.rig;
+    log.isHeld = true;
+    let isFinished = false;
+    void Promise.allSettled(calls.map((call) => this.call(...call))).then(() => {
+      isFinished = true;
+    });
+
+    for (let committed = 0; ; committed++) {
+      while (!isFinished && log.pendingCount === 0) await clock.settle();
+      if (isFinished || committed === entryCount) break;
+      log.commit(1);
+    }
+    const wasInterrupted = !isFinished;
+    await this.restart();
+    return wasInterrupted;
+  }
+
+  /** Returns the call's response or error code. A queue's view is left out, because it's read after the change. */
+  resultOf(name: string, input: object): Promise<string> {
+    return this.call(name, input).then(
+      (response) => JSON.stringify(response, (key, value) => (key === "queue" ? undefined : value)),
+      ({ code }: KronError) => code,
+    );
+  }
+
+  summarize(): unknown {
+    const { timers, queues, pauses, tokens, syncMarks } = this.rig.engine.data;
+    const rows = Array.from({ length: timers.indexCount }, (_, index) => index)
+      .filter((index) => timers.has(index))
+      .map((index) =>
+        [timers.idOf(index), timers.status.get(index), timers.nextAtMs.get(index), timers.liveRuns.get(index)].join(),
+      );
+    return [rows.sort(), queues.lists(), pauses.all, tokens, syncMarks.all];
+  }
+}
+
+async function checkEveryCrashPoint(name: string, { before, input, conflict }: Scenario): Promise<void> {
+  const reference = await Leader.create(before);
+  const [run] = reference.rig.engine.data.runs.values();
+  const request = {
+    ...input,
+    ...("runId" in input && { runId: formatRunId(run?.id ?? 0) }),
+    requestId: requestIdOf(1),
+  };
+  const original = await reference.resultOf(name, request);
+  is(original.startsWith("KRON_"), "id" in input && input.id === "missing", original);
+  if (conflict !== undefined) await reference.call(conflict[0], conflict[1]);
+
+  for (let entryCount = 1, wasInterrupted = true; wasInterrupted; entryCount++) {
+    const leader = await Leader.create(before);
+    wasInterrupted = await leader.crashDuring([[name, request]], entryCount);
+    if (conflict !== undefined) await leader.call(conflict[0], conflict[1]);
+
+    const label = `after ${entryCount} entries`;
+    equal(
+      await Promise.all([leader.resultOf(name, request), leader.resultOf(name, request)]),
+      [original, original],
+      label,
+    );
+    equal(leader.summarize(), reference.summarize(), label);
+  }
+}
+
+for (const [name, list] of Object.entries<readonly Scenario[]>(scenarios)) {
+  test(`${name} takes effect once, and a resend gets its original result`, async () => {
+    for (const scenario of list) await checkEveryCrashPoint(name, scenario);
+  });
+}
+
+test("the scenarios cover exactly the operations that clients resend", () => {
+  equal(Object.keys(scenarios).sort(), methodNames.filter(isLoggedChange).sort());
+});
+
+test("a call that changed nothing is never executed again after the call that followed it", async () => {
+  const pairs: readonly (readonly Step[])[] = [
+    [["timer.cancel", { id: "new" }], enqueue("new")],
+    [["timer.trigger", { id: "new" }], enqueue("new")],
+    [
+      ["timer.resume", job],
+      ["timer.pause", job],
+    ],
+    [enqueue("job"), ["timer.cancel", job]],
+    [recur("daily"), ["timer.cancel", { id: "daily" }]],
+  ];
+  for (const pair of pairs) {
+    const calls = pair.map(([name, input], at) => [name, { ...input, requestId: requestIdOf(at + 1) }] as const);
+    const [reference, leader] = [await Leader.create([recur("daily")]), await Leader.create([recur("daily")])];
+    await leader.crashDuring(calls, 1);
+
+    for (const call of calls) is(await leader.resultOf(...call), await reference.resultOf(...call));
+    equal(leader.summarize(), reference.summarize());
+  }
+});
+
+test("a deposed leader answers neither a no-op nor an error from its own state", async () => {
+  const leader = await Leader.create();
+  leader.rig.log.proposeError = new KronError("KRON_NOT_LEADER", "Deposed");
+  is(await leader.resultOf("timer.resume", { ...job, requestId: requestIdOf(1) }), "KRON_NOT_LEADER");
+  is(await leader.resultOf("timer.cancel", { id: "missing", requestId: requestIdOf(2) }), "KRON_NOT_LEADER");
+});
+
+test("a delayed copy of an acknowledged call isn't executed", async () => {
+  const leader = await Leader.create();
+  await leader.call("timer.pause", { ...job, requestId: requestIdOf(1) });
+  await leader.call("timer.resume", { ...job, requestId: requestIdOf(2, 2) });
+  await rejects(leader.call("timer.pause", { ...job, requestId: requestIdOf(1) }), { code: "KRON_OUTCOME_UNKNOWN" });
+});
+
+test("an expired client's resend is rejected, but its next call starts a new session", async () => {
+  const leader = await Leader.create();
+  await leader.call("timer.pause", { ...job, requestId: requestIdOf(1) });
+  const stepMs = 60_000;
+  let ageMs = 0;
+  for (; ageMs <= sessionLimits.idleMs; ageMs += stepMs) {
+    await leader.rig.clock.advance(stepMs);
+    await leader.call("timer.resume", { ...job, requestId: `other ${ageMs}` });
+  }
+
+  const resend = () => leader.resultOf("timer.pause", { ...job, requestId: `${requestIdOf(1)}_${ageMs}` });
+  is(await resend(), "KRON_OUTCOME_UNKNOWN");
+  ok(await leader.call("timer.promote", { ...job, requestId: `${requestIdOf(2)}_100` }));
+  is(await resend(), "KRON_OUTCOME_UNKNOWN");
+});
+
+test.run();
