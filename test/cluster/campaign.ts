@@ -67,7 +67,11 @@ async function runEmbeddedRound(roundSeed: number): Promise<[label: string, numb
   const injected: string[] = [];
   // With a small journal, a node that was down needs a snapshot to catch up.
   const options = random.chance(0.5) ? { segmentSize: "64KiB", checkpoint: { size: "64KiB" } } : {};
-  const lab = await EmbeddedLab.start({ ...options, profile: random.pick(["standard", "edge"] as const) }, network);
+  const lab = await EmbeddedLab.start(
+    { ...options, profile: random.pick(["standard", "edge"] as const) },
+    network,
+    roundSeed,
+  );
   try {
     const workload = await lab.withLogsOnFailure(async () => {
       await lab.startLoad();

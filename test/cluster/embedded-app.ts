@@ -1,6 +1,9 @@
 /** One board's app in an embedded cluster, controlled by `embedded-lab.ts`. It writes what it observes to a ledger outside of Kron. */
 
 import { appendFileSync } from "node:fs";
+import { Ledger } from "../races/ledger.ts";
+import { Racer } from "../races/racer.ts";
+import { Seeded } from "../support/seeded.ts";
 import { isKronError, Kron, type KronOptions, type RunContext } from "../support/shipped.ts";
 
 /** One line of the ledger. */
@@ -14,8 +17,10 @@ export type LedgerLine =
 /** The requests that the lab can make. */
 export type AppMethods = typeof methods;
 
-const [ledger = "", options = ""] = process.argv.slice(2);
+const [ledger = "", options = "", raceLedger, raceSeed] = process.argv.slice(2);
 const kron = new Kron(JSON.parse(options) as KronOptions);
+const racer =
+  raceLedger === undefined ? undefined : new Racer(kron, new Ledger(raceLedger), new Seeded(Number(raceSeed)));
 const retry = { maxAttempts: 1_000, maxInterruptions: 1_000, base: 10, backoff: "fixed" } as const;
 const loadPauseMs = 200;
 let load: Promise<void> | undefined;
@@ -65,14 +70,16 @@ const methods = {
       note,
     );
     load ??= keepEnqueuing();
+    void racer?.race();
   },
   async stopLoad() {
     isLoading = false;
-    await load;
+    await Promise.all([load, racer?.stop()]);
     if ((await kron.status("tick"))?.state !== "paused") await kron.pause("tick");
   },
   /** Blocks the event loop, like a CPU-bound handler. */
   block: async (ms: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms),
+  drainRaces: async () => racer?.drain(),
   runCount: async () => (await kron.runs()).length,
 };
 

@@ -14,7 +14,7 @@ const network = new ProxyNetwork();
 let lab: EmbeddedLab;
 
 test.before(async () => {
-  lab = await EmbeddedLab.start({}, network);
+  lab = await EmbeddedLab.start({}, network, random.seed);
   await lab.startLoad();
 });
 for (const [name, inject] of Object.entries(embeddedFaults)) {

@@ -35,6 +35,12 @@ export const embeddedFaults = {
     await lab.checkProgress();
   },
 
+  async allStopped(lab) {
+    assert.deepEqual(await Promise.all(lab.apps.map((app) => app.stop("SIGTERM"))), [0, 0, 0]);
+    await lab.restart(lab.apps);
+    await lab.checkProgress();
+  },
+
   async quorumLost(lab, random) {
     const { victim: survivor, others } = await pickVictim(lab, random);
     await Promise.all(others.map((app) => app.stop()));
@@ -46,6 +52,7 @@ export const embeddedFaults = {
 
   async suspended(lab, random) {
     const { victim, others } = await pickVictim(lab, random);
+    lab.allowLostLeases([victim]);
     victim.child?.kill("SIGSTOP");
     await lab.checkProgress(others);
     await sleep(random.pick(lingerMs));
@@ -62,6 +69,7 @@ export const embeddedFaults = {
   /** Cuts one node off in both directions, or in just one. */
   async partitioned(lab, random, network) {
     const { victim, others } = await pickVictim(lab, random);
+    lab.allowLostLeases([victim]);
     const direction = random.pick(["both", "both", "outbound", "inbound"]);
     for (const { endpoints } of others) {
       if (direction !== "inbound") network.cut(victim.endpoints, endpoints);
@@ -77,6 +85,7 @@ export const embeddedFaults = {
   async overlapping(lab, random, network) {
     for (let remaining = 3; remaining > 0; remaining -= 1) {
       const [app, other] = [random.pick(lab.apps), random.pick(lab.apps)];
+      lab.allowLostLeases([app, other]);
       if (random.chance(0.3)) network.heal();
       if (random.chance(0.5)) network.cut(app.endpoints, other.endpoints);
       if (random.chance(0.3)) network.delay(other.endpoints, app.endpoints, random.int(1, 500));
@@ -86,6 +95,7 @@ export const embeddedFaults = {
       if (random.chance(0.5)) {
         await other.stop();
         other.spawn();
+        lab.allowLostLeases([other]);
       }
     }
     network.heal();

@@ -9,8 +9,11 @@ import { IpcClient } from "../../src/ipc/client.ts";
 import { maxClockSkewMs } from "../../src/raft/log/peers.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { kronAsync } from "../bin/kron-process.ts";
+import { checkRaces } from "../races/check-races.ts";
+import { Ledger } from "../races/ledger.ts";
 import { Deadline, until } from "../support/deadline.ts";
 import { freshDirectory } from "../support/runtimes.ts";
+import { Seeded } from "../support/seeded.ts";
 import type { KronOptions } from "../support/shipped.ts";
 import type { AppMethods, LedgerLine } from "./embedded-app.ts";
 import { clusterSecret, type NodeEndpoints, type NodeNetwork } from "./node-network.ts";
@@ -21,6 +24,12 @@ const batchSize = 10;
 const laterId = "in-three-hours";
 const callTimeoutMs = 120_000;
 
+/** The racing workload's ledger, and the source of its seeds. */
+interface Races {
+  readonly ledger: Ledger;
+  readonly random: Seeded;
+}
+
 /** One app and its data directory, across restarts of its process. */
 export class AppProcess {
   readonly name: string;
@@ -29,6 +38,7 @@ export class AppProcess {
   child: ChildProcess | undefined;
   stderr = "";
   readonly #args: readonly string[];
+  readonly #races: Races | undefined;
   readonly #pending = new Map<number, (result: unknown) => void>();
   #callCount = 0;
   #exited: Promise<unknown[]> = Promise.resolve([]);
@@ -39,7 +49,9 @@ export class AppProcess {
     peers: Record<string, string>,
     ledger: string,
     options: KronOptions,
+    races?: Races,
   ) {
+    this.#races = races;
     this.name = name;
     this.endpoints = endpoints;
     const cluster = { id: name, peers, secret: clusterSecret, listen: endpoints.raft };
@@ -47,7 +59,8 @@ export class AppProcess {
   }
 
   spawn(env: NodeJS.ProcessEnv = {}): void {
-    const child = fork(new URL("./embedded-app.js", import.meta.url), this.#args, {
+    const raceArgs = this.#races ? [this.#races.ledger.path, String(this.#races.random.int(0, 2 ** 30))] : [];
+    const child = fork(new URL("./embedded-app.js", import.meta.url), [...this.#args, ...raceArgs], {
       env: { ...process.env, KRON_LOG_LEVEL: "info", ...env },
       stdio: ["ignore", "ignore", "pipe", "ipc"],
     });
@@ -74,6 +87,7 @@ export class AppProcess {
   async stop(signal: NodeJS.Signals = "SIGKILL"): Promise<unknown> {
     const { child } = this;
     this.child = undefined;
+    if (signal === "SIGKILL") this.#races?.ledger.record({ kind: "killed" }, child?.pid);
     assert.ok(child?.kill(signal) !== false, `${this.name} has crashed`);
     return (await withTimeout(this.#exited, `The shutdown of ${this.name}`).finally(() => child?.kill("SIGKILL")))[0];
   }
@@ -93,22 +107,32 @@ export class AppProcess {
 export class EmbeddedLab {
   readonly apps: readonly AppProcess[];
   readonly #ledger: string;
+  readonly #raceLedger: Ledger | undefined;
   #isLoaded = false;
 
-  private constructor(apps: readonly AppProcess[], ledger: string) {
+  private constructor(apps: readonly AppProcess[], ledger: string, raceLedger: Ledger | undefined) {
     this.apps = apps;
+    this.#raceLedger = raceLedger;
     this.#ledger = ledger;
   }
 
-  /** Starts three apps, and waits until all of their nodes are voters. Without `network`, they connect directly. */
-  static async start(options: KronOptions = {}, network?: NodeNetwork): Promise<EmbeddedLab> {
+  /**
+   * Starts three apps, and waits until all of their nodes are voters. Without `network`, they connect directly. With `raceSeed`, the load
+   * includes the racing workload.
+   */
+  static async start(options: KronOptions = {}, network?: NodeNetwork, raceSeed?: number): Promise<EmbeddedLab> {
     const allocate = async (name: string) => [name, await (network?.allocate() ?? allocateEndpoints())] as const;
     const nodes = await Promise.all(["n1", "n2", "n3"].map(allocate));
     const peers = Object.fromEntries(nodes.map(([name, { address }]) => [name, address]));
     const ledger = `${freshDirectory()}.jsonl`;
+    const races =
+      raceSeed === undefined
+        ? undefined
+        : { ledger: new Ledger(`${freshDirectory()}-races.log`), random: new Seeded(raceSeed) };
     const lab = new EmbeddedLab(
-      nodes.map(([name, endpoints]) => new AppProcess(name, endpoints, peers, ledger, options)),
+      nodes.map(([name, endpoints]) => new AppProcess(name, endpoints, peers, ledger, options, races)),
       ledger,
+      races?.ledger,
     );
     // Don't poll until the apps have started, because under emulation, that competes with them for the CPU.
     await lab.withLogsOnFailure(() => lab.restart(lab.apps).then(() => lab.waitUntilHealthy()));
@@ -148,6 +172,12 @@ export class EmbeddedLab {
       const nodes = (await (await this.roles()).leader.view())?.nodes ?? [];
       return nodes.length === 3 && nodes.every(({ role, health }) => role !== "learner" && health === "ok");
     }, "all nodes are healthy");
+    this.#raceLedger?.record({ kind: "healed" });
+  }
+
+  /** Tells the checker that a fault may cost `apps` their leases, until the cluster is healthy again. */
+  allowLostLeases(apps: readonly AppProcess[]): void {
+    for (const { child } of apps) this.#raceLedger?.record({ kind: "cut-off" }, child?.pid);
   }
 
   /** Checks that each of `apps` can enqueue a job and see it succeed, and that the recurring timer is keeping up. */
@@ -170,9 +200,13 @@ export class EmbeddedLab {
   }
 
   /** Stops the load, checks the ledger against the history, and shuts the apps down. Returns the workload's counts. */
-  async stopAndVerify(): Promise<Record<"jobs" | "occurrences", number>> {
+  async stopAndVerify(): Promise<Record<"jobs" | "occurrences" | "racing calls", number>> {
     for (const app of this.apps) await app.call("stopLoad");
     const { leader } = await this.roles();
+    await leader.call("drainRaces");
+    const races = checkRaces(this.#raceLedger?.read() ?? []);
+    assert.deepEqual(races.problems, [], `${races.problems.join("\n")}\nSee ${this.#raceLedger?.path}`);
+
     const jobs = this.#readLedger().flatMap(({ kind, timerId }) => (kind === "acknowledged" ? [timerId] : []));
     await inBatches(jobs, (id) => leader.call("finished", id));
     await until(async () => (await leader.call("runCount")) === 0, "all runs have finished");
@@ -220,7 +254,7 @@ export class EmbeddedLab {
       const { exitCode, stdout } = await kronAsync(["doctor", "--data-dir", dataDir]);
       assert.equal(exitCode, 0, stdout);
     }
-    return { jobs: jobs.length, occurrences: ticks.length };
+    return { jobs: jobs.length, occurrences: ticks.length, "racing calls": races.callCount };
   }
 
   /** Runs `action`. If it throws, prints the tail of each app's log and kills the apps. */

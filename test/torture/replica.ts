@@ -6,6 +6,8 @@
 import { isKronError, Kron, type RunContext, type TenantTimers } from "../../src/index.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { poolWith } from "../postgres/pools.ts";
+import { Ledger } from "../races/ledger.ts";
+import { Racer } from "../races/racer.ts";
 import { listAll } from "../support/list-all.ts";
 import { Seeded } from "../support/seeded.ts";
 import { skewedClock } from "../support/skewed-clock.ts";
@@ -19,6 +21,8 @@ export interface ReplicaPlan {
   /** The database URL, or undefined if the processes share `dataDir`. */
   readonly url: string | undefined;
   readonly dataDir: string;
+  /** The path of the racing workload's ledger. */
+  readonly ledger: string;
   /** Unique among replicas. */
   readonly name: string;
   readonly seed: number;
@@ -26,7 +30,7 @@ export interface ReplicaPlan {
   readonly shouldDrain: boolean;
 }
 
-const { url, dataDir, name, seed, shouldDrain } = JSON.parse(process.argv[2] ?? "") as ReplicaPlan;
+const { url, dataDir, ledger, name, seed, shouldDrain } = JSON.parse(process.argv[2] ?? "") as ReplicaPlan;
 const random = new Seeded(seed);
 const database = url === undefined ? undefined : Database.open(url);
 const noop = (): void => undefined;
@@ -97,9 +101,11 @@ for (const tenant of tenants) {
   } as const;
   if (!shouldDrain) void timersFor(tenant).schedule("tick", { ...options, task: "work" });
 }
+const racer = new Racer(kron, new Ledger(ledger), new Seeded(seed + 1));
 await start();
 if (shouldDrain) await drain();
 else {
+  void racer.race();
   for (let n = 0; n < jobCallers; n += 1) void repeat(enqueueJob);
   for (let n = 0; n < ownTimers; n += 1) void repeat(() => change(n));
   if (url !== undefined) void repeat(maybeCheckpoint);
@@ -296,6 +302,7 @@ async function drain(): Promise<void> {
       }
     }
   }
+  await racer.drain();
   await kron.shutdown();
   await database?.close();
 }

@@ -14,6 +14,8 @@ import { Kron } from "../../src/index.ts";
 import { lockName } from "../../src/journal/fs/files.ts";
 import { readHolder } from "../../src/journal/fs/lock.ts";
 import { Database } from "../../src/postgres/database.ts";
+import { checkRaces } from "../races/check-races.ts";
+import { Ledger } from "../races/ledger.ts";
 import { until } from "../support/deadline.ts";
 import { Relay } from "../support/link.ts";
 import { listAll } from "../support/list-all.ts";
@@ -31,6 +33,8 @@ const replicaCount = 3;
 const maxPauseMs = 1_500;
 const stallMs = 500;
 const maxSuspensionMs = 10_000;
+/** Outlasts an attached app's lease. */
+const longSuspensionMs = 14_000;
 const maxReadOnlyMs = 4_000;
 /** The number of handler calls that shows progress after a fault. */
 const minProgress = 30;
@@ -76,6 +80,7 @@ class Fleet {
   #transaction: OpenSnapshot | undefined;
   readonly #random: Seeded;
   readonly #checker = new ReplicaChecker();
+  readonly #ledger: Ledger;
   readonly #replicas = new Map<string, Replica>();
   readonly #starting = new Set<string>();
   #count = 0;
@@ -83,6 +88,7 @@ class Fleet {
   constructor(seed: number, directory: string, server: PostgresServer | undefined) {
     this.#random = new Seeded(seed);
     this.#directory = directory;
+    this.#ledger = new Ledger(`${directory}-races.log`);
     this.#server = server;
   }
 
@@ -123,13 +129,28 @@ class Fleet {
             "failover",
             "transaction",
           ] as const);
-    const fault = random.pick(["kill", "kill", "suspend", "suspend", ...databaseFaults, "stop"] as const);
+    const fault = random.pick([
+      "kill",
+      "kill",
+      "suspend",
+      "suspend",
+      ...databaseFaults,
+      "stop",
+      "stop-all",
+      "long-suspend",
+    ] as const);
     this.stats.rounds += 1;
     this.#addToTrace({ fault, victim });
+    if (["suspend", "long-suspend", "disconnect", "stop-all"].includes(fault)) this.#heal();
     // A suspended leader loses its lease, along with its own unrecorded results. Other runs wait 10 s for their process.
-    if (fault === "kill" || fault === "disconnect" || (fault === "suspend" && this.#server !== undefined))
-      this.#checker.allowRepeats(victim);
-    if (fault === "crash") for (const name of this.#replicas.keys()) this.#checker.allowRepeats(name);
+    if (
+      fault === "kill" ||
+      fault === "disconnect" ||
+      fault === "long-suspend" ||
+      (fault === "suspend" && this.#server !== undefined)
+    )
+      this.#allowRepeats(victim);
+    if (fault === "crash") for (const name of this.#replicas.keys()) this.#allowRepeats(name);
     switch (fault) {
       case "kill":
         this.stats.kills += 1;
@@ -147,9 +168,20 @@ class Fleet {
         await this.#stop(victim, "SIGTERM");
         await this.#start();
         break;
+      case "stop-all": {
+        const signal = random.pick(["SIGTERM", "SIGKILL"] as const);
+        await Promise.all([...this.#replicas.keys()].map((name) => this.#stop(name, signal)));
+        while (this.#replicas.size < replicaCount) await this.#start();
+        break;
+      }
+      case "long-suspend":
+        this.stats.suspensions += 1;
+        this.#replicas.get(victim)?.child.kill("SIGSTOP");
+        await new Promise((resolve) => setTimeout(resolve, longSuspensionMs));
+        this.#heal();
+        break;
       case "suspend":
         this.stats.suspensions += 1;
-        this.#heal();
         this.#replicas.get(victim)?.child.kill("SIGSTOP");
         if (this.#server !== undefined) break;
         // A suspended process keeps its directory lock, so there's no failover.
@@ -158,7 +190,6 @@ class Fleet {
         break;
       case "disconnect":
         this.stats.disconnects += 1;
-        this.#heal();
         this.#replicas.get(victim)?.relay?.link.cut();
         break;
       case "minor-fault":
@@ -167,7 +198,7 @@ class Fleet {
         break;
       case "crash":
         this.stats.crashes += 1;
-        await this.#server?.stop("SIGKILL");
+        await this.#server?.stop(random.pick(["SIGKILL", "SIGINT"] as const));
         await this.#server?.restart();
         break;
       case "transaction":
@@ -194,7 +225,7 @@ class Fleet {
     this.#addToTrace({ minorFault });
     switch (minorFault) {
       case "broken statements": {
-        this.#checker.allowRepeats(victim);
+        this.#allowRepeats(victim);
         // Use a separate generator, so that the timing-dependent number of statements doesn't affect later faults.
         const faultRandom = new Seeded(random.int(0, 2 ** 30));
         if (relay === undefined) return;
@@ -203,7 +234,7 @@ class Fleet {
         return;
       }
       case "read-only":
-        for (const name of this.#replicas.keys()) this.#checker.allowRepeats(name);
+        for (const name of this.#replicas.keys()) this.#allowRepeats(name);
         return this.#rejectWrites(random.int(0, maxReadOnlyMs));
       case "temp directory wiped":
         // A process may be writing a file concurrently.
@@ -268,12 +299,13 @@ class Fleet {
     this.stats.rollbacks += 1;
     this.#heal();
     checker.mayLoseWrites = true;
+    this.#ledger.record({ kind: "rollback-start" });
     const standbyRelay = await Relay.to(server.port);
     const earlier = await (method === "restore" ? server.dump("kron") : server.startStandby(standbyRelay.port));
     standbyRelay.close();
     await this.#waitForProgress("before a rollback");
     const { warned } = checker;
-    for (const name of this.#replicas.keys()) checker.allowRepeats(name);
+    for (const name of this.#replicas.keys()) this.#allowRepeats(name);
     if (this.#random.chance(0.5)) for (const name of [...this.#replicas.keys()]) await this.#stop(name, "SIGKILL");
     if (typeof earlier === "string") {
       // The restore can deadlock with a replica's statement that locks the tables in a different order.
@@ -293,6 +325,13 @@ class Fleet {
     await until(() => checker.warned > warned, `the ${method} is reported`);
     await new Promise((resolve) => setTimeout(resolve, rollbackMs));
     checker.mayLoseWrites = false;
+    this.#ledger.record({ kind: "rollback-end" });
+  }
+
+  /** Tells both checkers that a fault may cost a process its lease. */
+  #allowRepeats(name: string): void {
+    this.#checker.allowRepeats(name);
+    this.#ledger.record({ kind: "cut-off" }, this.#replicas.get(name)?.child.pid);
   }
 
   /** Returns the process that holds the directory lock, if known. */
@@ -303,6 +342,7 @@ class Fleet {
 
   /** Resumes all processes and restores their connections. */
   #heal(): void {
+    this.#ledger.record({ kind: "healed" });
     for (const { child, relay } of this.#replicas.values()) {
       child.kill("SIGCONT");
       relay?.link.restore();
@@ -330,6 +370,10 @@ class Fleet {
     await until(() => problems.length > 0 || hasExited, "all runs finish");
     if (problems.length > 0) return;
     this.#checker.finish();
+    const races = checkRaces(this.#ledger.read());
+    problems.push(...races.problems);
+    this.stats.racingCalls = races.callCount;
+
     const location =
       this.#server === undefined
         ? (["--data-dir", this.#directory] as const)
@@ -348,7 +392,14 @@ class Fleet {
     const url = server?.url.replace(`:${server.port}`, `:${relay?.port}`);
     this.#count += 1;
     const name = `r${this.#count}`;
-    const plan: ReplicaPlan = { url, dataDir: this.#directory, name, seed: this.#random.int(0, 2 ** 30), shouldDrain };
+    const plan: ReplicaPlan = {
+      url,
+      dataDir: this.#directory,
+      ledger: this.#ledger.path,
+      name,
+      seed: this.#random.int(0, 2 ** 30),
+      shouldDrain,
+    };
     const child = spawn(process.execPath, [program, JSON.stringify(plan)], {
       stdio: ["ignore", "inherit", "inherit", "pipe"],
       env: { ...process.env, TMPDIR: this.#tempDirectory },
@@ -384,6 +435,10 @@ class Fleet {
     child.once("close", () => {
       hasExited = true;
     });
+    if (signal === "SIGKILL") {
+      this.#checker.allowRepeats(name);
+      this.#ledger.record({ kind: "killed" }, child.pid);
+    }
     child.kill(signal);
     child.kill("SIGCONT");
     relay?.link.restore();

@@ -13,6 +13,8 @@ export type Shared = "store" | "directory" | undefined;
 /** Options for `torture`. */
 export interface TortureOptions {
   readonly rounds: number;
+  /** Start no new directories after this long. */
+  readonly durationMs?: number | undefined;
   /** The first directory's seed. Later directories count up from it, so each can be reproduced on its own. */
   readonly seed: number;
   /** The number of directories to run concurrently. */
@@ -44,8 +46,9 @@ export async function torture(options: TortureOptions): Promise<TortureResult> {
   const failures: Failure[] = [];
   let remainingRounds = options.rounds;
   let nextSeed = seed;
+  const endMs = performance.now() + (options.durationMs ?? Number.POSITIVE_INFINITY);
   const work = async (): Promise<void> => {
-    while (remainingRounds > 0 && failures.length === 0) {
+    while (remainingRounds > 0 && performance.now() < endMs && failures.length === 0) {
       const chainSeed = nextSeed;
       const rounds = Math.min(remainingRounds, roundsForSeed(chainSeed));
       nextSeed += 1;

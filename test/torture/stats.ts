@@ -25,6 +25,8 @@ export interface TortureStats {
   checkpoints: number;
   /** Facts that were checked. For replicas, only acknowledged jobs and changes count. */
   facts: number;
+  /** Acknowledged calls of the racing workload. */
+  racingCalls: number;
   runs: number;
   lost: number;
   /** Schedule periods in which every occurrence was checked. */
@@ -48,6 +50,7 @@ export function emptyStats(): TortureStats {
     openTransactions: 0,
     checkpoints: 0,
     facts: 0,
+    racingCalls: 0,
     runs: 0,
     lost: 0,
     periods: 0,
@@ -80,6 +83,7 @@ export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[]
   const isLong = rounds >= fullCoverageRounds;
   const { tears, fullDisks, checkpoints, lost, periods } = stats;
   const replicaCounts = {
+    racingCalls: stats.racingCalls,
     facts,
     ...(isLong && {
       kills,
@@ -112,6 +116,7 @@ const labels: Readonly<Record<keyof TortureStats, string>> = {
   openTransactions: "open transactions",
   checkpoints: "checkpoints",
   facts: "facts checked",
+  racingCalls: "racing calls",
   runs: "runs seen",
   lost: "attempts lost",
   periods: "schedule periods checked",

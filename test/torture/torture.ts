@@ -1,7 +1,7 @@
 /**
  * Repeatedly kills Kron at random moments, and checks that everything it acknowledged survives:
  *
- *   npm run torture -- [--rounds N] [--seed N] [--jobs N] [--store | --attach] [--keep]
+ *   npm run torture -- [--rounds N | --minutes N] [--seed N] [--jobs N] [--store | --attach] [--keep]
  *
  * The seed is printed first. It determines the requests, disk faults, and kills, but not the timing, so a failure may take several tries to
  * reproduce.
@@ -19,6 +19,7 @@ const progressMs = 10_000;
 const { values } = parseArgs({
   options: {
     rounds: { type: "string", default: "300" },
+    minutes: { type: "string" },
     seed: { type: "string", default: String(Math.floor(Math.random() * 2 ** 30)) },
     jobs: { type: "string", default: "3" },
     store: { type: "boolean", default: false },
@@ -30,14 +31,17 @@ const [rounds, seed, jobs] = [Number(values.rounds), Number(values.seed), Number
 if (![rounds, jobs].every((count) => Number.isSafeInteger(count) && count > 0) || !Number.isSafeInteger(seed)) {
   throw new Error("Expected positive integers for --rounds and --jobs, and an integer for --seed");
 }
+const minutes = values.minutes === undefined ? undefined : Number(values.minutes);
+if (minutes !== undefined && !(minutes > 0)) throw new Error("Expected a positive number for --minutes");
 
+const length = minutes === undefined ? `${rounds} rounds` : `${minutes} minutes`;
 const shared = values.store ? "store" : values.attach ? "directory" : undefined;
-console.log(`seed ${seed}, ${rounds} rounds, ${jobs} concurrent ${values.store ? "databases" : "directories"}`);
+console.log(`seed ${seed}, ${length}, ${jobs} concurrent ${values.store ? "databases" : "directories"}`);
 const root = mkdtempSync(join(tmpdir(), "kron-torture-"));
 const startedMs = performance.now();
 let lastProgressMs = startedMs;
 const { stats, failures } = await torture({
-  rounds,
+  ...(minutes === undefined ? { rounds } : { rounds: Number.POSITIVE_INFINITY, durationMs: minutes * 60_000 }),
   seed,
   jobs,
   root,

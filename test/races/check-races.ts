@@ -1,0 +1,270 @@
+/** Checks the racing workload's ledger against docs/guarantees.md and docs/guide/lifecycle.md. It shares no code with Kron. */
+
+import { findViolation, type Step } from "../cluster/linearizability.ts";
+import { type FinalJob, type JobKind, type Line, limits, type Reply, type Request } from "./ledger.ts";
+import { type Attempt, groupBy, precedes, type RaceCall, Timeline } from "./timeline.ts";
+
+interface Job {
+  readonly kind: JobKind;
+  readonly calls: readonly RaceCall[];
+  readonly attempts: readonly Attempt[];
+  readonly final: FinalJob | undefined;
+}
+
+/** How far Kron's clock may be from the ledger's. With PostgreSQL, it's an estimate of the database's. */
+const toleranceMs = 100;
+const finalStates = ["completed", "dead", "cancelled"];
+
+/** Returns the problems, each as `rule: subject`, along with the number of calls that Kron acknowledged. */
+export function checkRaces(lines: readonly Line[]): {
+  readonly problems: readonly string[];
+  readonly callCount: number;
+} {
+  const timeline = new Timeline(lines);
+  const finals = new Map(timeline.linesOf("final").map((final) => [final.id, final]));
+  const attemptsById = groupBy(timeline.attempts, ({ id }) => id);
+  const problems = [
+    ...checkCalls(timeline, finals),
+    ...checkIdentifiers(timeline),
+    ...checkQueues(timeline),
+    ...checkCounts(timeline),
+  ];
+
+  for (const [id, calls] of groupBy(timeline.calls, ({ id }) => id)) {
+    const job = {
+      kind: id.split(":")[0] as JobKind,
+      calls,
+      attempts: attemptsById.get(id) ?? [],
+      final: finals.get(id),
+    };
+    if ([...calls, ...job.attempts].some((span) => timeline.mayBeRolledBack(span))) continue;
+    for (const rule of new Set(checkJob(job, timeline))) problems.push(`${rule}: ${id}`);
+  }
+  return { problems, callCount: timeline.calls.filter(isAcknowledged).length };
+}
+
+function* checkCalls({ calls }: Timeline, finals: ReadonlyMap<string, FinalJob>): Generator<string> {
+  for (const [callId, batch] of groupBy(calls, ({ callId }) => callId)) {
+    const { status, reply } = batch[0] as RaceCall;
+    if (status === "unknown" && reply.code !== "KRON_OUTCOME_UNKNOWN")
+      yield `unexpected error: ${reply.code} from call ${callId}`;
+    if (countDistinct(batch, ({ id }) => finals.has(id)) > 1) yield `partial batch: call ${callId}`;
+  }
+}
+
+function* checkIdentifiers({ attempts }: Timeline): Generator<string> {
+  for (const [token, same] of groupBy(attempts, ({ token }) => token))
+    if (same.length > 1) yield `token reused: ${token}`;
+  for (const { token, atMs, assignedAfterMs } of attempts)
+    if (atMs < assignedAfterMs) yield `token out of order: ${token}`;
+}
+
+function* checkJob(job: Job, timeline: Timeline): Generator<string> {
+  const { kind, calls, attempts, final } = job;
+  const enqueues = possibleCalls(calls, "enqueue");
+  if (final === undefined) {
+    if (enqueues.some(isAcknowledged) || attempts.length > 0) yield "job lost";
+    return;
+  }
+  if (enqueues.length === 0) yield "rejected enqueue took effect";
+
+  if (kind === "future") {
+    if (attempts.length > 0) yield "started early";
+    if (!isLinearizable(calls)) yield "not linearizable";
+    return;
+  }
+
+  yield* checkFinalState(job, final);
+  yield* checkRuns(job, final, timeline);
+  yield* checkCallEffects(job);
+  if (kind === "plain") yield* checkScript(job, timeline);
+  if (findExcess(attempts, 1, timeline).length > 0) yield "attempts overlapped";
+}
+
+function* checkFinalState({ calls, attempts }: Job, { state, history }: FinalJob): Generator<string> {
+  if (!finalStates.includes(state)) return yield "stuck";
+
+  const failureCount = attempts.filter(({ outcome }) => outcome === "failed").length;
+  if (state === "dead" && failureCount < limits.maxAttempts) yield "dead too soon";
+  if (state === "cancelled" && possibleCalls(calls, "cancel").length === 0) yield "cancelled by nobody";
+  if (history[0]?.outcome !== (state === "completed" ? "SUCCEEDED" : state.toUpperCase()))
+    yield "state and history disagree";
+
+  for (const { runId, result } of history.filter(({ outcome }) => outcome === "SUCCEEDED")) {
+    const attempt = attempts.find(({ token }) => token === result);
+    if (attempt?.outcome !== "succeeded" || attempt.runId !== runId) yield "result without an attempt";
+  }
+}
+
+function* checkRuns({ kind, calls, attempts }: Job, { history }: FinalJob, timeline: Timeline): Generator<string> {
+  const requests = possibleCalls(calls, "enqueue", "retry").filter(
+    ({ reply }) => kind === "unique" || reply.action !== "unchanged",
+  );
+  if (history.length > requests.length) yield "more runs than requests";
+  if (kind === "deduplicated" && countDistinct(attempts, ({ key }) => key) > 1) yield "key changed";
+
+  for (const [runId, same] of groupBy(attempts, ({ runId }) => runId)) {
+    if (history.filter((entry) => entry.runId === runId).length !== 1) yield "run not recorded once";
+    if (countDistinct(same, ({ key }) => key) > 1) yield "key changed";
+  }
+
+  for (const success of attempts.filter(({ outcome }) => outcome === "succeeded")) {
+    const repeat = attempts.find(({ key, token }) => key === success.key && token > success.token);
+    const isRecorded = history.some(({ result }) => result === success.token);
+    if (repeat !== undefined && (isRecorded || !timeline.mayBeLost(success, repeat.atMs))) yield "success repeated";
+  }
+}
+
+function* checkCallEffects({ kind, calls, attempts }: Job): Generator<string> {
+  const enqueues = possibleCalls(calls, "enqueue").filter(isAcknowledged);
+  const isServed = (call: RaceCall): boolean => attempts.some(({ atMs }) => atMs > call.atMs);
+  if (kind === "unique" && !enqueues.every(isServed)) yield "no run after a unique enqueue";
+
+  const misses = calls.filter(({ reply }) => reply.code === "KRON_TIMER_NOT_FOUND");
+  if (misses.some((miss) => enqueues.some((enqueue) => precedes(enqueue, miss)))) yield "call overtook an enqueue";
+
+  const revivals = possibleCalls(calls, "enqueue", "retry").filter(({ reply }) => reply.action !== "unchanged");
+  const resumes = [...revivals, ...possibleCalls(calls, "resume")];
+  const writes = possibleCalls(calls, "enqueue", "update");
+  const overwrites = kind === "unique" ? writes : possibleCalls(calls, "update");
+  for (const attempt of attempts) {
+    if (isForbidden(attempt, possibleCalls(calls, "cancel"), revivals)) yield "started after cancel";
+    if (isForbidden(attempt, possibleCalls(calls, "pause"), resumes)) yield "started while paused";
+
+    const source = writes.find(({ script }) => script?.version === attempt.version);
+    if (source === undefined || isForbidden(attempt, overwrites, [source])) yield "stale payload";
+  }
+}
+
+/** Checks that a job that was left alone did what its payload says, and no sooner. */
+function* checkScript({ calls, attempts, final }: Job, timeline: Timeline): Generator<string> {
+  const { atMs, delayMs = 0, script } = calls[0] as RaceCall;
+  const isDoomed = (script?.failureCount ?? 0) >= limits.maxAttempts;
+  if (final?.state !== (isDoomed ? "dead" : "completed")) yield "wrong final state";
+
+  for (const [index, attempt] of attempts.entries()) {
+    if (attempt.atMs < atMs + delayMs - toleranceMs) yield "started early";
+
+    const next = attempts[index + 1];
+    if (next === undefined || next.token < attempt.token || timeline.mayBeLost(attempt, next.atMs)) continue;
+    const waitMs = attempt.outcome === "snoozed" ? limits.snoozeMs : limits.retryMs;
+    if (next.atMs < attempt.endMs + waitMs - toleranceMs) yield "retried early";
+  }
+}
+
+function* checkQueues(timeline: Timeline): Generator<string> {
+  const attemptsIn = (name: Attempt["queue"]): Attempt[] => timeline.attempts.filter(({ queue }) => queue === name);
+  const grouped = attemptsIn("grouped").filter(({ group }) => group !== undefined);
+  const drainAtMs = timeline.linesOf("draining")[0]?.atMs ?? Number.POSITIVE_INFINITY;
+  // A rate limit is a concurrency limit where each start holds its slot for one window.
+  const rated = attemptsIn("rated")
+    .filter(({ atMs }) => atMs < drainAtMs)
+    .map((attempt) => ({ ...attempt, endMs: attempt.atMs + limits.rateWindowMs - toleranceMs }));
+
+  for (const [name, limit, scopes] of [
+    ["globalConcurrency", limits.globalConcurrency, [attemptsIn("global")]],
+    ["groupConcurrency", 1, groupBy(grouped, ({ group }) => group).values()],
+    ["concurrency", limits.concurrency, groupBy(attemptsIn("local"), ({ pid }) => pid).values()],
+    ["rate", limits.rate, [rated]],
+  ] as const) {
+    for (const scope of scopes)
+      for (const { token } of findExcess(scope, limit, timeline)) yield `${name} exceeded: token ${token}`;
+  }
+
+  const pauses = possibleCalls(timeline.calls, "pause-queue").filter((call) => !timeline.mayBeRolledBack(call));
+  const resumes = possibleCalls(timeline.calls, "resume-queue");
+  for (const attempt of attemptsIn("pausable"))
+    if (isForbidden(attempt, pauses, resumes)) yield `started in a paused queue: token ${attempt.token}`;
+}
+
+function* checkCounts(timeline: Timeline): Generator<string> {
+  for (const {
+    callId,
+    reply: { running = 0 },
+  } of possibleCalls(timeline.calls, "counts"))
+    if (running < 0 || running > limits.globalConcurrency) yield `wrong counts: call ${callId}`;
+
+  for (const { queue, dead, unfinished } of timeline.linesOf("counts")) {
+    const deadJobs = timeline.linesOf("final").filter((job) => job.queue === queue && job.state === "dead");
+    if (unfinished !== 0 || dead !== deadJobs.length) yield `wrong counts: queue ${queue}`;
+  }
+}
+
+/** Whether one of `bans` resolved before the attempt was assigned, and none of `permits` can have come in between. */
+function isForbidden(attempt: Attempt, bans: readonly RaceCall[], permits: readonly RaceCall[]): boolean {
+  const earlierPermits = permits.filter(({ atMs }) => atMs < attempt.atMs).reverse();
+  return bans.some(
+    (ban) =>
+      isAcknowledged(ban) &&
+      ban.endMs < attempt.assignedAfterMs &&
+      earlierPermits.every((permit) => precedes(permit, ban)),
+  );
+}
+
+/** Returns the attempts that started while `limit` others held a lease. */
+function findExcess(attempts: readonly Attempt[], limit: number, timeline: Timeline): Attempt[] {
+  let active: Attempt[] = [];
+  return attempts.filter((attempt) => {
+    active = [...active, attempt].filter(
+      (each) => each.endMs > attempt.atMs && !timeline.mayBeLost(each, attempt.atMs),
+    );
+    return active.length > limit;
+  });
+}
+
+function isLinearizable(calls: readonly RaceCall[]): boolean {
+  // Other rejections say nothing about the job, and neither does a read without a reply.
+  const informative = calls.filter(({ status, operation, reply }) =>
+    status === "unknown" ? operation !== "status" : (reply.code?.startsWith("KRON_TIMER_") ?? true),
+  );
+  const history = informative.map((call) => ({
+    by: String(call.pid),
+    input: call,
+    startedAt: call.atMs,
+    ...(call.status === "unknown"
+      ? { output: undefined, endedAt: Number.POSITIVE_INFINITY }
+      : { output: call.reply, endedAt: call.endMs }),
+  }));
+  return findViolation(history, "{}", step) === undefined;
+}
+
+const step: Step<Request, Reply> = (before, { input, output }) => {
+  const [after, expected] = applyToFutureJob(JSON.parse(before), input);
+  const fields = ["code", ...Object.keys(expected)] as (keyof Reply)[];
+  return output === undefined || fields.every((field) => output[field] === expected[field])
+    ? JSON.stringify(after)
+    : undefined;
+};
+
+type FutureJob = Pick<Reply, "state" | "version">;
+
+/** The lifecycle of a job that's never due. Returns the job after a request, and the reply. */
+function applyToFutureJob(job: FutureJob, { operation, script }: Request): readonly [FutureJob, Reply] {
+  const { state, version } = job;
+  if (operation === "status") return [job, { state, version }];
+  if (operation === "enqueue") {
+    if (state === "scheduled" || state === "paused") return [job, { action: "unchanged" }];
+    return [{ state: "scheduled", version: script?.version }, { action: "created" }];
+  }
+
+  if (state === undefined) return [job, { code: "KRON_TIMER_NOT_FOUND" }];
+  if (operation === "update") return [{ state, version: script?.version }, {}];
+  if (operation === "cancel") return [{ state: "cancelled", version }, { changed: state !== "cancelled" }];
+  if (state === "cancelled") return [job, { code: "KRON_TIMER_STATE" }];
+
+  const next = operation === "pause" ? "paused" : "scheduled";
+  return [{ state: next, version }, { changed: state !== next }];
+}
+
+/** Returns the calls of these operations that may have taken effect. */
+function possibleCalls(calls: readonly RaceCall[], ...operations: readonly Request["operation"][]): RaceCall[] {
+  return calls.filter(({ operation, status }) => status !== "rejected" && operations.includes(operation));
+}
+
+function isAcknowledged({ status }: RaceCall): boolean {
+  return status === "acknowledged";
+}
+
+function countDistinct<Item>(items: readonly Item[], keyOf: (item: Item) => unknown): number {
+  return new Set(items.map(keyOf)).size;
+}
