@@ -1,6 +1,6 @@
 /** Frame decoding and encoding for sockets. */
 
-import { packValue, unpackValue } from "../journal/format/codec.ts";
+import { type PackedBytes, packValue, unpackValue } from "../journal/format/codec.ts";
 import {
   bodyChecksum,
   emptyHeader,
@@ -177,6 +177,11 @@ function allowsUndefined(kind: number): boolean {
   return kind === FRAME_KIND.response || kind === FRAME_KIND.items;
 }
 
+/** Applies the reader's limits, so that only this message fails. The reader would close the connection. */
+function pack(kind: number, body: readonly unknown[]): PackedBytes {
+  return packValue(body, allowsUndefined(kind), undefined, maxContainers);
+}
+
 function unpack(kind: number, bytes: Uint8Array, start: number, end: number): unknown {
   try {
     return unpackValue(bytes, start, end, maxContainers, allowsUndefined(kind));
@@ -221,7 +226,7 @@ export class FrameWriter {
 
   /** Adds a frame. Throws `KRON_PAYLOAD_INVALID` if `body` can't be encoded or exceeds `maxBytes`. */
   frame(kind: number, seq: number, channel: number, body: readonly unknown[], maxBytes: number): void {
-    const { bytes, start, end } = packValue(body, allowsUndefined(kind));
+    const { bytes, start, end } = pack(kind, body);
     const length = end - start;
     if (length > maxBytes) throw tooLarge(length, maxBytes);
     this.#closeBatch();
@@ -241,7 +246,7 @@ export class FrameWriter {
   /** Appends an element to the open batch for this kind and request, or starts a new one. Throws like `frame`. */
   append(kind: number, seq: number, channel: number, element: unknown, maxBytes: number): void {
     // Encode it inside an array, as the reader will see it, so that the same nesting limit applies. The array header is one byte.
-    const { bytes, start, end } = packValue([element], allowsUndefined(kind));
+    const { bytes, start, end } = pack(kind, [element]);
     const length = end - start - 1;
     if (length + batchHeadBytes > maxBytes) throw tooLarge(length, maxBytes - batchHeadBytes);
     if (!this.#isInBatch(kind, seq, length)) this.#openBatch(kind, seq, channel);

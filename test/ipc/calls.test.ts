@@ -164,4 +164,13 @@ test("keeps concurrent links and streams separate", async () => {
   await rig.stop();
 });
 
+test("a call with too many arrays is rejected without closing the connection", async () => {
+  const rig = await serve({ echo: { kind: "unary", call: (params) => params } });
+  const client = await rig.connect();
+  const error = await rejection(client.call("echo", new Array(2 ** 20).fill([])));
+  is((error as KronError).code, "KRON_PAYLOAD_INVALID");
+  is(await client.call("echo", 1), 1);
+  await rig.stop();
+});
+
 test.run();

@@ -24,18 +24,29 @@ const packed = { bytes: new Uint8Array(0) as Uint8Array, start: 0, end: 0 };
  * is set, in which case the reader must set it too.
  *
  * Throws `KRON_PAYLOAD_INVALID` if the value can't be encoded, exceeds `maxBytes` (a frame's 16 MiB), or would be rejected by a reader
- * (see `msgpack-scan.ts`).
+ * with the same `maxContainers` (see `msgpack-scan.ts`).
  */
-export function packValue(value: unknown, allowUndefined = false, maxBytes = maxBodyBytes): PackedBytes {
-  let fault = packAndScan(value, allowUndefined, maxBytes);
+export function packValue(
+  value: unknown,
+  allowUndefined = false,
+  maxBytes = maxBodyBytes,
+  maxContainers?: number,
+): PackedBytes {
+  let fault = packAndScan(value, allowUndefined, maxBytes, maxContainers);
   // msgpackr replaces lone surrogates in long strings, but writes them as invalid UTF-8 in short ones.
-  if (fault === "invalid UTF-8") fault = packAndScan(replaceLoneSurrogates(value), allowUndefined, maxBytes);
+  if (fault === "invalid UTF-8")
+    fault = packAndScan(replaceLoneSurrogates(value), allowUndefined, maxBytes, maxContainers);
   if (fault === undefined) return packed;
   throw new KronError("KRON_PAYLOAD_INVALID", `Cannot serialize the value as plain data (${fault})`);
 }
 
 /** Encodes `value` into `packed`, and returns the reason why a reader would reject those bytes, if there is one. */
-function packAndScan(value: unknown, allowUndefined: boolean, maxBytes: number): ScanFault | undefined {
+function packAndScan(
+  value: unknown,
+  allowUndefined: boolean,
+  maxBytes: number,
+  maxContainers?: number,
+): ScanFault | undefined {
   let buffer: ReusedBuffer;
   try {
     buffer = pack(value, allowUndefined);
@@ -52,7 +63,7 @@ function packAndScan(value: unknown, allowUndefined: boolean, maxBytes: number):
       `The serialized value is too large: ${length} bytes (limit: ${maxBytes})`,
     );
   }
-  return scanMsgpack(buffer, packed.start, packed.end, undefined, allowUndefined);
+  return scanMsgpack(buffer, packed.start, packed.end, maxContainers, allowUndefined);
 }
 
 function replaceLoneSurrogates(value: unknown): unknown {
