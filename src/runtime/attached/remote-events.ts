@@ -51,7 +51,7 @@ export class RemoteEvents {
   /** The position after the last event. Undefined before the first connection. */
   #position: EventPosition | undefined;
   /** The event types that `#position` was counted under. */
-  #positionTypes = "";
+  #positionTypes: readonly EventType[] = [];
   /** Whether the log may have events after `#position` that the feed won't send. */
   #isBehind = false;
   #liveWaiters: (() => void)[] = [];
@@ -100,7 +100,6 @@ export class RemoteEvents {
 
   /** For an engine that's becoming the leader: emits the events for the entries it replays, except those already emitted. */
   readonly onReplay: OnReplay = (snapshot) => {
-    this.#setPositionTypes(this.#wantedTypes());
     const lastPosition = this.#position;
     if (lastPosition === undefined) return () => undefined;
     const { appliedIndex } = snapshot;
@@ -110,11 +109,13 @@ export class RemoteEvents {
       this.#position = endOfEntry(appliedIndex);
       void this.#catchUp(subscription, lastPosition, appliedIndex);
     }
-    const forward = this.#createReplayEmitter(this.#position ?? lastPosition);
+    const types = this.#wantedTypes();
+    const names = namesOf([...types, ...this.#positionTypes]);
+    const forward = this.#createReplayEmitter(this.#position ?? lastPosition, types);
     let index = 0;
     const sink: EventSink = {
-      has: (name) => this.#isWanted(name),
-      emit: (name, event) => void (this.#isWanted(name) && forward(index, name, event)),
+      has: (name) => names.has(name),
+      emit: (name, event) => void forward(index, name, event),
     };
     return (state, entry, applied) => {
       index = state.appliedIndex;
@@ -181,7 +182,6 @@ export class RemoteEvents {
   async #onFeedStart(subscription: Subscription, index: number): Promise<void> {
     const { signal } = subscription.abort;
     if (signal.aborted) return;
-    this.#setPositionTypes(subscription.types);
     const lastPosition = this.#position;
     if (this.#isBehind && lastPosition !== undefined && isAfter(endOfEntry(index), lastPosition)) {
       await this.#catchUp(subscription, lastPosition, index);
@@ -190,14 +190,8 @@ export class RemoteEvents {
     if (signal.aborted) return;
     this.#isBehind = false;
     this.#position = endOfEntry(index);
+    this.#positionTypes = subscription.types;
     this.#onLive();
-  }
-
-  /** Positions only count the subscribed types. When those change, skip to the end of the entry so that no event is repeated. */
-  #setPositionTypes(types: readonly EventType[]): void {
-    if (this.#position !== undefined && types.join() !== this.#positionTypes)
-      this.#position = endOfEntry(this.#position.index);
-    this.#positionTypes = types.join();
   }
 
   #onLive(): void {
@@ -210,7 +204,8 @@ export class RemoteEvents {
     untilIndex: number,
   ): Promise<void> {
     if (types.every((type) => unloggedTypes.includes(type))) return;
-    const emitIfNew = this.#createReplayEmitter(lastPosition);
+    const emitIfNew = this.#createReplayEmitter(lastPosition, types);
+    const replayedTypes = [...new Set([...types, ...this.#positionTypes])];
     let lostEntries = 0;
     let events = 0;
     let emittedIndex = lastPosition.index;
@@ -226,7 +221,7 @@ export class RemoteEvents {
       if (this.#replay === undefined) lostEntries = untilIndex - lastPosition.index;
       else
         await this.#replay(
-          { types, firstIndex: firstEntryAfter(lastPosition), lastIndex: untilIndex },
+          { types: replayedTypes, firstIndex: firstEntryAfter(lastPosition), lastIndex: untilIndex },
           forward,
           signal,
         );
@@ -241,18 +236,38 @@ export class RemoteEvents {
     }
   }
 
-  /** Returns a function that emits a replayed event if it comes after `after`, and returns whether it did. */
-  #createReplayEmitter(after: EventPosition): (index: number, name: EventName, event: unknown) => boolean {
+  /**
+   * Returns a function that emits a replayed event if it comes after `after`, and returns whether it did. A position only counts subscribed
+   * events, so the rest of its entry is replayed under the types that it was counted under, and later entries under `types`.
+   */
+  #createReplayEmitter(
+    after: EventPosition,
+    types: readonly EventType[],
+  ): (index: number, name: EventName, event: unknown) => boolean {
     const positionOfNext = createPositionCounter();
+    const earlier = { types: this.#positionTypes, names: namesOf(this.#positionTypes) };
+    const current = { types, names: namesOf(types) };
     return (index, name, event) => {
+      const filter = index === after.index ? earlier : current;
+      if (!filter.names.has(name)) return false;
       const position = positionOfNext(index);
       if (!isAfter(position, after)) return false;
+
       // After a failover, events from before the snapshot may arrive after newer ones.
-      if (this.#position === undefined || isAfter(position, this.#position)) this.#position = position;
+      if (this.#position === undefined || isAfter(position, this.#position)) {
+        this.#position = position;
+        this.#positionTypes = filter.types;
+      }
+
+      if (!this.#isWanted(name)) return false;
       emit(this.#localSink, name, event);
       return true;
     };
   }
+}
+
+function namesOf(types: readonly EventType[]): ReadonlySet<EventName> {
+  return new Set(types.map((type) => eventTypes[type]));
 }
 
 function emit(sink: EventSink, name: EventName, event: unknown): void {

@@ -42,8 +42,9 @@ function createRig(past: readonly JournalEvent[] | undefined, listenedTo = ["tim
     },
   });
   const log = (fields: object): number => logged.push(fields);
-  const replay: Replay = async ({ firstIndex, lastIndex }, emit) => {
+  const replay: Replay = async ({ types, firstIndex, lastIndex }, emit) => {
     for (const event of past ?? []) {
+      if (event.kind === "event" && types?.includes(event.event.type) === false) continue;
       if (event.kind === "dropped" || (event.index >= firstIndex && event.index <= lastIndex)) emit(event);
     }
   };
@@ -79,14 +80,29 @@ test("dropped events count toward the position, so a reconnect doesn't repeat la
   equal(emitted, ["c", "d"]);
 });
 
-test("adding a listener while disconnected doesn't repeat events", async () => {
+test("adding a listener while disconnected doesn't repeat or lose events", async () => {
   const worker = { kind: "event", index: 7, event: { type: "WORKER_LOST", workerId: "w", atMs: 1 } } as const;
   const listenedTo = ["timer"];
-  const { emitted, connect } = createRig([worker, pausedAt(7, "a"), pausedAt(8, "b")], listenedTo);
+  const { emitted, connect } = createRig([worker, pausedAt(7, "a"), pausedAt(7, "b"), pausedAt(8, "c")], listenedTo);
   await connect({ kind: "begin", index: 4 }, pausedAt(7, "a"));
   listenedTo.push("worker");
   await connect({ kind: "begin", index: 8 });
-  equal(emitted, ["a", "b"]);
+  equal(emitted, ["a", "b", "c"]);
+});
+
+test("removing a listener while disconnected doesn't lose the rest of an entry", async () => {
+  const worker = {
+    kind: "event",
+    name: "worker",
+    index: 7,
+    event: { type: "WORKER_LOST", workerId: "w", atMs: 1 },
+  } as const;
+  const listenedTo = ["timer", "worker"];
+  const { emitted, connect } = createRig([worker, pausedAt(7, "a"), worker, pausedAt(7, "b")], listenedTo);
+  await connect({ kind: "begin", index: 4 }, worker, pausedAt(7, "a"));
+  listenedTo.pop();
+  await connect({ kind: "begin", index: 7 });
+  equal(emitted, [undefined, "a", "b"]);
 });
 
 test("a new listener gets no past events if the last one was removed while disconnected", async () => {
