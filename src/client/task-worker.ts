@@ -156,8 +156,8 @@ export class TaskWorker {
   #reportingCount = 0;
   #unacknowledgedCount = 0;
   /**
-   * The lease that heartbeats must keep alive. It's the requested one unless the latest claim granted less, as happens when the server has
-   * no record of this worker's registration and applies its own default.
+   * The lease that heartbeats must keep alive. It's the requested one unless the latest claim granted less, as happens when another
+   * process registers under the same ID.
    */
   #leaseMs: number;
   /** The server renews the lease when a request arrives. We can't know when that was, so we conservatively use its send time. */
@@ -176,12 +176,13 @@ export class TaskWorker {
 
   /** Registers the worker, retrying until it succeeds or the server rejects it permanently. */
   async register(): Promise<void> {
+    await this.#retry(() => this.#sendRegistration(), this.#stopped, fatalRegistrationCodes);
+  }
+
+  async #sendRegistration(): Promise<void> {
     const { concurrency, graceMs, transport, execute, clock, random, logger, ...registration } = this.#deps;
-    await this.#retry(
-      () => transport.register(registration).then(() => this.#onResponse()),
-      this.#stopped,
-      fatalRegistrationCodes,
-    );
+    await transport.register(registration);
+    this.#onResponse();
   }
 
   /** Starts polling for work. */
@@ -319,10 +320,21 @@ export class TaskWorker {
   /** Resolves to the number of runs claimed. */
   async #claim(max: number, waitMs: number, requestId: string, signal: AbortSignal): Promise<number> {
     const { id: workerId, tasks, transport, clock } = this.#deps;
-    const sentAtMs = clock.monotonicMs();
-    const claims = await transport.claim({ workerId, tasks, max, waitMs, requestId }, signal);
-    this.startClaims(claims, sentAtMs);
-    return claims.length;
+    const poll = async (): Promise<number> => {
+      const sentAtMs = clock.monotonicMs();
+      const claims = await transport.claim({ workerId, tasks, max, waitMs, requestId, autoRegister: false }, signal);
+      this.startClaims(claims, sentAtMs);
+      return claims.length;
+    };
+
+    try {
+      return await poll();
+    } catch (error) {
+      if (!isKronError(error, "KRON_WORKER_NOT_FOUND")) throw error;
+      // The server has forgotten this worker, and needs its lease, queue limits, and tags before it assigns any runs.
+      await this.#sendRegistration();
+      return await poll();
+    }
   }
 
   #startAttempt(claim: Claim): void {

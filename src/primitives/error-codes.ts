@@ -484,6 +484,11 @@ export const ERROR_CODES = {
    */
   KRON_WORKERS_FULL: "the worker limit has been reached",
   /**
+   * - **When**: A worker polls with `auto_register: false`, but the server has no registration for it, usually because it was lost long ago.
+   * - **What to do**: Register it again. `Worker` does that automatically.
+   */
+  KRON_WORKER_NOT_FOUND: "the worker isn't registered",
+  /**
    * - **When**: Like `KRON_DISK_FULL`, but with a different cause, such as an I/O error or a read-only file system.
    * - **What to do**: Check the system log, the disk, and its mount. Kron resumes once writes succeed again.
    */

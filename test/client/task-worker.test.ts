@@ -504,4 +504,17 @@ test("workOnce() resolves when a shutdown abandons its run", async () => {
   assert.is(await Promise.race([working, "pending"]), true);
 });
 
+test("a worker that the server has forgotten registers again before it claims a run", async () => {
+  const { server, worker } = rig({ tags: [["mail", "urgent"]] }, true);
+  const claim = server.claim.bind(server);
+  server.claim = (request, signal) =>
+    request.autoRegister === false && server.registered.length === 0
+      ? Promise.reject(new KronError("KRON_WORKER_NOT_FOUND", "Unknown worker"))
+      : claim(request, signal);
+  server.offer("mail");
+  assert.ok(await worker.workOnce(0));
+  assert.equal(server.registered[0]?.tags, [["mail", "urgent"]]);
+  await worker.stop(0);
+});
+
 test.run();

@@ -255,6 +255,11 @@ export const runRouteSchemas = {
         integer("The maximum number of runs to claim. If omitted, the response is a single run or null", 1, 1_000),
       ),
       waitMs: optional(integer("How long to wait for the first run. Default 15,000", 0, 60_000)),
+      autoRegister: optional(
+        boolean(
+          "Whether to register an unknown worker with default settings, rather than respond with 404. Default true",
+        ),
+      ),
       requestId,
       tenantId,
     }),

@@ -50,6 +50,8 @@ export interface ClaimRequest {
   readonly max: number;
   /** How long to wait for the first run, from 0 to 60,000. */
   readonly waitMs: number;
+  /** If false, an unknown worker gets `KRON_WORKER_NOT_FOUND`, instead of being registered with default settings. */
+  readonly autoRegister?: boolean | undefined;
   /** Aborted when the worker disconnects. Any runs already claimed are released. */
   readonly signal: AbortSignal;
   /** Lets a worker recover from a lost response: repeating the ID returns the same runs, if the worker still holds them. */

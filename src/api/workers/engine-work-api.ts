@@ -104,7 +104,7 @@ export class EngineWorkApi {
 
   /**
    * Claims up to `max` runs of the given tasks, subject to their queues' order and limits. If none are waiting, resolves when the first one
-   * arrives, or with no runs after `waitMs`. Unknown workers are registered automatically.
+   * arrives, or with no runs after `waitMs`. Unknown workers are registered, unless `autoRegister` is false.
    */
   async claim(request: ClaimRequest): Promise<readonly Claim[]> {
     const { workerId, tenant, signal } = request;
@@ -112,7 +112,7 @@ export class EngineWorkApi {
     const tasks = parseTaskNames(request.tasks);
     const max = parseInteger(request.max, "max", 1, maxBatchSize);
     const waitMs = parseInteger(request.waitMs, "waitMs", 0, maxWaitMs);
-    const { number } = await this.#workers.findOrAdd(workerId, tenant ?? null, tasks);
+    const { number } = await this.#workers.findOrAdd(workerId, tenant ?? null, tasks, request.autoRegister);
     this.#engine.workerRegistry.monitor.heartbeat(number);
     return await this.#pollers.poll({ worker: number, tasks, scope: tenant, max, waitMs, signal, requestId });
   }
@@ -354,9 +354,14 @@ class KnownWorkers {
   }
 
   /** Returns the worker, first registering it with `tasks` if necessary. */
-  async findOrAdd(id: string, tenant: Tenant, tasks: readonly string[]): Promise<Worker> {
+  async findOrAdd(id: string, tenant: Tenant, tasks: readonly string[], autoRegister = true): Promise<Worker> {
     const known = this.#engine.data.workers.withId(lookupId(tenant, id) ?? "");
     if (known?.isLost === false) return known;
+    if (known === undefined && !autoRegister)
+      throw new KronError("KRON_WORKER_NOT_FOUND", `Worker "${id}" isn't registered`, {
+        hint: "Register it, then poll again",
+      });
+
     // A lost worker may poll before it learns that it was marked lost. It keeps its earlier registration.
     return await this.register({
       id,

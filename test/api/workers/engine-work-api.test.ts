@@ -412,6 +412,18 @@ test("a worker's attempt keeps the timeout it was claimed with when its timer is
   assert.is(rig.runEvents("t").at(-1), "RUN_SUCCEEDED 1");
 });
 
+test("without autoRegister, an unknown worker gets no runs until it registers", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: "1s", task: "mail" });
+  await rig.clock.advance("1s");
+  const error = await rig.settle(work.requestWork("w", { autoRegister: false }).catch((reason) => reason));
+  assert.ok(isKronError(error, "KRON_WORKER_NOT_FOUND"));
+
+  await rig.settle(work.api.registerWorker({ id: "w", tenant: null, tasks: ["mail"], leaseMs: 5_000 }));
+  assert.is((await work.claimOne("w", { autoRegister: false })).leaseMs, 5_000);
+});
+
 test.run();
 
 function codeOf(error: unknown): unknown {
