@@ -17,7 +17,14 @@ import type {
 } from "../api/contract/work-api.ts";
 import { toLoggedError } from "../core/model/logged-error.ts";
 import type { StoredResult } from "../core/model/payload.ts";
-import { appendLog, type RunMetadata, type StoredLine, toLogLine } from "../core/model/run-details.ts";
+import {
+  appendLog,
+  countLines,
+  type RunMetadata,
+  type StoredLine,
+  skipLines,
+  toLogLine,
+} from "../core/model/run-details.ts";
 import type { TaskTags } from "../core/model/tags.ts";
 import type { QueueDeclaration } from "../core/policy/queue.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";
@@ -86,6 +93,8 @@ interface TaskRun {
   cancelWait?: CancelWait;
   /** True if it outlived its grace period, which frees its slot. */
   isOverdue?: boolean;
+  /** How many of its log lines the server has acknowledged. */
+  logOffset: number;
 }
 
 /** A report and its approximate size in bytes. */
@@ -142,7 +151,7 @@ export class TaskWorker {
   /** Active runs by fencing token. The same run can have two attempts here if the first one doesn't stop. */
   readonly #runs = new ChurnMap<number, TaskRun>();
   #overdueCount = 0;
-  /** Log lines and progress that haven't been sent yet. */
+  /** Log lines and progress that the server hasn't acknowledged yet. */
   readonly #unsent = new Map<TaskRun, Pick<RunMetadata, "log" | "progress">>();
   /** Aborted when the worker stops accepting work, and when it has fully stopped, respectively. */
   readonly #stopping = new AbortController();
@@ -340,7 +349,7 @@ export class TaskWorker {
   #startAttempt(claim: Claim): void {
     const { clock, execute } = this.#deps;
     const { fencingToken, task, timeoutMs } = claim;
-    const run: TaskRun = { claim };
+    const run: TaskRun = { claim, logOffset: 0 };
     this.#runs.set(fencingToken, run);
     run.handle = execute(claim, (attemptResult) => this.#onAttemptFinished(run, attemptResult));
     // A synchronous handler has already finished.
@@ -385,7 +394,8 @@ export class TaskWorker {
       attemptResult.kind === "succeeded"
         ? this.#successReport(run, attemptResult)
         : failureReport(run, attemptResult.error);
-    const [output, outputBytes] = this.#takeUnsent(run);
+    const [output, outputBytes] = this.#formatUnsent(run);
+    this.#unsent.delete(run);
     this.#report(output === undefined ? report : { ...report, ...output }, bytes + outputBytes);
     this.#fillSlots();
   }
@@ -399,13 +409,17 @@ export class TaskWorker {
     return [{ ...report, resultOmittedReason: note }, reportOverheadBytes + note.length];
   }
 
-  /** Removes an attempt's unsent log lines and progress, and returns them as request fields with their approximate size. */
-  #takeUnsent(run: TaskRun): readonly [output: Partial<ProgressReport> | undefined, bytes: number] {
+  /** Returns an attempt's unsent log lines and progress as request fields, with their approximate size. */
+  #formatUnsent(run: TaskRun): readonly [output: Partial<ProgressReport> | undefined, bytes: number] {
     const { log, progress } = this.#unsent.get(run) ?? {};
-    if (!this.#unsent.delete(run)) return [undefined, 0];
+    if (!this.#unsent.has(run)) return [undefined, 0];
     const output = {
       ...(progress !== undefined && { progress }),
-      ...(log !== undefined && { log: log.lines.map(toLogLine), droppedLineCount: log.droppedCount }),
+      ...(log !== undefined && {
+        log: log.lines.map(toLogLine),
+        droppedLineCount: log.droppedCount,
+        logOffset: run.logOffset,
+      }),
     };
     return [output, Buffer.byteLength(JSON.stringify(output))];
   }
@@ -456,7 +470,14 @@ export class TaskWorker {
     const { id, transport, clock } = this.#deps;
     const sentAtMs = clock.monotonicMs();
     const runIds = Array.from(this.#runs.values(), ({ claim }) => claim.runId).slice(0, maxRunsPerHeartbeat);
-    const { known, stop } = await transport.heartbeat(id, this.#takeProgress(), runIds);
+    const reports = this.#collectProgress();
+    const { known, stop } = await transport.heartbeat(id, reports, runIds).catch((error: unknown) => {
+      // Resending invalid output would fail every later heartbeat too.
+      if (fatalReportCodes.some((code) => isKronError(error, code))) this.#markSent(reports);
+      throw error;
+    });
+
+    this.#markSent(reports);
     this.#renewedAtMs = Math.max(this.#renewedAtMs, sentAtMs);
     this.#onResponse();
     for (const { runId, fencingToken, reason } of stop) {
@@ -467,12 +488,32 @@ export class TaskWorker {
     if (!known) this.register().catch((error: unknown) => this.#onRequestFailed(error));
   }
 
-  #takeProgress(): ProgressReport[] {
+  /** Forgets the output in `reports`, but not what the runs have added since. */
+  #markSent(reports: readonly ProgressReport[]): void {
+    for (const report of reports) {
+      const run = this.#runs.get(report.fencingToken);
+      if (run === undefined) continue;
+
+      const { log, progress } = this.#unsent.get(run) ?? {};
+      const sentCount = (report.log?.length ?? 0) + (report.droppedLineCount ?? 0);
+      const rest = {
+        ...(log !== undefined && countLines(log) > sentCount && { log: skipLines(log, sentCount) }),
+        ...(!Object.is(progress, report.progress) && { progress }),
+      };
+
+      run.logOffset += sentCount;
+      // Move to the back, so that a chatty run can't starve the others.
+      this.#unsent.delete(run);
+      if (Object.keys(rest).length > 0) this.#unsent.set(run, rest);
+    }
+  }
+
+  #collectProgress(): ProgressReport[] {
     const reports: ProgressReport[] = [];
     let bytes = 0;
     for (const run of this.#unsent.keys()) {
       if (reports.length === maxRunsPerRequest || bytes > maxOutputBytes) break;
-      const [output, outputBytes] = this.#takeUnsent(run);
+      const [output, outputBytes] = this.#formatUnsent(run);
       reports.push({ runId: run.claim.runId, fencingToken: run.claim.fencingToken, ...output });
       bytes += outputBytes;
     }

@@ -517,4 +517,38 @@ test("a worker that the server has forgotten registers again before it claims a 
   await worker.stop(0);
 });
 
+test("resends log lines and progress until the server acknowledges them", async () => {
+  const { clock, server, started, worker } = rig();
+  worker.work();
+  server.offer("mail");
+  await clock.settle();
+
+  worker.recordProgress(1, 50);
+  for (const [message, failure] of [
+    ["a", unreachable],
+    ["b", undefined],
+    ["c", unreachable],
+  ] as const) {
+    server.failure = failure;
+    worker.recordLogLine(1, [0, 1, "info", message]);
+    await clock.advance("2s");
+  }
+  server.failure = undefined;
+  started[0]?.done(succeeded);
+  await clock.settle();
+
+  assert.equal(
+    [...server.progress, ...server.reported].map(({ log, logOffset, progress }) => [
+      logOffset,
+      log?.map(({ message }) => message),
+      progress,
+    ]),
+    [
+      [0, ["a", "b"], 50],
+      [2, ["c"], undefined],
+    ],
+  );
+  await worker.stop(0);
+});
+
 test.run();

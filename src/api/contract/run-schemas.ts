@@ -50,6 +50,9 @@ const output = {
   progress: optional(progress),
   log: optional(array(logLine, "New log lines", 100)),
   droppedLineCount: optional(integer("The number of new lines omitted from `log`")),
+  logOffset: optional(
+    integer("How many lines the attempt logged before these. Lets the server skip lines that are resent", 0),
+  ),
 };
 const okResponse = object({ ok: boolean("Always true") });
 

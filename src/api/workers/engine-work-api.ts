@@ -8,7 +8,7 @@ import { Kind, type LoggedError, type LogRecord, tokenOf } from "../../core/mode
 import { validateRequestId } from "../../core/model/request-id.ts";
 import { SnoozeError } from "../../core/model/retry.ts";
 import { parseRunId } from "../../core/model/run.ts";
-import { maxProgressBytes, toStoredLine } from "../../core/model/run-details.ts";
+import { countLines, maxProgressBytes, skipLines, toStoredLine } from "../../core/model/run-details.ts";
 import { optionError, parseInteger } from "../../core/options/option-parser.ts";
 import { parseTaskName } from "../../core/options/target-options.ts";
 import type { Worker } from "../../core/state/worker-table.ts";
@@ -139,17 +139,26 @@ export class EngineWorkApi {
   }
 }
 
+/** How many of each attempt's log lines have arrived. A new leader starts over, so it may store a resent line twice. */
+const receivedLineCounts = new WeakMap<RunAttemptSpec, number>();
+
 /** Stores a report's log lines and progress. Throws `KRON_PAYLOAD_INVALID` if the progress is too large. */
 function recordOutput(
   { output, events, clock }: Engine,
   spec: RunAttemptSpec,
-  { log = [], droppedLineCount = 0, progress }: ProgressReport,
+  { log = [], droppedLineCount = 0, logOffset, progress }: ProgressReport,
 ): void {
   const { run } = spec;
-  const lines = log
-    .filter(({ level }) => level !== "debug")
-    .map((line) => toStoredLine({ ...line, attempt: run.attempt }));
-  if (lines.length > 0) output.addLines(run, { lines, droppedCount: droppedLineCount });
+  const sent = {
+    lines: log.map((line) => toStoredLine({ ...line, attempt: run.attempt })),
+    droppedCount: droppedLineCount,
+  };
+  const receivedCount = receivedLineCounts.get(spec) ?? 0;
+  const unseen = skipLines(sent, Math.max(0, receivedCount - (logOffset ?? receivedCount)));
+  if (logOffset !== undefined) receivedLineCounts.set(spec, Math.max(receivedCount, logOffset + countLines(sent)));
+
+  const lines = unseen.lines.filter(([, , level]) => level !== "debug");
+  if (lines.length > 0) output.addLines(run, { ...unseen, lines });
   if (progress === undefined) return;
 
   const stored = copyValue(progress, "progress", maxProgressBytes);

@@ -219,3 +219,14 @@ export type LogLevel = keyof typeof logRanks;
 
 /** Every `LogLevel`, from least to most severe. */
 export const logLevels = Object.keys(logRanks) as readonly LogLevel[];
+
+/** The number of lines that were written to a log, including those that it dropped. */
+export function countLines({ lines, droppedCount }: StoredLog): number {
+  return lines.length + droppedCount;
+}
+
+/** Returns a log without the first `count` lines that were written to it, some of which it may have dropped. */
+export function skipLines({ lines, droppedCount }: StoredLog, count: number): StoredLog {
+  const skippedDrops = Math.min(droppedCount, Math.max(0, count - retainedFirstLines));
+  return { lines: lines.slice(count - skippedDrops), droppedCount: droppedCount - skippedDrops };
+}

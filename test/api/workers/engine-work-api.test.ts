@@ -424,6 +424,26 @@ test("without autoRegister, an unknown worker gets no runs until it registers", 
   assert.is((await work.claimOne("w", { autoRegister: false })).leaseMs, 5_000);
 });
 
+test("resent log lines are stored once", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { after: "1s", task: "mail" });
+  await rig.clock.advance("1s");
+  const attempt = attemptRefOf(await work.claimOne("w"));
+  const output = (logOffset: number, ...messages: string[]) => {
+    const log = messages.map((message) => ({ atMs: 0, attempt: 1, level: "info", message }) as const);
+    return { ...attempt, logOffset, log };
+  };
+
+  for (const report of [output(0, "a"), output(0, "a", "b"), output(0, "a")])
+    await work.api.heartbeat("w", null, [report]);
+  await work.report("w", { ...output(1, "b", "c"), outcome: "succeeded" });
+  assert.equal(
+    rig.history("t")[0]?.log?.map(({ message }) => message),
+    ["a", "b", "c"],
+  );
+});
+
 test.run();
 
 function codeOf(error: unknown): unknown {
