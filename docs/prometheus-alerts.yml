@@ -9,6 +9,7 @@ groups:
           group by (job) (last_over_time(kron_ready[7d]) or job:kron_ready:none and on (job) up)
           unless on (job) kron_ready == 1
 
+      # Keeps firing for a week or more after a scrape target disappears, so silence it when you retire an app.
       - alert: KronDown
         expr: job:kron_ready:none or absent(kron_ready) unless on () job:kron_ready:none
         for: 5m

@@ -28,7 +28,7 @@ export function checkMayPassPayload({ target: { kind } }: TimerDefinition, allow
 
 /** Whether a target change could escalate privileges, by passing existing payloads to a target that their senders can't use. */
 export function isPrivilegeChange(from: string, to: string): boolean {
-  // Callback timers are exempt, since only the application can define one. See "Changing a target" in docs/limits.md.
+  // Callback timers are exempt, since only the application can define one. See "Changing a target" in docs/guide/targets.md.
   return from !== to && from !== "callback" && !applicationTargets.includes(to);
 }
 
