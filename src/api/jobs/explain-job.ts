@@ -53,10 +53,11 @@ export async function getJobDetails(
     const [state] = status;
     if (isFinishedState(state)) return { ...finished, job: (await readJob(context, timerIndex, status)).row };
     const run = currentRunOf(data, timerIndex);
+    const keyRun = run ? keyRunOf(run) : data.timers.pendingKeyRun(timerIndex);
     const scheduledAtMs = run?.scheduledAtMs ?? data.timers.nextAtMs.get(timerIndex);
     return {
       ...finished,
-      idempotencyKey: idempotencyKeyOf({ timerId: id, keyRun: run ? keyRunOf(run) : 0, scheduledAtMs }),
+      idempotencyKey: idempotencyKeyOf({ timerId: id, keyRun, scheduledAtMs }),
       run: run && viewRun(engine, run),
       snoozeCount: run?.metadata?.snoozeCount ?? 0,
       conditions: state === "running" ? [] : conditionsOf(engine, timerIndex, status, peers),

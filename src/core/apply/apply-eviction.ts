@@ -8,6 +8,7 @@ import { declaredTimeOf } from "../plan/schedule-plan.ts";
 import type { State } from "../state/state.ts";
 import type { NamedTombstone, Tombstone } from "../state/tombstones.ts";
 import { type Applied, type Rejection, rejected, type TimerOutcome, timerGone } from "./applied.ts";
+import { retireDueTimes } from "./apply-job.ts";
 import { setDefinition, setPayload } from "./define-timer.ts";
 import { markEvictableIfDone } from "./finish-run.ts";
 
@@ -48,7 +49,9 @@ export function removeTimer(state: State, id: string, applied: Applied): Rejecti
 }
 
 /** Drops what the rest of the state holds for a timer that's about to leave the table. */
-function detach({ timers, changes, evictable, definitions }: State, timerIndex: number): void {
+function detach(state: State, timerIndex: number): void {
+  const { timers, changes, evictable, definitions } = state;
+  retireDueTimes(state, timerIndex);
   changes.touch(timerIndex);
   if (timers.payloads.hasLarge(timerIndex)) changes.touchLargePayload(timerIndex);
   evictable.delete(timerIndex);

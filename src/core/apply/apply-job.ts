@@ -102,10 +102,24 @@ export function movePendingRun(job: TimerChange, dueMs: number): void {
   applied.runs.push(run);
 }
 
-function setDueTime({ state, atMs, timerIndex }: TimerChange, dueMs: number): void {
-  const { timers } = state;
-  timers.nextAtMs.set(timerIndex, unusedDueMs(Math.max(1, dueMs), timers.lastScheduledAtMs.get(timerIndex), atMs));
+/**
+ * A run's idempotency key normally comes from its due time, so that it's the same in every copy of the data. If an earlier run with this ID
+ * may have used that time, the key comes from this record's number instead.
+ */
+function setDueTime({ state, atMs, timerIndex }: TimerChange, requestedMs: number): void {
+  const { timers, tombstones } = state;
+  const lastMs = timers.lastScheduledAtMs.get(timerIndex);
+  const dueMs = unusedDueMs(Math.max(1, requestedMs), lastMs, atMs);
+
+  timers.nextAtMs.set(timerIndex, dueMs);
   timers.rank.set(timerIndex, state.recordCount);
+  timers.setKeyedByRank(timerIndex, state.format > 1 && dueMs <= Math.max(lastMs, tombstones.usedThroughMs));
+}
+
+/** Call before dropping or lowering a timer's `lastScheduledAtMs`, so that no later job reuses one of its idempotency keys. */
+export function retireDueTimes({ format, timers, tombstones }: State, timerIndex: number): void {
+  if (format > 1)
+    tombstones.usedThroughMs = Math.max(tombstones.usedThroughMs, timers.lastScheduledAtMs.get(timerIndex));
 }
 
 /**
@@ -142,7 +156,7 @@ export function cancelJob(job: TimerChange, abort: boolean): readonly Run[] {
     // Only a past due time is marked as used, since a future one would hide the last time that really was. A run that's cancelled
     // before it's due therefore gets a fresh idempotency key if it's retried.
     const usedMs = dueMs <= atMs ? dueMs : 0;
-    setReopenable(state, timerIndex, usedMs, 0);
+    setReopenable(state, timerIndex, usedMs, timers.pendingKeyRun(timerIndex));
     timers.lastScheduledAtMs.set(timerIndex, Math.max(usedMs, timers.lastScheduledAtMs.get(timerIndex)));
     finishJobIfDone(state, timerIndex, "CANCELLED");
     markEvictableIfDone(state, timerIndex, applied);

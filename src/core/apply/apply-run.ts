@@ -110,7 +110,11 @@ function takeOccurrence(
   timers.lastScheduledAtMs.set(timerIndex, Math.max(scheduledAtMs, timers.lastScheduledAtMs.get(timerIndex)));
   timers.lastDueAtMs.set(timerIndex, atMs);
   const newRun = { isManual: false, scheduledAtMs, missedCount, start, worker, payload: null };
-  return createRun(state, atMs, timerIndex, newRun);
+  const run = createRun(state, atMs, timerIndex, newRun);
+
+  const keyRun = timers.pendingKeyRun(timerIndex);
+  if (keyRun !== 0) run.metadata = { ...run.metadata, keyRun };
+  return run;
 }
 
 function createTriggeredRun(state: State, atMs: number, record: RunTriggered, applied: Applied): Run | Rejection {

@@ -46,6 +46,7 @@ import {
   pinPayload,
   reactivate,
   requestRun,
+  retireDueTimes,
   unstartedDueMs,
 } from "./apply-job.ts";
 import { setDefinition, setPayload } from "./define-timer.ts";
@@ -191,7 +192,10 @@ function reuseId(state: State, timerIndex: number, cutoffMs: number): void {
   const { timers } = state;
   pinPayload(state, timerIndex);
   timers.runCounts.delete(timerIndex);
-  if (timers.lastScheduledAtMs.get(timerIndex) > cutoffMs) timers.lastScheduledAtMs.set(timerIndex, 0);
+  if (timers.lastScheduledAtMs.get(timerIndex) > cutoffMs) {
+    retireDueTimes(state, timerIndex);
+    timers.lastScheduledAtMs.set(timerIndex, 0);
+  }
   timers.lastDueAtMs.set(timerIndex, 0);
   timers.busyUntilMs.set(timerIndex, 0);
   timers.aheadFromMs.set(timerIndex, 0);
@@ -209,6 +213,7 @@ function startSchedule(state: State, atMs: number, timerIndex: number, nextAtMs:
   reactivate(state, timerIndex);
   timers.nextAtMs.set(timerIndex, state.runsLeftOf(timerIndex) === 0 ? 0 : nextAtMs);
   timers.rank.set(timerIndex, state.recordCount);
+  timers.setKeyedByRank(timerIndex, false);
   ensureNextDueTime(state, timerIndex, atMs);
 }
 
@@ -384,6 +389,7 @@ function rewind(state: State, atMs: number, timerIndex: number, record: TimerClo
   if (aheadFromMs !== 0 && aheadFromMs <= lastMs) recordAheadSpan(state, timerIndex, nextAtMs, aheadFromMs, lastMs);
   timers.anchorMs.set(timerIndex, anchorMs);
   timers.nextAtMs.set(timerIndex, nextAtMs);
+  if (state.isJob(timerIndex)) retireDueTimes(state, timerIndex);
   timers.lastScheduledAtMs.set(timerIndex, Math.min(lastMs, atMs, (nextAtMs || atMs + 1) - 1));
   timers.lastDueAtMs.set(timerIndex, Math.min(atMs, timers.lastDueAtMs.get(timerIndex)));
   timers.busyUntilMs.set(timerIndex, Math.min(atMs, timers.busyUntilMs.get(timerIndex)));
@@ -435,7 +441,7 @@ function skipOccurrences(
   timers.lastScheduledAtMs.set(timerIndex, Math.max(lastAtMs, timers.lastScheduledAtMs.get(timerIndex)));
   recordUnstartedOccurrences(state, atMs, timerIndex, { outcome, firstAtMs, lastAtMs, count, reason });
   if (isOneTime) {
-    setReopenable(state, timerIndex, firstAtMs, 0);
+    setReopenable(state, timerIndex, firstAtMs, timers.pendingKeyRun(timerIndex));
     finishJobIfDone(state, timerIndex, outcome);
   } else ensureNextDueTime(state, timerIndex, atMs);
   markEvictableIfDone(state, timerIndex, applied);

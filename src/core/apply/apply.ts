@@ -279,6 +279,8 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
 
       // A snapshot's pages all have the same format. A checkpoint in progress captures them in the old one, and the next rewrites them.
       state.changes.touchAll(state.timers.indexCount, state.runs.values());
+      // Format 1 didn't track the due times of the timers that it dropped.
+      if (state.format === 1 && state.historyCount > 0) state.tombstones.usedThroughMs = atMs;
       state.format = format;
       return accepted;
     }

@@ -200,6 +200,9 @@ export function recordUnstartedOccurrences(
   unstarted: UnstartedOccurrences,
 ): void {
   const { outcome, firstAtMs, lastAtMs, count, reason } = unstarted;
+  const keyRun = state.timers.pendingKeyRun(timerIndex);
+  const detail = reason === undefined ? undefined : { reason };
+
   addHistory(state, timerIndex, {
     outcome,
     run: 0,
@@ -215,7 +218,7 @@ export function recordUnstartedOccurrences(
     missedCount: 0,
     process: "",
     waitedFor: 0,
-    detail: reason === undefined ? undefined : { reason },
+    detail: keyRun === 0 ? detail : { ...detail, keyRun },
   });
 }
 

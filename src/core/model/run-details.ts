@@ -74,7 +74,7 @@ export interface RunMetadata {
   readonly lateMs?: number;
   /** How many times the handler has snoozed. */
   readonly snoozeCount?: number;
-  /** Only set on a reopened run: the result of `keyRunOf` for the run that it retries. */
+  /** See `keyRunOf`. Set on a reopened run, which inherits it, and on a job whose due time an earlier run may have used. */
   readonly keyRun?: number;
   readonly log?: StoredLog;
   /** The most recently reported progress. */

@@ -94,8 +94,8 @@ export function isBackingOff({ state, attempt, isSnoozed }: Run): boolean {
 }
 
 /** Whether a handler may have seen the run's idempotency key. */
-export function hasStarted({ attempt, metadata }: Run): boolean {
-  return attempt > 0 || metadata?.snoozeCount !== undefined || metadata?.keyRun !== undefined;
+export function hasStarted({ attempt, isManual, metadata }: Run): boolean {
+  return attempt > 0 || metadata?.snoozeCount !== undefined || (isManual && metadata?.keyRun !== undefined);
 }
 
 /** Returns the run's outcome if `record` is what finished it. */
@@ -147,7 +147,7 @@ export function parseRunId(text: string): number | undefined {
   return Number.isSafeInteger(id) && formatRunId(id) === text ? id : undefined;
 }
 
-/** Returns the number of the run that its idempotency key is derived from, or 0 if the key comes from its scheduled time. */
+/** Returns the number of the record that a run's idempotency key is derived from, or 0 if the key comes from its scheduled time. */
 export function keyRunOf({ id, isManual, metadata }: Pick<Run, "id" | "isManual" | "metadata">): number {
   return metadata?.keyRun ?? (isManual ? id : 0);
 }

@@ -96,6 +96,7 @@ export class TimerTable {
   readonly #generation = wordColumn();
   readonly #free: number[] = [];
   readonly #freePosition = wordColumn();
+  readonly #isKeyedByRank = byteColumn();
   readonly payloads: PayloadTable;
   /** The most recent error from each timer's finished runs. Cleared when a run succeeds on its first attempt. */
   readonly lastErrors = new Map<number, LoggedError>();
@@ -198,6 +199,7 @@ export class TimerTable {
   #release(timerIndex: number): void {
     this.payloads.delete(timerIndex);
     this.tags.delete(timerIndex);
+    this.setKeyedByRank(timerIndex, false);
     this.groups.set(timerIndex, undefined);
     if (this.#retries.size > 0) this.#retries.delete(timerIndex);
     if (this.lastErrors.size > 0) this.lastErrors.delete(timerIndex);
@@ -207,6 +209,16 @@ export class TimerTable {
     this.#generation.add(timerIndex, 1);
     this.#free.push(timerIndex);
     this.#freePosition.set(timerIndex, this.#free.length);
+  }
+
+  /** Like `keyRunOf`, for the occurrence in `nextAtMs`. */
+  pendingKeyRun(timerIndex: number): number {
+    return this.#isKeyedByRank.get(timerIndex) === 0 ? 0 : this.rank.get(timerIndex);
+  }
+
+  /** Sets whether that occurrence's idempotency key comes from the record that requested it, rather than from its due time. */
+  setKeyedByRank(timerIndex: number, isKeyed: boolean): void {
+    this.#isKeyedByRank.set(timerIndex, isKeyed ? 1 : 0);
   }
 
   /** Returns the span of future occurrences that already ran while the wall clock was ahead. */

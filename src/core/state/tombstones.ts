@@ -40,7 +40,7 @@ export interface NamedTombstone extends Tombstone {
   readonly id: string;
 }
 
-/** Everything in the table apart from its entries: the hash key, the watermarks from `drop`, the size, and `droppedDead`. */
+/** Everything in the table apart from its entries: the hash key, the watermarks from `drop`, the size, `droppedDead`, and `usedThroughMs`. */
 export type TombstonesHeader = readonly [
   key0: number,
   key1: number,
@@ -49,6 +49,7 @@ export type TombstonesHeader = readonly [
   size: number,
   droppedDeadCount: number,
   droppedDeadAtMs: number,
+  usedThroughMs?: number,
 ];
 
 /** Counts the dead jobs that the history limits have dropped before anyone retried, dismissed, or removed them. */
@@ -101,6 +102,8 @@ export class Tombstones {
   /** How many tombstones are in each state. */
   readonly counts: Record<FinishedState, number> = { completed: 0, dead: 0, missed: 0, dismissed: 0, cancelled: 0 };
   droppedDead: DroppedDeadJobs = { count: 0, lastAtMs: 0 };
+  /** The latest due time that was used by a run, but that its timer no longer records. Unlike a tombstone, this never expires. */
+  usedThroughMs = 0;
   /** Increases whenever a dead job's tombstone is added or removed. It's for invalidating caches, so it isn't stored. */
   deadRevision = 0;
   /** Indexed by part number. Empty until the first tombstone is added. */
@@ -119,7 +122,7 @@ export class Tombstones {
 
   get head(): TombstonesHeader {
     const { count, lastAtMs } = this.droppedDead;
-    return [
+    const head = [
       this.#key[0] as number,
       this.#key[1] as number,
       this.#jobsThrough,
@@ -127,7 +130,8 @@ export class Tombstones {
       this.#size,
       count,
       lastAtMs,
-    ];
+    ] as const;
+    return this.usedThroughMs === 0 ? head : [...head, this.usedThroughMs];
   }
 
   get(id: string): Tombstone | undefined {
@@ -251,7 +255,8 @@ export class Tombstones {
 
   /** Fills an empty table. `visitGroups` must call its argument with each group. The actual size comes from the groups, not from `head`. */
   restore(head: TombstonesHeader, visitGroups: (take: (...group: NumberedBytes) => void) => void): void {
-    const [key0, key1, jobsThrough, deadThrough, size, count, lastAtMs] = head;
+    const [key0, key1, jobsThrough, deadThrough, size, count, lastAtMs, usedThroughMs = 0] = head;
+    this.usedThroughMs = usedThroughMs;
     this.droppedDead = { count, lastAtMs };
     this.#key.set([key0, key1]);
     this.#jobsThrough = jobsThrough;

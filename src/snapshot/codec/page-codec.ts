@@ -29,8 +29,16 @@ import type { ByteReader, ByteWriter } from "./byte-codec.ts";
 const maxPageVersion = 2;
 
 /** The flags in a row's first byte. */
-const flag = { timer: 1, evictable: 2, extras: 4, largePayload: 8, labels: 16, smallPayload: 32 } as const;
-const maxFlags = 63;
+const flag = {
+  timer: 1,
+  evictable: 2,
+  extras: 4,
+  largePayload: 8,
+  labels: 16,
+  smallPayload: 32,
+  keyedByRank: 64,
+} as const;
+const maxFlags = 127;
 const maxNumberFields = 32;
 const runStates: readonly RunState[] = ["waiting", "running", "retrying"];
 
@@ -100,6 +108,7 @@ export class PageEncoder {
     const hasLabels = timers.tags.has(timerIndex) || timers.groups.get(timerIndex) !== undefined;
     if (hasLabels) flags |= flag.labels;
     if (hasPayloadBlock) flags |= flag.smallPayload;
+    if (timers.pendingKeyRun(timerIndex) !== 0) flags |= flag.keyedByRank;
     let bits = 0;
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
     writer.byte(flags);
@@ -198,6 +207,7 @@ export class PageDecoder {
       numbers[lowestBit(remaining) * timersPerPage + row] = reader.number();
     }
     if ((flags & flag.evictable) !== 0) this.#sink.evictable(timerIndex, reader.number());
+    if ((flags & flag.keyedByRank) !== 0) timers.setKeyedByRank(timerIndex, true);
     if ((flags & flag.labels) !== 0) {
       timers.tags.set(timerIndex, reader.block() as EncodedValue);
       this.#decodeGroup(timerIndex, reader);

@@ -253,4 +253,50 @@ test("inherited options keep the payload, and don't overwrite a later edit", () 
   }
 });
 
+/** Runs and removes the job, and creates it again with the same due time. Returns the first job's key and the second job. */
+function recreate(lab: JobLab): { key: string; timer: number } {
+  const key = keyOf(lab.succeed(lab.start()));
+  lab.do([Kind.TIMER_REMOVED, "a"]);
+  return { key, timer: lab.create("a", onceOf(), 9_000) };
+}
+
+test("a job from format 1 keeps its key, whether it's pending or retrying", () => {
+  for (const isRetrying of [false, true]) {
+    const lab = new JobLab();
+    const { key, timer } = recreate(lab);
+    const run = isRetrying ? lab.due(timer, 9_000, 0, 1) : undefined;
+    if (run !== undefined) lab.do([Kind.RUN_FAILED, run.id, run.token, 5, 15_000, 0, boom]);
+    assert.is(lab.state.format, 1);
+
+    lab.do([Kind.FORMAT_RAISED, 2]);
+
+    assert.is(keyOf(run ?? lab.due(timer, 9_000, 0, 1)), key);
+  }
+});
+
+test("a new job doesn't reuse the key of one that was removed in format 1", () => {
+  const lab = new JobLab();
+  const key = keyOf(lab.succeed(lab.start()));
+  lab.do([Kind.TIMER_REMOVED, "a"]);
+  lab.do([Kind.FORMAT_RAISED, 2]);
+
+  assert.is.not(keyOf(lab.due(lab.create("a", onceOf(), 9_000), 9_000, 0, 1)), key);
+});
+
+test("retrying a job that never started doesn't reuse a removed job's key", () => {
+  for (const isMissed of [false, true]) {
+    const lab = new JobLab();
+    lab.do([Kind.FORMAT_RAISED, 2]);
+    const { key, timer } = recreate(lab);
+
+    lab.do(isMissed ? [Kind.RUN_MISSED, timer, 9_000, 9_000, 1, 0, "late"] : [Kind.TIMER_CANCELLED, timer]);
+    lab.do([Kind.RUN_REOPENED, timer, null]);
+
+    assert.equal(
+      Array.from(lab.state.runs.values(), (run) => keyOf(run) === key),
+      [false],
+    );
+  }
+});
+
 test.run();

@@ -408,4 +408,37 @@ test("writes no eviction records while few timers have finished", async () => {
   not(kinds.includes(Kind.TIMERS_EVICTED));
 });
 
+const waysToForget: Record<string, (shop: Shop) => Promise<unknown>> = {
+  evicted: (shop) => shop.forceEviction(),
+  removed: (shop) => shop.call("timer.remove", { id: "job" }),
+  expired: (shop) => shop.rig.clock.advance("2h"),
+};
+
+for (const [how, forget] of Object.entries(waysToForget)) {
+  test(`a job that reuses the ID and time of one that was ${how} gets its own key, and keeps it`, async () => {
+    const shop = new Shop();
+    const keys: string[] = [];
+    shop.rig.task("charge", ({ idempotencyKey, payload }) => {
+      keys.push(idempotencyKey);
+      if (payload === "second") throw new Error("declined");
+    });
+    const at = shop.rig.clock.nowMs();
+    await shop.enqueue("charge", "job", { at, history: { age: "1h" } });
+    await forget(shop);
+    not(shop.isInState("job"));
+
+    await shop.enqueue("charge", "job", { payload: "second", unique: "waiting", after: "1h" });
+    await shop.call("timer.pause", { id: "job" });
+    await shop.call("timer.update", { id: "job", options: { at } });
+    const { idempotencyKey } = await shop.call("job.explain", { id: "job" });
+    await shop.call("timer.resume", { id: "job" });
+    await shop.expireJobs();
+    await shop.call("timer.retry", { id: "job" });
+
+    is.not(keys[0], idempotencyKey);
+    equal(keys.slice(1), [idempotencyKey, idempotencyKey]);
+    assertLogVerifies(shop.rig.store.entries());
+  });
+}
+
 test.run();
