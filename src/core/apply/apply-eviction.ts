@@ -108,7 +108,7 @@ export function restoreTimer(state: State, record: TimerRestored, tombstone: Tom
   timers.lastRow.set(timerIndex, lastRow);
   for (const [at, name] of restoredColumns.entries()) timers[name].set(timerIndex, numbers[at] as number);
   if (tombstone.isDeclared) {
-    // A job that has been moved since its declaration is never evicted, so its current time is the declared one.
+    // Only version 0.1 evicted declared jobs, and only if they still had their declared time.
     const declaration = { definition: state.definitionOf(timerIndex), atMs: timers.anchorMs.get(timerIndex) };
     timers.declaredTime.set(timerIndex, declaredTimeOf({ ...declaration, isDeclared: true }) ?? 0);
   }

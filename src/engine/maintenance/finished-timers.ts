@@ -9,7 +9,6 @@ import type { HistorySource } from "../../core/model/history.ts";
 import { finishedStateOf, outcomeCode } from "../../core/model/outcome.ts";
 import { Kind, payloadBytesOf } from "../../core/model/record.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
-import { declaredTimeOf } from "../../core/plan/schedule-plan.ts";
 import type { State } from "../../core/state/state.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -20,6 +19,8 @@ const maxRetainedCallbacks = 1_000;
 /** The limit on the total payload size of retained timers. Dead, missed, cancelled, and other finished timers each get this much. */
 const maxPayloadBytesPerBudget = 4 << 20;
 const timersPerCheck = 1_000;
+/** A check scans all finished timers, so it gets less frequent if there are many that can't be evicted. */
+const maxScannedPerTimer = 40;
 const maxExpiredPerEntry = 2_000;
 /** Finding expired jobs takes a scan of all finished timers. */
 const minExpiryIntervalMs = 1_000;
@@ -174,10 +175,10 @@ export class FinishedTimers {
   #ownExpiryOf(timerIndex: number): number {
     const { timers, evictable } = this.#state;
     const ageMs = evictable.has(timerIndex) ? this.#state.definitionOf(timerIndex).history?.ageMs : undefined;
-    if (ageMs === undefined || !this.#state.isJob(timerIndex) || timers.declaredTime.get(timerIndex) !== 0) {
+    if (ageMs === undefined || !this.#state.isJob(timerIndex) || this.#isDeclaredJob(timerIndex)) {
       return Number.POSITIVE_INFINITY;
     }
-    if (!this.#hasFinishTime(timerIndex) && this.#wouldLoseChange(timerIndex)) return Number.POSITIVE_INFINITY;
+    if (!this.#hasFinishTime(timerIndex) && this.#mustRetain(timerIndex)) return Number.POSITIVE_INFINITY;
 
     return Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex)) + ageMs + 1;
   }
@@ -195,10 +196,7 @@ export class FinishedTimers {
     while ((this.#evicting ?? this.#dropping) !== undefined) await (this.#evicting?.settled ?? this.#dropping);
   }
 
-  /**
-   * A declared job doesn't expire, because the next startup would run it again once its ID was free. An edited job waits until its last row
-   * has been pruned, so that it can't be restored without the edit.
-   */
+  /** An edited job waits until its last row has been pruned, so that it can't be restored without the edit. */
   #findExpired(nowMs: number, defaultAgeMs: number, prunedThroughRow: number): number[] {
     const { timers, evictable } = this.#state;
     const expired: number[] = [];
@@ -209,25 +207,22 @@ export class FinishedTimers {
       // This is too early for a job that never ran, which is harmless: it can be restored for as long as the history has its row.
       const finishedAtMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));
       if (finishedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
-      if (!isOneShot(definition) || timers.declaredTime.get(timerIndex) !== 0 || this.#isPinned(timerIndex)) continue;
-      if (this.#wouldLoseChange(timerIndex) && timers.lastRow.get(timerIndex) > prunedThroughRow) continue;
+      if (!isOneShot(definition) || this.#isDeclaredJob(timerIndex) || this.#isPinned(timerIndex)) continue;
+      if (this.#mustRetain(timerIndex) && timers.lastRow.get(timerIndex) > prunedThroughRow) continue;
       if (expired.push(timerIndex) === maxExpiredPerEntry) break;
     }
     return expired;
   }
 
-  /**
-   * Whether evicting a job would lose something that the history doesn't have: an edit made after it finished, or the time that it was
-   * declared with before it was moved. Without that time, the next declaration would look like a new one and run the job again.
-   */
-  #wouldLoseChange(timerIndex: number): boolean {
+  /** Whether a finished timer has to stay in the state: it's a declared job, or it has an edit that the history doesn't have. */
+  #mustRetain(timerIndex: number): boolean {
     const { timers, evictable } = this.#state;
-    if (timers.revision.get(timerIndex) > (evictable.get(timerIndex) ?? 0)) return true;
-    const declaredTime = timers.declaredTime.get(timerIndex);
-    if (declaredTime === 0) return false;
-    const definition = this.#state.definitionOf(timerIndex);
-    const atMs = timers.anchorMs.get(timerIndex);
-    return isOneShot(definition) && declaredTime !== declaredTimeOf({ definition, atMs, isDeclared: true });
+    return timers.revision.get(timerIndex) > (evictable.get(timerIndex) ?? 0) || this.#isDeclaredJob(timerIndex);
+  }
+
+  /** A declared job is never evicted and never expires, because the next startup would run it again once its ID was free. */
+  #isDeclaredJob(timerIndex: number): boolean {
+    return this.#state.timers.declaredTime.get(timerIndex) !== 0 && this.#state.isJob(timerIndex);
   }
 
   #isPinned(timerIndex: number): boolean {
@@ -286,8 +281,9 @@ export class FinishedTimers {
 
   #evict(maxEvictions: number): void {
     const timerIndexes = this.#takeSurplus(maxEvictions);
-    this.#nextCheckAtCount =
-      this.#state.evictable.size - timerIndexes.length + (timerIndexes.length < maxEvictions ? timersPerCheck : 0);
+    const retainedCount = this.#state.evictable.size - timerIndexes.length;
+    const interval = Math.max(timersPerCheck, retainedCount / maxScannedPerTimer);
+    this.#nextCheckAtCount = retainedCount + (timerIndexes.length < maxEvictions ? interval : 0);
     const evictedBytes = timerIndexes.reduce((sum, timerIndex) => sum + this.#state.payloadBytesOf(timerIndex), 0);
     this.#nextCheckAtBytes = this.#state.evictable.payloadBytes - evictedBytes + maxPayloadBytesPerBudget;
     this.#remainingCount = this.#state.timers.size - timerIndexes.length;
@@ -320,7 +316,7 @@ export class FinishedTimers {
       .splice(-count)
       .filter(
         (timerIndex) =>
-          (evictable.get(timerIndex) ?? Number.POSITIVE_INFINITY) <= untilRecord && !this.#wouldLoseChange(timerIndex),
+          (evictable.get(timerIndex) ?? Number.POSITIVE_INFINITY) <= untilRecord && !this.#mustRetain(timerIndex),
       );
     if (taken.length === count && this.#pinned.size === 0) return taken.reverse();
     this.#lastScan = { timerIndexes: this.#findSurplus(), untilRecord: recordCount };
@@ -339,7 +335,7 @@ export class FinishedTimers {
     const surplus: number[] = [];
     for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
       // Pinned timers don't count against the limits, or they could push out others that the same change needs next.
-      if (this.#isPinned(timerIndex) || this.#wouldLoseChange(timerIndex)) continue;
+      if (this.#isPinned(timerIndex) || this.#mustRetain(timerIndex)) continue;
       const finalState = finishedStateOf(timers.status.get(timerIndex));
       const budget = finalState === "completed" || finalState === "dismissed" ? others : budgets[finalState];
       budget.count -= 1;

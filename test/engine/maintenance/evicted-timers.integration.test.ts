@@ -152,21 +152,24 @@ test("a declared job doesn't expire, and an operator's move survives later decla
   await shop.expireJobs();
   ok(shop.isInState("plain"));
   await shop.forceEviction();
-  not(shop.isInState("plain"));
+  rig.runHistory.droppedThrough = { jobs: rig.runHistory.count, dead: rig.runHistory.count };
+  await shop.expireJobs();
   for (const id of ["plain", "moved", "moved before a restart"]) {
     await declare(id);
     is(rig.view(id).state, "completed", id);
   }
 });
 
-test("a declared job that's evicted and then rescheduled isn't run again by the next declaration", async () => {
+test("a declared job that 0.1 evicted and that's then rescheduled isn't run again by the next declaration", async () => {
   const shop = new Shop();
   const { rig } = shop;
   const ids = ["scheduled", "enqueued"];
   const declare = (id: string) => rig.declare(id, { task: "mail", after: "1h" });
   for (const id of ids) await declare(id);
   await rig.clock.advance("2h");
-  await shop.forceEviction();
+  const { timers } = rig.engine.data;
+  const references = ids.map((id) => timers.reference(timers.indexOf(id) as number));
+  await rig.settle(rig.engine.logWriter.submit([Kind.TIMERS_EVICTED, references]));
   for (const id of ids) not(shop.isInState(id), id);
 
   await shop.call("timer.schedule", { id: "scheduled", options: { task: "mail", after: "1m" } });
