@@ -37,10 +37,8 @@ export class Driver {
     this.#zeroMs = zeroMs;
   }
 
-  async call(call: BoundCall): Promise<Result> {
-    const result = await this.#call(call).catch(codeOf);
-    if (call.op === "remove" && result === "changed") this.#ledger.recordRemoval(call.id, call.latestAttempt);
-    return result;
+  call(call: BoundCall): Promise<Result> {
+    return this.#call(call).catch(codeOf);
   }
 
   /** Calls `finished`, unless an earlier call is still waiting. */

@@ -20,8 +20,6 @@ export class Ledger {
   /** Whether handlers keep running after their signal is aborted. */
   hangs: boolean;
   readonly #entries = new Map<string, Entry[]>();
-  /** For each ID, the index of the first attempt after each removal. */
-  readonly #removals = new Map<string, number[]>();
   readonly #starts: string[] = [];
   readonly #zeroMs: number;
 
@@ -86,21 +84,13 @@ export class Ledger {
     const entries = this.#entriesOf(id);
     const running = entries.find(({ end }) => end !== undefined);
     const handler = running === undefined ? "idle" : running.context.signal.aborted ? "aborted" : "running";
-    const removals = this.#removals.get(id) ?? [];
-    const keys = entries.map(
-      ({ context }, index) => `${removals.findLast((first) => first <= index)} ${context.idempotencyKey}`,
-    );
+    const keys = entries.map(({ context }) => context.idempotencyKey);
     const distinctKeys = [...new Set(keys)];
     const attempts = entries.map(({ context: { payload, scheduledAtMs, attempt, snoozeCount } }, index): Attempt => {
       const scheduledAt = Math.floor((scheduledAtMs - this.#zeroMs) / tickMs);
       return { payload, key: distinctKeys.indexOf(keys[index] as string), scheduledAt, attempt, snoozeCount };
     });
     return { attempts, handler };
-  }
-
-  /** Records that the timer was removed after this attempt. A later timer with its ID may reuse its keys. */
-  recordRemoval(id: string, latestAttempt: number): void {
-    this.#removals.set(id, [...(this.#removals.get(id) ?? []), latestAttempt + 1]);
   }
 
   #checkInvariants({ timerId, idempotencyKey, scheduledAtMs }: RunContext): void {
