@@ -586,4 +586,20 @@ test("an app keeps the new callback of an ID that's reused while its old callbac
   }
 });
 
+test("a busy app doesn't call the handler of an attempt that was aborted in the meantime", async () => {
+  for (const busyFor of ["1s", "7s"]) {
+    const rig = new EngineRig();
+    const app = await RigApp.start(rig);
+    const work = new Work(rig, 0);
+    app.halt("cpu-bound");
+    await app.add("t", { after: 0, grace: "1m" }, work.run);
+
+    await rig.settle(rig.commands.cancel("t", { abort: true }));
+    await rig.clock.advance(busyFor);
+    await app.wake();
+
+    equal([work.startedAt, rig.view("t").state], [[], "cancelled"]);
+  }
+});
+
 test.run();
