@@ -97,8 +97,8 @@ export class AppAttempts {
   #wakeAtMs = Number.POSITIVE_INFINITY;
   readonly #conditions = new Conditions();
 
-  constructor({ clock, logger }: AppAttemptsDeps, realClock = systemClock()) {
-    this.id = createAppId();
+  constructor({ clock, logger }: AppAttemptsDeps, realClock = systemClock(), id = createAppId()) {
+    this.id = id;
     this.#clock = clock;
     this.#realClock = realClock;
     this.#timeouts = new AttemptTimeouts({
@@ -110,6 +110,13 @@ export class AppAttempts {
         if (this.#abandoned.delete(attempt)) this.#reportAbandoned(attempt, false);
       },
     });
+  }
+
+  /** Stands in for an app that exited with these results unrecorded. */
+  static fromResults(deps: AppAttemptsDeps, id: string, results: readonly Message[]): AppAttempts {
+    const attempts = new AppAttempts(deps, systemClock(), id);
+    for (const result of results) attempts.#results.set(parseIntegerField(result[2]), result);
+    return attempts;
   }
 
   /** The fencing tokens of attempts that are running or have an unrecorded result. */

@@ -3,7 +3,7 @@
  *
  * An app may have to exit before there's a new leader, most often when its supervisor has been killed. It then spools its last messages to
  * `kron.results`, so that the work isn't repeated. Each line holds the app's ID and one message, V8-serialized and base64-encoded. Several
- * processes may append to the file.
+ * processes may append to the file. In a cluster, the leader may not be able to read it, so the node's next app delivers the messages.
  */
 
 import { appendFileSync, readFileSync, rmSync } from "node:fs";
@@ -37,13 +37,24 @@ export function currentProcessNamespace(): string {
   return cachedNamespace;
 }
 
-/** Creates the process probe for the leader in `directory`. Without `allowsRemoteApps`, every app must be on this machine. */
-export function createProcessProbe(directory: string, allowsRemoteApps: boolean): ProcessProbe {
+/**
+ * Creates the process probe for the leader in `directory`. Without `allowsRemoteApps`, every app must be on this machine. The apps in
+ * `awaitedIds` get their full lease even if they've exited.
+ */
+export function createProcessProbe(directory: string, allowsRemoteApps: boolean, awaitedIds?: ReadonlySet<string>): ProcessProbe {
   return {
     realClock: systemClock(),
-    conditionOf: (id) => conditionOf(id, allowsRemoteApps),
-    spooledMessagesOf: (id) => readSpooledResults(directory, id),
+    conditionOf: (id) => (awaitedIds?.has(id) ? "unknown" : conditionOf(id, allowsRemoteApps)),
+    spooledMessagesOf: (id) => {
+      const spool = readSpool(directory);
+      return spool && (spool.get(id) ?? []);
+    },
   };
+}
+
+/** Returns the IDs of the registered apps that are known to have exited. */
+export function findExitedApps({ workers }: State): string[] {
+  return Array.from(workers.values(), ({ id }) => id).filter((id) => isAppId(id) && conditionOf(id, true) === "gone");
 }
 
 function conditionOf(id: string, allowsRemoteApps: boolean): ProcessCondition {
@@ -78,23 +89,26 @@ export function spoolResults(directory: string, id: string, messages: readonly M
   });
 }
 
-/** Reads an app's spooled messages, skipping any that a crash truncated. Returns undefined if the file can't be read. */
-function readSpooledResults(directory: string, id: string): Message[] | undefined {
+/** Reads the spooled messages by app ID, skipping any that a crash truncated. Returns undefined if the file can't be read. */
+export function readSpool(directory: string): Map<string, Message[]> | undefined {
   const path = join(directory, spoolFileName);
   let text: string;
   try {
     text = readFileSync(path, "latin1");
   } catch (error) {
-    return codeOf(error) === "ENOENT" ? [] : undefined;
+    return codeOf(error) === "ENOENT" ? new Map() : undefined;
   }
-  const messages: Message[] = [];
+
+  const byApp = new Map<string, Message[]>();
   for (const line of text.split("\n")) {
     ignoreErrors(() => {
-      const [from, message] = process.getBuiltinModule("node:v8").deserialize(Buffer.from(line, "base64"));
-      if (from === id) messages.push(message);
+      const [id, message] = process.getBuiltinModule("node:v8").deserialize(Buffer.from(line, "base64"));
+      const messages = byApp.get(id) ?? [];
+      messages.push(message);
+      byApp.set(id, messages);
     });
   }
-  return messages;
+  return byApp;
 }
 
 /**

@@ -287,7 +287,7 @@ export class RemoteRuntime implements Runtime {
       target.kind === "disconnected"
         ? target.fatalError === undefined
         : target.kind === "connected" && attempts.results.length > 0;
-    // With a store or cluster, there's no shared directory to spool results to.
+    // With a store or cluster, there's no shared directory to spool results to. See `Election.spool`.
     if (isUnrecorded && this.#deps.dial === undefined)
       spoolResults(this.#dataDir, attempts.id, [...attempts.results, [FromApp.LEAVE]]);
     await this.#connection?.close();

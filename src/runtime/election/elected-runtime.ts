@@ -188,6 +188,7 @@ export class ElectedRuntime implements Runtime {
       await closeRuntime(this.#current);
     } finally {
       this.#attempts.leave();
+      this.#election.spool?.(this.#attempts);
       await this.#election.close?.(remainingMs());
     }
   }

@@ -58,6 +58,8 @@ export interface Election {
   toLeaderTime?(registration: Registration): Registration;
   /** Called when this process has scheduled a timer with a callback. */
   onCallbackScheduled?(registration: Registration, result: ScheduleResult): void;
+  /** Saves the results that this process is about to exit with, for its next start to deliver. */
+  spool?(attempts: AppAttempts): void;
   /** Withdraws this process. Anything that the election itself is running gets `timeoutMs` to finish. */
   close?(timeoutMs: number): Promise<void>;
 }

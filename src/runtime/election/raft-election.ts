@@ -5,11 +5,16 @@
 
 import type { Replay } from "../../api/telemetry/event-feeds.ts";
 import type { EmbeddedNodeSettings } from "../../config/cluster-options.ts";
+import { appLeaseMs } from "../../core/state/worker-table.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
+import { FromApp, type Message } from "../../engine/execution/app-protocol.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { dial } from "../../raft/transport/handshake.ts";
-import { sleep } from "../../system/waiting.ts";
-import type { DialedSocket } from "../attached/app-connection.ts";
+import { systemClock } from "../../system/system.ts";
+import { resolvesWithin, sleep } from "../../system/waiting.ts";
+import { AppAttempts } from "../attached/app-attempts.ts";
+import { AppConnection, AppHandlers, type DialedSocket } from "../attached/app-connection.ts";
+import { readSpool, spoolResults } from "../attached/app-processes.ts";
 import { RemoteEvents } from "../attached/remote-events.ts";
 import { stoppedEarlyError, stoppedError } from "../call-arguments.ts";
 import type { LocalRuntimeDeps } from "../local/local-runtime.ts";
@@ -21,6 +26,7 @@ import type { Election } from "./election.ts";
 
 const minRedialMs = 10;
 const maxRedialMs = 1_000;
+const maxDeliveryTries = 5;
 
 /**
  * Starts this process's node, and resolves once the app is attached to the leader. It waits indefinitely for a quorum, because giving up
@@ -35,11 +41,14 @@ export async function joinCluster(
   signal: AbortSignal,
   onNode: (node: NodeThread) => Promise<void>,
 ): Promise<ElectedRuntime> {
+  // Read this first, because the node deletes the file if its copy of the log has no running attempts.
+  const spool = readSpool(dataDir) ?? [];
   const election = new RaftElection(dataDir, cluster, deps);
   const giveUp = (): void => election.stopDialing();
   signal.addEventListener("abort", giveUp);
   try {
     await onNode(election.thread);
+    for (const [id, messages] of spool) await election.deliver(id, messages);
     const runtime = await ElectedRuntime.open(election, deps, signal);
     if (!deps.settings.keepAlive) election.thread.unref();
     return runtime;
@@ -58,6 +67,7 @@ class RaftElection implements Election {
   readonly remoteEvents: RemoteEvents;
   readonly thread: NodeThread;
   failure: KronError | undefined;
+  readonly #dataDir: string;
   readonly #cluster: EmbeddedNodeSettings;
   readonly #deps: LocalRuntimeDeps;
   #leader: KnownLeader | undefined;
@@ -68,6 +78,7 @@ class RaftElection implements Election {
 
   constructor(dataDir: string, cluster: EmbeddedNodeSettings, deps: LocalRuntimeDeps) {
     const { primary } = deps.events;
+    this.#dataDir = dataDir;
     this.#cluster = cluster;
     this.#deps = deps;
     this.thread = new NodeThread(dataDir, cluster, deps, {
@@ -127,6 +138,33 @@ class RaftElection implements Election {
     }
     throw this.failure ?? stoppedError();
   };
+
+  spool({ id, results }: AppAttempts): void {
+    if (results.length > 0) spoolResults(this.#dataDir, id, [...results, [FromApp.LEAVE]]);
+  }
+
+  /** Attaches as an earlier app on this node, to deliver what it spooled. If that fails, its attempts count as interrupted. */
+  async deliver(id: string, messages: readonly Message[]): Promise<void> {
+    // The leader would take the attempts that a truncated spool is missing for ones that never started.
+    if (messages.at(-1)?.[0] !== FromApp.LEAVE) return;
+
+    const { settings } = this.#deps;
+    const attempts = AppAttempts.fromResults(settings, id, messages.filter(([kind]) => kind !== FromApp.LEAVE));
+    const options = { dataDir: this.location, dial: this.dial, supervision: undefined, settings, attempts };
+
+    for (let tries = 0; tries < maxDeliveryTries && attempts.results.length > 0; tries++) {
+      try {
+        const connection = await AppConnection.open({ ...options, handlers: new AppHandlers() });
+        const closed = new Promise<void>((resolve) => connection.client.onClose(() => resolve()));
+        await resolvesWithin(systemClock(), Promise.race([attempts.whenRecorded(), closed]), appLeaseMs);
+        await connection.close();
+      } catch (err) {
+        if (!this.#isDialing || this.failure !== undefined) throw err;
+        settings.logger.debug({ err }, "Cannot deliver the previous process's results yet");
+        await sleep(systemClock(), maxRedialMs, this.#tenure.signal);
+      }
+    }
+  }
 
   onFailed(listener: () => void): void {
     this.#onFailed = listener;

@@ -37,7 +37,7 @@ import type { Reaper } from "../../system/process/reaper.ts";
 import { randomId, systemClock, yieldToEventLoop } from "../../system/system.ts";
 import { resolvesWithin, withRealTime } from "../../system/waiting.ts";
 import type { AppAttempts } from "../attached/app-attempts.ts";
-import { createProcessProbe, removeSpooledResults } from "../attached/app-processes.ts";
+import { createProcessProbe, findExitedApps, removeSpooledResults } from "../attached/app-processes.ts";
 import { shutdownTimeoutError } from "../call-arguments.ts";
 import type { TaskHandler } from "../runtime.ts";
 import type { DirectoryEvent } from "../storage/guarded-directory.ts";
@@ -165,6 +165,7 @@ export class EngineHost {
     const isReplica = (): boolean => (opened.journal.cluster?.()?.view().nodes.length ?? 1) > 1;
     const hasOwnFiles = deps.isTemporary !== true && settings.disk === undefined;
     let origin: DataOrigin | undefined;
+    const awaitedApps = new Set<string>();
     try {
       // 1. Lock the log, which is either in the directory or in a database.
       const log = await opener.lock(deps.lockJournal ?? lockLocalJournal);
@@ -172,7 +173,7 @@ export class EngineHost {
       // 2. Load the state from the snapshot.
       const snapshot = await opener.loadSnapshot(log);
       // 3. Create the engine and its runners.
-      const components = createEngine(directory, snapshot.state, () => opened.history, origin, deps);
+      const components = createEngine(directory, snapshot.state, () => opened.history, origin, awaitedApps, deps);
       // 4. Apply the entries after the snapshot.
       const replay = replayInto(components.engine, deps.onReplay?.(snapshot.state));
       opened = { ...(await opener.recover(log, snapshot, replay, ({ archive }) => archive)), ...components };
@@ -187,6 +188,8 @@ export class EngineHost {
     const snapshots = createCheckpointer(directory, opened, directorySettings, journal.members?.bind(journal));
     engine.onSettled(() => snapshots.onApplied());
     listeners.onLowSpace = () => snapshots.reclaimSpace();
+    // An app that stopped along with its cluster may have left results in another node's directory.
+    if (journal.members !== undefined) for (const id of findExitedApps(engine.data)) awaitedApps.add(id);
     // 6. Open the log for writing. The engine leads immediately or, in a cluster, once its node is elected.
     const lead = (): void => engine.step(deps.startsPaused === true ? "leadPaused" : "lead");
     try {
@@ -501,6 +504,7 @@ function createEngine(
   state: State,
   history: () => HistorySource,
   origin: DataOrigin | undefined,
+  awaitedApps: ReadonlySet<string>,
   deps: EngineHostDeps,
 ): Omit<EngineComponents, keyof OpenedDirectory> {
   const { settings, events, recurrences } = deps;
@@ -532,7 +536,7 @@ function createEngine(
     orphanAfterMs,
     keepAlive,
     process: formatProcess(processName()),
-    processProbe: createProcessProbe(dataDir, allowsRemoteApps),
+    processProbe: createProcessProbe(dataDir, allowsRemoteApps, awaitedApps),
     notify: settings.notify,
     origin,
     missingVariables: (text) => missingVariables(text, process.env),
