@@ -160,12 +160,10 @@ class HealthMonitor {
       const timerIndex = timers.resolve(reference);
       if (run && run.outcome === "DEAD" && timerIndex !== undefined) scan.addDeadTimer(timerIndex, run.finishedAtMs);
     }
-    const evicted = tombstones.counts.dead === 0 ? [] : await jobCountsOf(engine.data).read(history, () => scan.nowMs);
-    for (const { tenant, task, evictedDead } of evicted) {
-      if (evictedDead === 0) continue;
-      const workload = scan.workloadOf(tenant, task);
-      workload.dead ??= { count: 0, sinceMs: scan.nowMs, errorCount: 0 };
-      workload.dead.count += evictedDead;
+    if (tombstones.counts.dead + tombstones.counts.missed > 0) {
+      const jobCounts = jobCountsOf(engine.data);
+      await jobCounts.read(history, () => scan.nowMs);
+      for (const failures of jobCounts.evictedFailures) scan.addEvicted(failures);
     }
     return { ...scan.finish(), nowMs: scan.nowMs, appliedIndex };
   }

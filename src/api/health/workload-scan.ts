@@ -19,6 +19,7 @@ import { statusOf } from "../../core/views/timer-status.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { getOrCreate, increment } from "../dashboard/aggregates.ts";
 import { isAlive } from "../dashboard/groups.ts";
+import type { EvictedFailures } from "../queues/job-counts.ts";
 
 /** How many of a tenant's timers get a workload for each check. The rest are only counted. */
 const maxTimerWorkloads = 200;
@@ -120,7 +121,27 @@ export class WorkloadScan {
     const isJob = target.kind === "task" && isOneShot(definition);
     const tenant = this.#tenantOf(this.#state.timers.tenantOf(timerIndex));
     const { workload } = (isJob ? this.#taskOf(tenant, target.task) : this.#timerOf(timerIndex, "missed-runs")) ?? {};
-    if (workload === undefined) return;
+    if (workload !== undefined) this.#addMissed(workload, missed, atMs);
+  }
+
+  /** Records dead or missed jobs that have left the state. Those without a task are only counted. */
+  addEvicted({ tenant, task, reason, count, sinceMs, lastAtMs }: EvictedFailures): void {
+    if (task === undefined) {
+      const draft = this.#tenantOf(tenant);
+      const check = reason === "dead" ? "dead-jobs" : "missed-runs";
+      draft.timerCount += count;
+      draft.omitted.set(check, (draft.omitted.get(check) ?? 0) + count);
+      return;
+    }
+
+    const workload = this.workloadOf(tenant, task);
+    if (reason === "dead") {
+      workload.dead ??= { count: 0, sinceMs, errorCount: 0 };
+      workload.dead.count += count;
+    } else this.#addMissed(workload, { reason, count, sinceMs }, lastAtMs);
+  }
+
+  #addMissed(workload: Workload, missed: NonNullable<Workload["missed"]>, atMs: number): void {
     const { count = 0, sinceMs = missed.sinceMs } = workload.missed ?? {};
     workload.missed = { ...missed, count: count + missed.count, sinceMs: Math.min(sinceMs, missed.sinceMs) };
     this.#lastMissedMs.set(workload, Math.max(atMs, this.#lastMissedMs.get(workload) ?? 0));

@@ -6,7 +6,7 @@
  * last one.
  */
 
-import type { HistorySource } from "../../core/model/history.ts";
+import type { FinishedRun, HistorySource } from "../../core/model/history.ts";
 import { type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { queueKey } from "../../core/policy/queue.ts";
@@ -43,6 +43,18 @@ export class TaskCounts {
   }
 }
 
+/** One tenant's evicted jobs of one task that died, or were missed for the same reason. `task` is undefined for other targets. */
+export interface EvictedFailures {
+  readonly tenant: Tenant;
+  readonly task: string | undefined;
+  readonly reason: "dead" | "late" | "orphaned";
+  /** When the newest one finished. */
+  readonly lastAtMs: number;
+  /** When the oldest one died, or was due if it was missed. */
+  sinceMs: number;
+  count: number;
+}
+
 /** Changed timers are recounted in batches of this size, which bounds the work that's left for a read. */
 const batchSize = 1_024;
 /** Counting evicted jobs reads every dead row, so a stream of expiring jobs only triggers it this often. */
@@ -59,6 +71,8 @@ export function jobCountsOf(state: State): JobCounts {
 
 /** A state's job counters. */
 export class JobCounts {
+  /** As of the last `read`. */
+  evictedFailures: readonly EvictedFailures[] = [];
   readonly #state: State;
   /** Keyed by tenant and task. */
   readonly #byTask = new Map<string, TaskCounts>();
@@ -70,8 +84,8 @@ export class JobCounts {
   readonly #isStale = byteColumn();
   #stale: number[] = [];
   readonly #initialCount: Promise<void>;
-  /** The tombstones' `deadRevision` when `evictedDead` was last counted. */
-  #deadRevision: number | undefined;
+  /** The tombstones' `failedRevision` when `evictedDead` was last counted. */
+  #failedRevision: number | undefined;
   /** When to count again because a job has passed its own `history.age`, which doesn't change its tombstone. */
   #recountAtMs = Number.POSITIVE_INFINITY;
   #evictedCount: Promise<void> = Promise.resolve();
@@ -160,30 +174,31 @@ export class JobCounts {
     }
   }
 
-  /** A tombstone doesn't know its task, so evicted dead jobs are counted from the history. */
+  /** A tombstone doesn't know its task, so evicted dead and missed jobs are counted from the history. */
   #countEvicted(history: HistorySource, nowMs: () => number): Promise<void> {
     const count = async (): Promise<void> => {
       const { tombstones, timers } = this.#state;
-      const { deadRevision } = tombstones;
-      if (deadRevision === this.#deadRevision && nowMs() < this.#recountAtMs) return;
+      const { failedRevision } = tombstones;
+      if (failedRevision === this.#failedRevision && nowMs() < this.#recountAtMs) return;
 
       let nextExpiryMs = Number.POSITIVE_INFINITY;
-      const found = new Map<string, { readonly task: string; readonly tenant: Tenant; count: number }>();
-      for await (const rows of lastRowsOf(this.#state, history, ["dead"], {})) {
-        for (const [{ task, timerId, finishedAtMs, definition }] of rows) {
-          if (task === undefined || timers.indexOf(timerId) !== undefined) continue;
-          const ageMs = definition?.history?.ageMs;
-          if (ageMs !== undefined) nextExpiryMs = Math.min(nextExpiryMs, finishedAtMs + ageMs + 1);
+      const found = new Map<string, EvictedFailures>();
+      for await (const rows of lastRowsOf(this.#state, history, ["dead", "missed"], {})) {
+        for (const [row] of rows) {
+          if (timers.indexOf(row.timerId) !== undefined) continue;
+          addFailure(found, row);
 
-          const tenant = tenantOf(timerId);
-          const entry = found.get(queueKey(tenant, task)) ?? { task, tenant, count: 0 };
-          entry.count += 1;
-          found.set(queueKey(tenant, task), entry);
+          const ageMs = row.definition?.history?.ageMs;
+          if (ageMs !== undefined) nextExpiryMs = Math.min(nextExpiryMs, row.finishedAtMs + ageMs + 1);
         }
       }
+      this.evictedFailures = [...found.values()];
+
       for (const counts of this.#byTask.values()) counts.evictedDead = 0;
-      for (const entry of found.values()) this.#countsOf(entry.task, entry.tenant).evictedDead = entry.count;
-      this.#deadRevision = deadRevision;
+      for (const { task, tenant, reason, count } of this.evictedFailures) {
+        if (task !== undefined && reason === "dead") this.#countsOf(task, tenant).evictedDead = count;
+      }
+      this.#failedRevision = failedRevision;
       this.#recountAtMs = Math.max(nextExpiryMs, nowMs() + minRecountIntervalMs);
     };
     this.#evictedCount = this.#evictedCount.then(count, count);
@@ -199,4 +214,19 @@ export class JobCounts {
     }
     return counts;
   }
+}
+
+/** Counts an evicted job by its last row. Rows must be added newest first. */
+function addFailure(found: Map<string, EvictedFailures>, row: FinishedRun): void {
+  const { task, finishedAtMs } = row;
+  const reason = row.outcome === "MISSED" ? row.detail?.reason : "dead";
+  if (reason !== "dead" && reason !== "late" && reason !== "orphaned") return;
+  if (task === undefined && row.definition?.notification !== undefined) return;
+
+  const tenant = tenantOf(row.timerId);
+  const key = `${reason} ${queueKey(tenant, task ?? "")}`;
+  const failures = found.get(key) ?? { tenant, task, reason, lastAtMs: finishedAtMs, sinceMs: finishedAtMs, count: 0 };
+  failures.count += 1;
+  failures.sinceMs = Math.min(failures.sinceMs, reason === "dead" ? finishedAtMs : row.scheduledAtMs);
+  found.set(key, failures);
 }

@@ -104,8 +104,8 @@ export class Tombstones {
   droppedDead: DroppedDeadJobs = { count: 0, lastAtMs: 0 };
   /** The latest due time that was used by a run, but that its timer no longer records. Unlike a tombstone, this never expires. */
   usedThroughMs = 0;
-  /** Increases whenever a dead job's tombstone is added or removed. It's for invalidating caches, so it isn't stored. */
-  deadRevision = 0;
+  /** Increases whenever a dead or missed job's tombstone is added or removed. It's for invalidating caches, so it isn't stored. */
+  failedRevision = 0;
   /** Indexed by part number. Empty until the first tombstone is added. */
   #parts: (Entries | undefined)[] = [];
   readonly #changedGroups = new Set<number>();
@@ -312,7 +312,7 @@ export class Tombstones {
     this.#changedGroups.add(groupOf(tombstone.lastRow));
     const state = stateOfTombstone(tombstone);
     this.counts[state] += delta;
-    if (state === "dead") this.deadRevision += 1;
+    if (state === "dead" || state === "missed") this.failedRevision += 1;
     this.#size += delta;
   }
 }

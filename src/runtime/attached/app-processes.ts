@@ -41,7 +41,11 @@ export function currentProcessNamespace(): string {
  * Creates the process probe for the leader in `directory`. Without `allowsRemoteApps`, every app must be on this machine. The apps in
  * `awaitedIds` get their full lease even if they've exited.
  */
-export function createProcessProbe(directory: string, allowsRemoteApps: boolean, awaitedIds?: ReadonlySet<string>): ProcessProbe {
+export function createProcessProbe(
+  directory: string,
+  allowsRemoteApps: boolean,
+  awaitedIds?: ReadonlySet<string>,
+): ProcessProbe {
   return {
     realClock: systemClock(),
     conditionOf: (id) => (awaitedIds?.has(id) ? "unknown" : conditionOf(id, allowsRemoteApps)),

@@ -149,7 +149,11 @@ class RaftElection implements Election {
     if (messages.at(-1)?.[0] !== FromApp.LEAVE) return;
 
     const { settings } = this.#deps;
-    const attempts = AppAttempts.fromResults(settings, id, messages.filter(([kind]) => kind !== FromApp.LEAVE));
+    const attempts = AppAttempts.fromResults(
+      settings,
+      id,
+      messages.filter(([kind]) => kind !== FromApp.LEAVE),
+    );
     const options = { dataDir: this.location, dial: this.dial, supervision: undefined, settings, attempts };
 
     for (let tries = 0; tries < maxDeliveryTries && attempts.results.length > 0; tries++) {

@@ -444,4 +444,22 @@ for (const [how, forget] of Object.entries(waysToForget)) {
   });
 }
 
+test("health counts dead and missed jobs after they're evicted, with or without a task", async () => {
+  const shop = new Shop();
+  const { rig } = shop;
+  const tooLate = { at: rig.clock.nowMs() - 3_600_000, misfire: "skip" } as const;
+  await rig.add("dead", { after: 0, retry: false }, () => Promise.reject(new Error("declined")));
+  await rig.add("missed", tooLate, () => undefined);
+  await shop.enqueue("mail", "missed mail", tooLate);
+  await shop.expireJobs();
+  is(rig.engine.data.timers.size, 0);
+
+  const { checks } = await shop.call("health", {});
+
+  equal(
+    ["dead-jobs", "missed-runs"].map((check) => checks.find(({ name }) => name === check)?.value),
+    [1, 2],
+  );
+});
+
 test.run();
