@@ -94,7 +94,7 @@ test("doesn't reuse run IDs lost to everysec durability or removed by a repair",
     const lost = [];
     for (let i = 0; i < 5; i++) lost.push((await kron.trigger("pay")).runId);
     await kron.shutdown();
-    const next = createKron({ dataDir: after, durability });
+    const next = createKron({ dataDir: after });
     await next.schedule("pay", { every: "1h", overlap: "allow" }, noop);
     await next.start();
     const { runId } = await next.trigger("pay");
@@ -237,6 +237,21 @@ test("a storage failure is logged under err, which pino serializes", async () =>
   await kron.shutdown();
   for (const kind of ["write-failed", "checkpoint-failed"])
     assert.instance(logged.find((fields) => fields.kind === kind)?.err, Error, kind);
+});
+
+test("with everysec, nothing runs until the runtime's start has been synced", async () => {
+  let syncCount = 0;
+  const syncData: Disk["syncData"] = (file, done) =>
+    nodeDisk.syncData(file, (error) => {
+      syncCount += 1;
+      done(error);
+    });
+  const kron = createKron({ durability: "everysec", disk: { ...nodeDisk, syncData } });
+  kron.task("count", () => syncCount);
+  await kron.start();
+
+  assert.is.not(await (await kron.enqueue("count")).result(), 0);
+  await kron.shutdown();
 });
 
 test.run();

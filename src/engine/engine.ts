@@ -37,6 +37,7 @@ import { StallWarnings } from "./maintenance/stall-warnings.ts";
 import { QueueRegistry } from "./queue-registry.ts";
 import { OrphanDeadlines } from "./scheduling/orphan-deadlines.ts";
 import type { Recurrences } from "./scheduling/recurrences.ts";
+import { maxUnloggedDelayMs } from "./scheduling/rate-window.ts";
 import { Scheduler } from "./scheduling/scheduler.ts";
 import { WorkerSignals } from "./scheduling/task-router.ts";
 
@@ -88,6 +89,8 @@ export interface EngineLog {
   readonly runtimeId: string;
   /** See `RuntimeStarted`. Default: 0. */
   readonly skipped?: number;
+  /** Whether the log commits entries before they're synced. Default: false. */
+  readonly isUnsynced?: boolean;
   /** Returns the error to reject changes with while another engine is leader. */
   readonly notLeaderError?: () => KronError;
 }
@@ -356,7 +359,6 @@ export class Engine implements LogWriterListener {
   }
 
   #becomeLeader(): void {
-    const { runtimeId, skipped = 0 } = this.#logInfo;
     this.#scheduler = this.#createScheduler();
     this.#workerRegistry = new WorkerRegistry(
       this.logWriter,
@@ -366,12 +368,7 @@ export class Engine implements LogWriterListener {
       this.notificationContext,
     );
     this.dispatcher.open();
-    const { process } = this.#options;
-    if (process !== undefined) this.logWriter.propose([Kind.RUNTIME_STARTED, runtimeId, skipped, process]);
-    else
-      this.logWriter.propose(
-        skipped === 0 ? [Kind.RUNTIME_STARTED, runtimeId] : [Kind.RUNTIME_STARTED, runtimeId, skipped],
-      );
+    this.logWriter.propose(this.#startedRecord());
     // Declare the notification rules first, so that they apply to the runs that we're about to record as lost.
     this.#alerts = new AlertScheduler(this.logWriter, this.#options);
     const { data } = this;
@@ -383,12 +380,23 @@ export class Engine implements LogWriterListener {
       this.scheduler.timeline.onRunChanged(run);
       if (run.state === "running" && run.worker === 0 && !outlivesRuntime(data, run)) this.#recordLost(run);
       else this.#stop(run);
+
+      const confirm = run.worker === 0 ? undefined : this.scheduler.slots.inheritUnconfirmed(run);
+      if (confirm !== undefined) this.#startRateLimited(run, confirm);
     }
     this.scheduler.onQueuesChanged();
     this.orphanDeadlines.startAll();
     this.scheduler.timeline.armAll();
     this.#upgradeFormatAtMonotonicMs = this.clock.monotonicMs() + formatUpgradeDelayMs;
     this.wakeSoon();
+  }
+
+  #startedRecord(): LogRecord {
+    const { runtimeId, skipped = 0, isUnsynced } = this.#logInfo;
+    const { process } = this.#options;
+    if (isUnsynced) return [Kind.RUNTIME_STARTED, runtimeId, skipped, process ?? "", 1];
+    if (process !== undefined) return [Kind.RUNTIME_STARTED, runtimeId, skipped, process];
+    return skipped === 0 ? [Kind.RUNTIME_STARTED, runtimeId] : [Kind.RUNTIME_STARTED, runtimeId, skipped];
   }
 
   #recordLost(run: Run): void {
@@ -538,17 +546,28 @@ export class Engine implements LogWriterListener {
     this.logger.debug({ ...fields, reason, isRepeated: retryAtMs !== 0 }, "Attempt interrupted");
   }
 
-  /** Starts a rate-limited run, and calls `confirm` with the time it actually started. */
+  /** Starts a rate-limited run, and calls `confirm` with the time it actually started. A late start is logged for the next leader. */
   #startRateLimited(run: Run, confirm: (atMs: number) => void): void {
-    const atMs = this.clock.monotonicMs();
-    if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
-    if (!this.apps.has(run)) confirm(atMs);
-    else {
+    const queue = this.scheduler.slots.of(run)?.group?.queue.config;
+    const claimedAtMs = run.startedAtMs;
+    const onStarted = (): void => {
+      confirm(this.clock.monotonicMs());
+      const isLate = this.clock.nowMs() - claimedAtMs > maxUnloggedDelayMs;
+      if (isLate && queue?.rate !== undefined && this.isInService) {
+        this.logWriter.propose([Kind.RATE_START_DELAYED, queue.key, queue.rate.withinMs, claimedAtMs]);
+      }
+    };
+
+    if (this.apps.has(run)) {
       this.apps.whenStarted(run, () => {
-        confirm(this.clock.monotonicMs());
+        onStarted();
         this.wakeSoon();
       });
+      return;
     }
+
+    onStarted();
+    if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
   }
 
   /** Sets a listener that's called after each batch of entries. */

@@ -28,6 +28,8 @@ export interface CommitContext extends JournalDeps {
   readonly backlog: Backlog;
   readonly waiters: DurableWaiters;
   readonly sink: LogSink;
+  /** Makes `everysec` take effect only once a batch has been synced. */
+  readonly shouldSyncFirstWrite: boolean;
 }
 
 /** How long to pause writing after a write fails. */
@@ -38,7 +40,7 @@ const everysecMs = 1000;
 /** Writes, syncs, and acknowledges batches of entries. */
 export class GroupCommit {
   readonly #context: CommitContext;
-  readonly #isEverysec: boolean;
+  #isEverysec: boolean;
   #pendingCount = 0;
   #pendingBytes = 0;
   #cancelFlush: CancelWait | undefined;
@@ -59,7 +61,7 @@ export class GroupCommit {
 
   constructor(context: CommitContext) {
     this.#context = context;
-    this.#isEverysec = context.durability.kind === "everysec";
+    this.#isEverysec = context.durability.kind === "everysec" && !context.shouldSyncFirstWrite;
     this.#writtenIndex = context.backlog.stamp.index;
     this.#writtenCrc = context.backlog.stamp.prev;
   }
@@ -252,6 +254,7 @@ export class GroupCommit {
     const deferred = this.#deferred;
     this.#deferred = undefined;
     for (const notify of deferred) notify();
+    this.#isEverysec = this.#context.durability.kind === "everysec";
   }
 
   #acknowledgeWritten(batch: Batch): void {

@@ -217,7 +217,7 @@ export class FileJournal implements Log {
   }
 
   /** Starts accepting proposals and reporting their outcomes to `sink`. Can only be called once. */
-  start(sink: LogSink): void {
+  start(sink: LogSink, { shouldSyncFirstWrite = false } = {}): void {
     if (this.#commit !== undefined || this.#closing !== undefined) {
       throw new KronError("KRON_ALREADY_STARTED", "The journal has already been started or closed");
     }
@@ -232,7 +232,7 @@ export class FileJournal implements Log {
       salt: deps.segment.salt,
     };
     const backlog = new Backlog(stamp, deps.limits.maxBatchBytes);
-    const commit = new GroupCommit({ ...deps, durability: this.#durability, sink, waiters: this.#waiters, backlog });
+    const commit = new GroupCommit({ ...deps, durability: this.#durability, sink, waiters: this.#waiters, backlog, shouldSyncFirstWrite });
     this.#dropper = new SegmentDropper({
       ...deps,
       durableIndex: () => commit.durableIndex,

@@ -124,6 +124,7 @@ function freeze(context: CheckpointContext, serial: number, pages: PageWriter): 
     runtimeId: state.runtimeId,
     process: state.process,
     isRunning: state.isRunning,
+    ...(state.isUnsynced && { isUnsynced: true }),
     lastDefinitionNumber: definitions.lastNumber,
     definitionCount: definitions.size,
     timerIndexCount: timers.indexCount,

@@ -124,4 +124,5 @@ function applyMeta(state: State, meta: SnapshotMeta): void {
   state.runtimeId = meta.runtimeId;
   state.process = meta.process;
   state.isRunning = meta.isRunning;
+  state.isUnsynced = meta.isUnsynced === true;
 }

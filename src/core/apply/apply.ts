@@ -251,12 +251,13 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       return accepted;
     }
     case Kind.RUNTIME_STARTED: {
-      const [, runtimeId, skipped = 0, process = ""] = record;
+      const [, runtimeId, skipped = 0, process = "", unsynced] = record;
       transferPreviousLeaderAttempts(state, atMs);
       state.runtimeId = runtimeId;
       state.process = process;
       state.recordCount += Math.min(skipped, Math.max(0, maxSkippedRecordNumber - state.recordCount));
       state.isRunning = true;
+      state.isUnsynced = unsynced === 1;
       scheduleRebootTimers(state, atMs, applied);
       return accepted;
     }
@@ -279,8 +280,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
 
       // A snapshot's pages all have the same format. A checkpoint in progress captures them in the old one, and the next rewrites them.
       state.changes.touchAll(state.timers.indexCount, state.runs.values());
-      // Format 1 didn't track the due times of the timers that it dropped.
-      if (state.format === 1 && state.historyCount > 0) state.tombstones.usedThroughMs = atMs;
+      if (state.format === 1) upgradeFromFormat1(state, atMs);
       state.format = format;
       return accepted;
     }
@@ -293,6 +293,11 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.QUEUE_RESUMED:
     case Kind.QUEUE_UPDATED:
       return applyQueue(state.queues, atMs, record);
+    case Kind.RATE_START_DELAYED: {
+      const [, queueKey, rateWindowMs, claimedAtMs] = record;
+      state.queueStarts.move(queueKey, claimedAtMs, atMs, rateWindowMs);
+      return accepted;
+    }
     case Kind.RULES_DECLARED: {
       const [, source, rules] = record;
       state.alerts.declare(source, rules);
@@ -322,6 +327,12 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     default:
       return unreachable(record);
   }
+}
+
+/** Assumes the worst about what format 1 didn't record. */
+function upgradeFromFormat1(state: State, atMs: number): void {
+  if (state.historyCount > 0) state.tombstones.usedThroughMs = atMs;
+  state.isUnsynced = state.isRunning;
 }
 
 function trackChange(applied: Applied, outcome: Outcome): Outcome {

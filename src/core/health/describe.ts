@@ -170,7 +170,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
       return {
         label: checkTexts[issue.check].title,
         title: `${pluralize(issue.count, "more timer is", "more timers are")} failing the ${checkTexts[issue.check].title} check`,
-        cause: "Only the oldest issues of this kind are listed individually.",
+        cause: "There are too many issues of this kind to list individually.",
         nextStep: "Look for a common cause.",
       };
     case "tenant-issues":

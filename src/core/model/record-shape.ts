@@ -231,6 +231,8 @@ const format1Specs = {
 
 const format2Specs: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> } = {
   ...format1Specs,
+  RUNTIME_STARTED: [...format1Specs.RUNTIME_STARTED, "unsynced?: flag"],
+  RATE_START_DELAYED: ["queueKey: text", "rateWindowMs: count", "claimedAtMs: time"],
   CALL_RECORDED: [
     "client: text",
     "sequence: count",

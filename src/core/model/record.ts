@@ -99,6 +99,7 @@ export const Kind = {
   QUEUE_PAUSED: 61,
   QUEUE_RESUMED: 62,
   QUEUE_UPDATED: 63,
+  RATE_START_DELAYED: 64,
   RULES_DECLARED: 70,
   DEADLINES_PASSED: 71,
   TOKEN_CREATED: 80,
@@ -154,7 +155,8 @@ export const maxSkippedRecordNumber = 2 ** 52;
 /**
  * A runtime became the log's leader. `runtimeId` identifies its process, and `process` comes from `formatProcess`.
  *
- * The next `skipped` record numbers go unused, because lost entries may already have issued them as run IDs and tokens.
+ * The next `skipped` record numbers go unused, because lost entries may already have issued them as run IDs and tokens. `unsynced` is 1
+ * if this runtime acts on entries before they're synced, so that its successor has to skip numbers after a crash.
  *
  * If the previous leader didn't stop cleanly and its `runtimeId` is an app ID, its process may still be alive, so its attempts are
  * transferred to the worker with that ID.
@@ -164,6 +166,7 @@ export type RuntimeStarted = readonly [
   runtimeId: string,
   skipped?: number,
   process?: string,
+  unsynced?: 0 | 1,
 ];
 /** The leader shut down cleanly. */
 export type RuntimeStopped = readonly [kind: typeof Kind.RUNTIME_STOPPED];
@@ -501,6 +504,8 @@ export type QueueUpdated = readonly [
   by: string,
   ...limits: QueueLimits,
 ];
+/** An attempt that was claimed at `claimedAtMs` has only just started, so it counts toward its queue's rate from now. See `RunClaimed`. */
+export type RateStartDelayed = readonly [kind: typeof Kind.RATE_START_DELAYED, queueKey: string, rateWindowMs: number, claimedAtMs: number];
 /** Replaces the notification rules declared by `source`. */
 export type RulesDeclared = readonly [kind: typeof Kind.RULES_DECLARED, source: string, rules: readonly NotifyRule[]];
 /** These timers may now be late, these runs may be slow, and recoveries may be due. `apply` rechecks each one. See `apply-alerts.ts`. */
@@ -578,6 +583,7 @@ export type LogRecord =
   | QueuePaused
   | QueueResumed
   | QueueUpdated
+  | RateStartDelayed
   | RulesDeclared
   | TokenCreated
   | TokenRevoked

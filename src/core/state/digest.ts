@@ -22,6 +22,7 @@ export function digest(state: State): string {
   hasher.text(state.runtimeId);
   hasher.text(state.process);
   hasher.number(state.isRunning ? 1 : 0);
+  if (state.isUnsynced) hasher.value({ isUnsynced: true });
   hashDefinitions(hasher, state);
   hashTimers(hasher, state);
   hashRuns(hasher, state);

@@ -80,6 +80,8 @@ export class State {
   /** The ID of the last runtime to start, and whether it has yet to record a clean shutdown. */
   runtimeId = "";
   isRunning = false;
+  /** Whether a crash of that runtime can lose entries that it has acted on. */
+  isUnsynced = false;
   /** That runtime's process (see `formatProcess`), or "" if unknown. */
   process = "";
 
@@ -369,6 +371,15 @@ export class QueueStarts {
       if ((starts.timesMs.at(-1) as number) > atMs - starts.withinMs) return;
       this.#byQueue.delete(oldest);
     }
+  }
+
+  /** Like `add`, but replaces the start at `fromMs`, unless that has expired. */
+  move(queueKey: string, fromMs: number, toMs: number, withinMs: number): void {
+    const timesMs = this.#byQueue.get(queueKey)?.timesMs ?? [];
+    const at = timesMs.lastIndexOf(fromMs);
+    if (at !== -1) timesMs.splice(at, 1);
+
+    this.add(queueKey, toMs, withinMs);
   }
 
   /** Restores the result of `entries`, in the same order. */

@@ -397,7 +397,7 @@ function timerIdOf({ timers }: State, outcome: Outcome): string {
 
 /** Records that emit no event. */
 type WithoutEvent =
-  | RecordsOf<"RUNTIME_" | "QUEUES_" | "TOKEN" | "SYNC_">
+  | RecordsOf<"RUNTIME_" | "QUEUES_" | "RATE_" | "TOKEN" | "SYNC_">
   | RecordOf<
       | "FORMAT_RAISED"
       | "CLOCK_DISTRUSTED"

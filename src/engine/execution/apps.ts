@@ -149,6 +149,8 @@ export class App {
   /** Whether the next check includes this app. We don't wake an idle local process with pings. */
   isWatched = false;
   isRegistering = false;
+  /** The callers of `whenStarted` that are waiting for it to reconnect or be lost. */
+  readonly startListeners: (() => void)[] = [];
 
   constructor(id: string) {
     this.id = id;
@@ -348,6 +350,7 @@ export class Apps {
     app.isOwn = connection.isOwn;
     this.#deps.onTasksChanged();
     if (this.#isLeading) this.#reconcileAttempts(app, session, new Set(tokens));
+    for (const listener of app.startListeners.splice(0)) listener();
     link.onMessages((messages) => {
       if (app.session !== session) return;
       if (app.missedChecks >= unresponsiveAfterChecks) this.#deps.onCapacityAvailable();
@@ -481,11 +484,12 @@ export class Apps {
     this.#checkIdle();
   }
 
-  /** Calls `listener` once the app has started the run's attempt, or has disconnected. */
+  /** Calls `listener` once the app has started the run's attempt, has disconnected, or is lost. */
   whenStarted(run: Run, listener: () => void): void {
-    const session = this.#leases.get(run.id)?.holder.session;
-    if (session === undefined) listener();
-    else ping(session, listener);
+    const app = this.#leases.get(run.id)?.holder;
+    if (app === undefined) listener();
+    else if (app.session === undefined) app.startListeners.push(listener);
+    else ping(app.session, listener);
   }
 
   /** Aborts a run's attempt. */
@@ -528,6 +532,7 @@ export class Apps {
         this.#leases.revoke(lease, abortError(lease.spec, reason), "process-killed");
       }
     }
+    for (const listener of app.startListeners.splice(0)) listener();
     app.busyCount = 0;
     this.#byId.delete(app.id);
     this.#byWorker.delete(app.worker);

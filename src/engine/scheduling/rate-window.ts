@@ -7,7 +7,10 @@
  */
 
 /** An unconfirmed start is assumed to have happened after this long, so that a suspended process can't block a queue forever. */
-const unconfirmedMs = 10_000;
+export const unconfirmedMs = 10_000;
+
+/** A start that's confirmed within this long of its claim isn't worth another write, so the next leader counts it from the claim. */
+export const maxUnloggedDelayMs = 50;
 
 /** At most `count` starts in any `withinMs` window. */
 interface Rate {
@@ -30,6 +33,12 @@ export class RateWindow {
   /** Returns the earliest time at which `rate` allows another start. */
   opensAtMs({ count, withinMs }: Rate): number {
     return (this.#startsMs.at(-count) ?? Number.NEGATIVE_INFINITY) + withinMs;
+  }
+
+  /** Forgets a start that came from the log. Converting between clocks isn't exact, so `atMs` only has to be close. */
+  remove(atMs: number): void {
+    const at = this.#startsMs.findIndex((startMs) => Math.abs(startMs - atMs) <= maxUnloggedDelayMs);
+    if (at !== -1) this.#startsMs.splice(at, 1);
   }
 
   /** Counts a start that's about to be proposed. */

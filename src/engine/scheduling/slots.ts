@@ -18,7 +18,7 @@ import type { BackPressure } from "../commands/back-pressure.ts";
 import type { Apps } from "../execution/apps.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
 import type { PrefetchBuffer } from "./prefetch.ts";
-import { type ConfirmStart, RateWindow } from "./rate-window.ts";
+import { type ConfirmStart, RateWindow, unconfirmedMs } from "./rate-window.ts";
 import { type AbandonedHandler, type LaneAddress, slotlessRoute, type TaskRouter } from "./task-router.ts";
 
 /** A limit that closes a whole queue to an executor. `payloads` is the size of its running jobs, and `slots` is its shared pool. */
@@ -278,6 +278,18 @@ export class Slots {
     const confirm = slot?.confirmStart;
     if (slot !== undefined) slot.confirmStart = undefined;
     return confirm;
+  }
+
+  /** Like `takeUnconfirmed`, for an attempt that the previous leader sent to an app so recently that it may not have started yet. */
+  inheritUnconfirmed(run: Run): ConfirmStart | undefined {
+    const { clock, apps } = this.#deps;
+    const queue = this.of(run)?.group?.queue.config;
+    const ageMs = Math.max(0, clock.nowMs() - run.startedAtMs);
+    if (queue?.rate === undefined || ageMs >= unconfirmedMs || apps.executorOf(run) === undefined) return undefined;
+
+    const window = this.#rateWindowOf(queue.key);
+    window.remove(clock.monotonicMs() - ageMs);
+    return window.reserve(queue.rate, clock.monotonicMs());
   }
 
   /** Call for every run that changes, and for every run at startup. */

@@ -5,12 +5,10 @@ import type { State } from "../../core/state/state.ts";
 import type { JournalStartContext, LockRuntimeJournal } from "../../history/runtime-journal.ts";
 import { type JournalOptions, lockJournal } from "../../journal/journal.ts";
 
-/**
- * Whether entries for runs that had already started may have been lost, either in a crash under `everysec` or in a repair. Assumes that the
- * previous runtime had the same `durability`.
- */
-function mayHaveLostEntries({ directory, disk, durability }: JournalOptions, { atMs, isRunning }: State): boolean {
-  if (isRunning && durability.kind === "everysec") return true;
+/** Whether entries for runs that had already started may have been lost, either in a crash under `everysec` or in a repair. */
+function mayHaveLostEntries({ directory, disk }: JournalOptions, { atMs, format, isRunning, isUnsynced }: State): boolean {
+  // Format 1 didn't record the durability.
+  if (isRunning && (isUnsynced || format === 1)) return true;
   return disk.list(directory).some((name) => Number(/^kron\.aof\.torn-(\d+)/.exec(name)?.[1]) > atMs);
 }
 
@@ -23,8 +21,9 @@ export const lockLocalJournal: LockRuntimeJournal = (options) => {
       const journal = await locked.recover(base, replay);
       const startEngine = async ({ engine, runtimeId, lead }: JournalStartContext): Promise<void> => {
         const skipped = mayHaveLostEntries(options, engine.data) ? maxLostRecordNumbers : 0;
-        journal.start(engine.logWriter);
-        engine.open({ log: journal, runtimeId, skipped });
+        // The first write has `RUNTIME_STARTED`. If that were lost, the next runtime would issue the same numbers as this one.
+        journal.start(engine.logWriter, { shouldSyncFirstWrite: true });
+        engine.open({ log: journal, runtimeId, skipped, isUnsynced: options.durability.kind === "everysec" });
         lead();
       };
       return Object.assign(journal, { startEngine });

@@ -19,6 +19,7 @@ export interface SnapshotMeta {
   readonly runtimeId: string;
   readonly process: string;
   readonly isRunning: boolean;
+  readonly isUnsynced?: boolean;
   readonly lastDefinitionNumber: number;
   readonly definitionCount: number;
   readonly timerIndexCount: number;
@@ -59,10 +60,12 @@ const names = [
   "requestCount",
 ] as const;
 
-/** Encodes the fields as an array, in the order of `names`. `members` is appended only in a cluster. */
+/** Encodes the fields as an array, in the order of `names`. `members` and `isUnsynced` are appended only if needed. */
 export function encodeMeta(meta: SnapshotMeta): Uint8Array {
-  const { members } = meta;
-  return packCopy([...names.map((name) => meta[name]), ...(members === undefined ? [] : [members])]);
+  const { members = null, isUnsynced } = meta;
+  const fields = names.map((name) => meta[name]);
+  if (isUnsynced) return packCopy([...fields, members, true]);
+  return packCopy(members === null ? fields : [...fields, members]);
 }
 
 /** The inverse of `encodeMeta`. Throws `KRON_DATA_VERSION` for an unsupported format, or `KRON_SNAPSHOT_CORRUPT` for an invalid value. */
@@ -73,11 +76,12 @@ export function decodeMeta(bytes: Uint8Array): SnapshotMeta {
   const { 1: formatVersion } = fields as unknown[];
   if (!isNonNegativeInteger(formatVersion) || formatVersion === 0) throw corruptMetaError();
   requireFormat(formatVersion, "a snapshot");
-  const [members, ...extraFields] = fields.slice(names.length) as unknown[];
-  if (extraFields.length > 0 || (members !== undefined && !(members instanceof Uint8Array))) throw corruptMetaError();
+  const [members = null, isUnsynced, ...extraFields] = fields.slice(names.length) as unknown[];
+  if (extraFields.length > 0 || (members !== null && !(members instanceof Uint8Array))) throw corruptMetaError();
+  if (isUnsynced !== undefined && isUnsynced !== true) throw corruptMetaError();
   if (!names.every((name, index) => isValidField(name, fields[index]))) throw corruptMetaError();
   const meta = Object.fromEntries(names.map((name, index) => [name, fields[index]])) as unknown as SnapshotMeta;
-  return { ...meta, ...(members !== undefined && { members }) };
+  return { ...meta, ...(members !== null && { members }), ...(isUnsynced && { isUnsynced }) };
 }
 
 function isValidField(name: string, value: unknown): boolean {

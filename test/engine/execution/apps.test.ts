@@ -594,12 +594,33 @@ test("a busy app doesn't call the handler of an attempt that was aborted in the 
     app.halt("cpu-bound");
     await app.add("t", { after: 0, grace: "1m" }, work.run);
 
-    await rig.settle(rig.commands.cancel("t", { abort: true }));
+    await rig.settle(rig.commands.cancel("t", true));
     await rig.clock.advance(busyFor);
     await app.wake();
 
     equal([work.startedAt, rig.view("t").state], [[], "cancelled"]);
   }
 });
+
+for (const when of ["before", "after"]) {
+  test(`a rate limit counts a late start that happens ${when} a change of leader`, async () => {
+    const rig = new EngineRig();
+    const app = await RigApp.start(rig);
+    const work = new Work(rig, 0);
+    app.task("mail", work.run, { rate: "1/10s" });
+    app.halt("cpu-bound");
+    for (const id of ["a", "b"]) await rig.add(id, { task: "mail", after: 0 });
+    await rig.clock.advance("4s");
+
+    if (when === "before") await app.wake();
+    rig.restart();
+    app.cut();
+    await app.wake();
+    await app.connect();
+    await rig.clock.advance("1m");
+
+    equal(work.startedAt, [4, 14]);
+  });
+}
 
 test.run();

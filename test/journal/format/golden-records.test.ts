@@ -268,6 +268,9 @@ const entries: Entry[] = [
   [5_002, [Kind.TIMER_CREATED, "scheduled job", scheduledJob, 9_000, 9_000, null]],
   [5_002, [Kind.CALL_RECORDED, "client", 1, 1, 1, 0, "null"], [Kind.QUEUE_PAUSED, "media", 0, "", ""]],
   [5_002, [Kind.CALL_RECORDED, "client", 2, 2, 1, 1, "true"], [Kind.QUEUE_RESUMED, "media", 0]],
+  [5_003, [Kind.RUNTIME_STARTED, "everysec", 0, "", 1], [Kind.RATE_START_DELAYED, "send-mail", 60_000, 2_021]],
+  // This job's due time may have been used, so its key comes from its record.
+  [5_004, [Kind.TIMER_CREATED, "job", oneShot, 4_200, 4_200, null]],
 ];
 
 async function write(): Promise<SimDisk> {
