@@ -254,4 +254,28 @@ test("with everysec, nothing runs until the runtime's start has been synced", as
   await kron.shutdown();
 });
 
+test("a removed job's idempotency key isn't reused after loading a snapshot", async () => {
+  const [dataDir, at] = [freshDirectory(), Date.now()];
+  const keys = new Set<unknown>();
+  const rounds = 3;
+
+  for (let round = 0; round < rounds; round++) {
+    const producer = createKron({ dataDir });
+    await producer.start();
+    await producer.enqueue("key", null, { id: "job", at });
+    await producer.checkpoint();
+    await producer.shutdown();
+
+    const consumer = createKron({ dataDir });
+    consumer.task("key", ({ idempotencyKey }) => idempotencyKey);
+    await consumer.start();
+    keys.add((await consumer.finished("job")).result);
+    await consumer.remove("job");
+    await consumer.checkpoint();
+    await consumer.shutdown();
+  }
+
+  assert.is(keys.size, rounds);
+});
+
 test.run();

@@ -36,8 +36,8 @@ import { FinishedTimers } from "./maintenance/finished-timers.ts";
 import { StallWarnings } from "./maintenance/stall-warnings.ts";
 import { QueueRegistry } from "./queue-registry.ts";
 import { OrphanDeadlines } from "./scheduling/orphan-deadlines.ts";
-import type { Recurrences } from "./scheduling/recurrences.ts";
 import { maxUnloggedDelayMs } from "./scheduling/rate-window.ts";
+import type { Recurrences } from "./scheduling/recurrences.ts";
 import { Scheduler } from "./scheduling/scheduler.ts";
 import { WorkerSignals } from "./scheduling/task-router.ts";
 

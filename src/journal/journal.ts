@@ -232,7 +232,14 @@ export class FileJournal implements Log {
       salt: deps.segment.salt,
     };
     const backlog = new Backlog(stamp, deps.limits.maxBatchBytes);
-    const commit = new GroupCommit({ ...deps, durability: this.#durability, sink, waiters: this.#waiters, backlog, shouldSyncFirstWrite });
+    const commit = new GroupCommit({
+      ...deps,
+      durability: this.#durability,
+      sink,
+      waiters: this.#waiters,
+      backlog,
+      shouldSyncFirstWrite,
+    });
     this.#dropper = new SegmentDropper({
       ...deps,
       durableIndex: () => commit.durableIndex,

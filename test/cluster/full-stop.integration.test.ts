@@ -4,11 +4,14 @@ import { equal } from "uvu/assert";
 import { until } from "../support/deadline.ts";
 import { allocatePeers, createNode, stopAll } from "../support/modes.ts";
 import { freshDirectory } from "../support/runtimes.ts";
+import type { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("stopping a whole cluster");
 
-test.after(stopAll);
+const instances: Kron[] = [];
+
+test.after(() => stopAll(instances));
 
 test("jobs that finish after the majority has stopped don't run again", async () => {
   // With two busy nodes, at least one isn't the next leader.
@@ -20,6 +23,7 @@ test("jobs that finish after the majority has stopped don't run again", async ()
     Promise.all(
       directories.map(async ([id, dataDir]) => {
         const kron = createNode(id, peers, { dataDir });
+        instances.push(kron);
         kron.task(id, handler);
         await kron.start();
         return kron;

@@ -241,7 +241,7 @@ test("rejects malformed pages", async () => {
   await assertRejected([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], /53 bits/);
   await assertRejected([1, ...Array.from({ length: 33 * 3 }, () => 0)], /too many rows/);
   await assertRejected([3], /unknown version/);
-  for (const flags of [2, 65]) await assertRejected([1, flags], /unknown row type/);
+  for (const flags of [2, 129]) await assertRejected([1, flags], /unknown row type/);
   await assertRejected([1, 1, 0, 0, 0, 0, 0], /invalid length/);
 });
 

@@ -505,7 +505,12 @@ export type QueueUpdated = readonly [
   ...limits: QueueLimits,
 ];
 /** An attempt that was claimed at `claimedAtMs` has only just started, so it counts toward its queue's rate from now. See `RunClaimed`. */
-export type RateStartDelayed = readonly [kind: typeof Kind.RATE_START_DELAYED, queueKey: string, rateWindowMs: number, claimedAtMs: number];
+export type RateStartDelayed = readonly [
+  kind: typeof Kind.RATE_START_DELAYED,
+  queueKey: string,
+  rateWindowMs: number,
+  claimedAtMs: number,
+];
 /** Replaces the notification rules declared by `source`. */
 export type RulesDeclared = readonly [kind: typeof Kind.RULES_DECLARED, source: string, rules: readonly NotifyRule[]];
 /** These timers may now be late, these runs may be slow, and recoveries may be due. `apply` rechecks each one. See `apply-alerts.ts`. */

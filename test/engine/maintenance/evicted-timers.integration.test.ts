@@ -435,6 +435,7 @@ for (const [how, forget] of Object.entries(waysToForget)) {
     await shop.call("timer.update", { id: "job", options: { at } });
     const { idempotencyKey } = await shop.call("job.explain", { id: "job" });
     await shop.call("timer.resume", { id: "job" });
+    await shop.rig.clock.advance(0);
     await shop.expireJobs();
     await shop.call("timer.retry", { id: "job" });
 
