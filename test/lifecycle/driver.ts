@@ -132,7 +132,7 @@ export class Driver {
         if (bulk !== undefined) {
           // Wider than the default, to try `retry` in every unfinished state.
           const state = op === "retry" ? retryStates : undefined;
-          const selection = bulk === "ids" ? { ids: [id] } : { prefix: id, state };
+          const selection = bulk === "ids" ? { ids: [id] } : { prefix: id, ...(state && { state }) };
           const handle = bulk === "ids" || isRecurring(id) ? api.timers : api.jobs;
           const { changedCount, items } = await handle[op](selection, { abort });
           const code = bulk === "ids" ? (items[0]?.code as Result | undefined) : undefined;
