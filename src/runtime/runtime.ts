@@ -25,7 +25,7 @@ export interface TaskHandler {
 export type TimerCalls = Pick<Runtime, "schedule" | "execute">;
 
 /**
- * A started runtime. See `Kron` for the methods that share a name. A caller that may resend a change passes a `requestId`. Without one, a
+ * A started runtime. Changes reach the engine in the order they were made. See `Kron` for the methods that share a name. A caller that may resend a change passes a `requestId`. Without one, a
  * runtime that may have to resend it adds its own.
  */
 export interface Runtime {

@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { setImmediate } from "node:timers/promises";
 import { z } from "zod";
-import { createKron, noop } from "../support/runtimes.ts";
+import { ResendQueue } from "../../src/runtime/attached/resend-queue.ts";
+import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("call order");
@@ -83,6 +84,46 @@ test("a job that moves to a full group doesn't start on its old group's slot", a
 
   finishers.get("ada")?.();
   await work.finished("a");
+  await kron.shutdown();
+});
+
+test("calls are resent oldest first, whatever order they fail in", async () => {
+  const queue = new ResendQueue();
+  const failures: (() => void)[] = [];
+  const received: string[] = [];
+  const call = (name: string) =>
+    queue.run({
+      send: async () => (failures.length < 2 ? new Promise((_, reject) => failures.push(reject)) : received.push(name)),
+      recover: async () => undefined,
+    });
+
+  const calls = [call("first"), call("second")];
+  failures[1]?.();
+  await setImmediate();
+  calls.push(call("third"));
+  failures[0]?.();
+
+  await Promise.all(calls);
+  assert.deepEqual(received, ["first", "second", "third"]);
+});
+
+test("calls keep their order while their process takes over as the leader", async () => {
+  const dataDir = freshDirectory();
+  const [leader, kron] = [createKron({ dataDir }), createKron({ dataDir })];
+  await leader.start();
+  await kron.start().catch(() => kron.start({ attach: true }));
+  await leader.shutdown();
+
+  const calls: Promise<unknown>[] = [];
+  let hasSettled = false;
+  while (!hasSettled) {
+    const call = kron.enqueue("mail", calls.length, { id: "b", unique: "waiting" });
+    calls.push(call.then(({ action }) => action).finally(() => (hasSettled = true)));
+    await setImmediate();
+  }
+
+  assert.equal((await Promise.all(calls)).lastIndexOf("created"), 0);
+  assert.equal((await kron.status("b"))?.payload, calls.length - 1);
   await kron.shutdown();
 });
 

@@ -93,6 +93,19 @@ async function checkPairs(
   }
 }
 
+for (const mode of modes) {
+  const skipReason = skipReasonOf(mode);
+  if (skipReason !== undefined) {
+    test.skip(mode, skipReason);
+    continue;
+  }
+
+  test(mode, async () => {
+    const { kron, close } = await deploy(mode);
+    await checkPairs((tenant, use) => use(kron.tenant(tenant))).finally(close);
+  });
+}
+
 test("Client", async () => {
   const [http, token] = [`127.0.0.1:${await freePort()}`, "the-cluster-token"];
   const server = await ServerNode.start({
@@ -110,18 +123,5 @@ test("Client", async () => {
     return use(client as unknown as TenantTimers).finally(() => client.close());
   }).finally(() => server.stop(0));
 });
-
-for (const mode of modes) {
-  const skipReason = skipReasonOf(mode);
-  if (skipReason !== undefined) {
-    test.skip(mode, skipReason);
-    continue;
-  }
-
-  test(mode, async () => {
-    const { kron, close } = await deploy(mode);
-    await checkPairs((tenant, use) => use(kron.tenant(tenant))).finally(close);
-  });
-}
 
 test.run();

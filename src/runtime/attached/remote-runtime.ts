@@ -30,6 +30,7 @@ import { AppAttempts, abortGraceMs } from "./app-attempts.ts";
 import { type AppCalls, AppConnection, AppHandlers, type DialedSocket } from "./app-connection.ts";
 import { spoolResults } from "./app-processes.ts";
 import type { RemoteEvents } from "./remote-events.ts";
+import { ResendQueue } from "./resend-queue.ts";
 
 /** The state that an attached app carries over when it becomes the leader. */
 export interface SuccessorState {
@@ -63,6 +64,8 @@ export interface RemoteRuntimeDeps {
 const reconnectTimeoutMs = 10_000;
 /** How many times to send a call whose response keeps getting lost. */
 const maxSends = 3;
+/** Makes a call wait for a connection. It never reaches the caller. */
+const notConnected = new Error("Not connected");
 
 /** Failover errors that aren't worth reporting: another process won, the database is unavailable, or this process is shutting down. */
 const expectedFailoverCodes: readonly string[] = [
@@ -113,6 +116,7 @@ export class RemoteRuntime implements Runtime {
   readonly #deps: RemoteRuntimeDeps;
   readonly #clock: Clock = systemClock();
   readonly #session = new ClientSession(randomId(systemRandom(), clientIdBytes), this.#clock);
+  readonly #changes = new ResendQueue();
   readonly #handlers = new AppHandlers();
   readonly #attempts: AppAttempts;
   #phase: Phase = "starting";
@@ -324,22 +328,32 @@ export class RemoteRuntime implements Runtime {
    * Makes a call as soon as there's a leader, and retries it if the connection drops before the response. A change that never gets a
    * response rejects with `KRON_OUTCOME_UNKNOWN`.
    */
-  async #call<Result>(call: (calls: AppCalls) => Promise<Result>, kind: CallKind): Promise<Result> {
+  #call<Result>(call: (calls: AppCalls) => Promise<Result>, kind: CallKind): Promise<Result> {
     let lostResponseError: KronError | undefined;
-    for (let sends = 1; ; sends += 1) {
-      // Don't await while connected, so that calls stay in order.
-      const calls = this.#connection ?? (await this.#waitForTarget());
-      if (calls === undefined) throw this.#fatalError ?? lostResponseError ?? this.#unreachable();
-      try {
-        return await call(calls);
-      } catch (error) {
-        if (!isMissingResponse(error))
-          throw lostResponseError !== undefined && isKronError(error, "KRON_STOPPED") ? lostResponseError : error;
+    let sends = 0;
+
+    const send = (): Promise<Result> => {
+      if (this.#target.kind === "disconnected") throw notConnected;
+      sends += 1;
+      return call(this.#target.calls);
+    };
+
+    const recover = (error: unknown): Promise<void> => {
+      if (isMissingResponse(error)) {
         lostResponseError = kind === "change" ? outcomeUnknown(error) : error;
         const canResend = this.#phase !== "starting" && sends < maxSends;
         if (!canResend || error.code !== "KRON_DISCONNECTED") throw lostResponseError;
+      } else if (error !== notConnected) {
+        throw lostResponseError !== undefined && isKronError(error, "KRON_STOPPED") ? lostResponseError : error;
       }
-    }
+
+      return this.#waitForTarget().then((calls) => {
+        if (calls === undefined) throw this.#fatalError ?? lostResponseError ?? this.#unreachable();
+      });
+    };
+
+    // A read has no place in line to keep.
+    return (kind === "change" ? this.#changes : new ResendQueue()).run({ send, recover });
   }
 
   /**

@@ -24,6 +24,7 @@ import {
   type RemoteRuntimeDeps,
   type SuccessorState,
 } from "../attached/remote-runtime.ts";
+import { ResendQueue } from "../attached/resend-queue.ts";
 import { shutdownTimeoutError, stoppedEarlyError } from "../call-arguments.ts";
 import { LocalRuntime } from "../local/local-runtime.ts";
 import type { Runtime, TaskHandler } from "../runtime.ts";
@@ -54,8 +55,7 @@ export class ElectedRuntime implements Runtime {
   /** Aborted when this runtime is closing. */
   readonly #closeSignal: AbortSignal;
   #switching: Promise<void> | undefined;
-  /** The backoff for calls that found no leader. They all share it, including new calls, so that they stay in order. */
-  #backoff: Promise<void> | undefined;
+  readonly #changes = new ResendQueue();
   // These calls are idempotent, so they're safe to retry.
   readonly register = this.#forward("register");
   readonly finished = this.#forward("finished", "wait");
@@ -214,47 +214,41 @@ export class ElectedRuntime implements Runtime {
    * arrived, rejects with `KRON_OUTCOME_UNKNOWN` instead of the last retry's error.
    */
   #call<Result>(invoke: Call<Result>, kind: CallKind): Promise<Result> {
-    const calledMs = this.#clock.monotonicMs();
-    if (this.#backoff === undefined) return this.#try(invoke, kind, calledMs);
-    return this.#backoff.then(() => this.#try(invoke, kind, calledMs));
-  }
-
-  /** The first try. Not async, because thousands of calls may be pending, and every garbage collection would copy their frames. */
-  #try<Result>(invoke: Call<Result>, kind: CallKind, calledMs: number): Promise<Result> {
-    const retry = (error: unknown): Promise<Result> => this.#retry(invoke, kind, calledMs, error);
-    try {
-      return invoke(this.#requireCurrent(), false).then(undefined, retry);
-    } catch (error) {
-      return retry(error);
-    }
-  }
-
-  /** Retries until there's a response or time runs out. Uses a loop, because a promise chain would grow with every retry. */
-  async #retry<Result>(invoke: Call<Result>, kind: CallKind, calledMs: number, firstError: unknown): Promise<Result> {
     const timeoutMs = this.#election.callTimeoutMs;
-    let [error, sinceMs, sentMs] = [firstError, calledMs, calledMs];
+    let sinceMs = this.#clock.monotonicMs();
+    let sentMs = sinceMs;
+    let isRetry = false;
     let unknownOutcomeError: KronError | undefined;
-    while (isMissingResponse(error) || isNotReceived(error)) {
+
+    const send = (): Promise<Result> => {
+      if (isRetry) sentMs = this.#clock.monotonicMs();
+      return invoke(this.#requireCurrent(), isRetry);
+    };
+
+    const recover = (error: unknown): Promise<void> => {
+      if (!isMissingResponse(error) && !isNotReceived(error))
+        throw unknownOutcomeError !== undefined && error === this.#election.failure ? unknownOutcomeError : error;
       if (isMissingResponse(error) && kind === "change") unknownOutcomeError ??= outcomeUnknown(error);
+
       const nowMs = this.#clock.monotonicMs();
       if (kind === "wait" && nowMs - sentMs > timeoutMs / 2) sinceMs = nowMs;
-      const shouldGiveUp =
-        this.#isClosing ||
-        (this.#isDraining && this.#current instanceof LocalRuntime && isKronError(error, "KRON_STOPPED")) ||
-        nowMs - sinceMs >= timeoutMs;
-      if (shouldGiveUp) {
+      if (this.#isStoppedBy(error) || nowMs - sinceMs >= timeoutMs) {
         const unreachable = isKronError(error, "KRON_UNREACHABLE") ? this.#election.unreachable : undefined;
         throw unknownOutcomeError ?? unreachable ?? error;
       }
-      await (this.#backoff ?? this.#startBackoff());
-      sentMs = this.#clock.monotonicMs();
-      try {
-        return await invoke(this.#requireCurrent(), true);
-      } catch (next) {
-        error = next;
-      }
-    }
-    throw unknownOutcomeError !== undefined && error === this.#election.failure ? unknownOutcomeError : error;
+
+      isRetry = true;
+      return sleep(this.#clock, callRetryDelayMs);
+    };
+
+    // A read has no place in line to keep.
+    return (kind === "change" ? this.#changes : new ResendQueue()).run({ send, recover });
+  }
+
+  /** Whether this process's own shutdown rules out a retry after `error`. */
+  #isStoppedBy(error: unknown): boolean {
+    if (this.#isClosing) return true;
+    return this.#isDraining && this.#current instanceof LocalRuntime && isKronError(error, "KRON_STOPPED");
   }
 
   #requireCurrent(): Runtime {
@@ -262,15 +256,6 @@ export class ElectedRuntime implements Runtime {
     if (failure !== undefined) throw failure;
     if (this.#current !== undefined) return this.#current;
     throw new KronError("KRON_UNREACHABLE", `Cannot reach the leader of ${location}`);
-  }
-
-  #startBackoff(): Promise<void> {
-    this.#backoff = sleep(this.#clock, callRetryDelayMs);
-    // The waiting calls resume right after this callback, so no new call can overtake them.
-    void this.#backoff.then(() => {
-      this.#backoff = undefined;
-    });
-    return this.#backoff;
   }
 
   #attachOrLead(): Promise<LocalRuntime | RemoteRuntime> {
@@ -365,6 +350,8 @@ export class ElectedRuntime implements Runtime {
 
   /** Routes calls to `runtime` until this process is deposed, which may already have happened while it was loading the state. */
   #use(runtime: LocalRuntime | RemoteRuntime): void {
+    // Earlier changes may still be waiting in the previous runtime.
+    this.#changes.hold();
     this.#current = runtime;
     this.#election.onJoined?.(runtime.hasEngine);
     if (!(runtime instanceof LocalRuntime)) return;
