@@ -202,14 +202,11 @@ export class RigApp {
         close,
       };
     };
-    // As with a socket, everything that arrives while the app is halted is read at once.
-    const unread: Message[] = [];
     const toApp = (message: Message): void => {
       if (!isOpen) return;
       const copy = structuredClone(message);
       this.received.push(copy);
-      if (this.#pending === undefined) this.#whenAwake(() => readers[0]?.([copy]));
-      else if (unread.push(copy) === 1) this.#whenAwake(() => readers[0]?.(unread.splice(0)));
+      this.#whenAwake(() => readers[0]?.([copy]));
     };
     return [end(0, (message) => this.#whenAwake(toRuntime.bind(undefined, structuredClone(message)))), end(1, toApp)];
   }

@@ -251,37 +251,26 @@ export class AppAttempts {
       engineLink.sender.send([FromApp.CONFIRM]);
     }
     engineLink.lastReadMs = nowMs;
-
-    let ready: Message[] = [];
     for (const message of messages) {
       const { unconfirmed } = engineLink;
-      if (unconfirmed === undefined) ready.push(message);
+      if (unconfirmed === undefined) this.#receive(engineLink, message);
       else if (message[0] !== ToApp.CONFIRMED) unconfirmed.push(message);
       else {
         engineLink.unconfirmed = undefined;
-        ready = unconfirmed;
+        for (const deferred of unconfirmed) this.#receive(engineLink, deferred);
       }
     }
-
-    const cancellations = cancellationsIn(ready);
-    for (const message of ready) this.#receive(engineLink, message, cancellations);
     this.#arm();
     this.#checkWaiters();
   }
 
-  #receive(engineLink: EngineLink, message: Message, cancellations: ReadonlyMap<number, AbortReason>): void {
+  #receive(engineLink: EngineLink, message: Message): void {
     if (this.#engineLink !== engineLink) return;
     switch (message[0]) {
       case ToApp.START: {
         const attempt = this.#timeouts.create(new ReceivedAttemptSpec(message));
         this.#executing.set(attempt.spec.fencingToken, attempt);
-
-        const reason = cancellations.get(attempt.spec.fencingToken);
-        if (reason === undefined) this.#timeouts.execute(attempt, engineLink.runner);
-        else {
-          this.#timeouts.abort(attempt, reason);
-          this.#timeouts.onFinished(attempt, { kind: "failed", error: attempt.abortError });
-        }
+        this.#timeouts.execute(attempt, engineLink.runner);
         break;
       }
       case ToApp.STOP: {
@@ -398,12 +387,6 @@ export class AppAttempts {
     sender.send([kind, spec.runNumber, spec.fencingToken, atMs, ...fields]);
     return true;
   }
-}
-
-/** Returns the cancelled attempts by fencing token. A busy process can read an attempt's start and its cancellation together. */
-function cancellationsIn(messages: readonly Message[]): Map<number, AbortReason> {
-  const stops = messages.filter(({ 0: kind, 2: reason }) => kind === ToApp.STOP && reason !== "shutdown");
-  return new Map(stops.map(([, token, reason]) => [parseIntegerField(token), parseAbortReason(reason)]));
 }
 
 /** Creates both ends of an in-process link. Messages are delivered in order, in a microtask. */

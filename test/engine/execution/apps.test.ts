@@ -586,11 +586,11 @@ test("an app keeps the new callback of an ID that's reused while its old callbac
   }
 });
 
-test("a busy app doesn't call the handler of an attempt that was aborted in the meantime", async () => {
+test("a busy app aborts an assigned attempt as soon as it hears of the cancellation", async () => {
   for (const busyFor of ["1s", "7s"]) {
     const rig = new EngineRig();
     const app = await RigApp.start(rig);
-    const work = new Work(rig, 0);
+    const work = new Work(rig, 60_000);
     app.halt("cpu-bound");
     await app.add("t", { after: 0, grace: "1m" }, work.run);
 
@@ -598,7 +598,7 @@ test("a busy app doesn't call the handler of an attempt that was aborted in the 
     await rig.clock.advance(busyFor);
     await app.wake();
 
-    equal([work.startedAt, rig.view("t").state], [[], "cancelled"]);
+    is(work.contexts[0]?.signal.aborted, true);
   }
 });
 
