@@ -7,14 +7,14 @@ import type { Server, Socket } from "node:net";
 import { connect, createServer } from "node:tls";
 import { unpackValue } from "../../src/journal/format/codec.ts";
 import { frameHeaderBytes } from "../../src/journal/format/frame.ts";
-import { clusterKey } from "../../src/runtime/node/cluster-key.ts";
+import { deriveClusterKey } from "../../src/runtime/node/cluster-key.ts";
 import { pskClientOptions, pskServerOptions } from "../../src/system/net/pre-shared-key.ts";
 import { freePort } from "../support/free-port.ts";
 import { SlowLink } from "../support/link.ts";
 import { clusterSecret, type NodeEndpoints, type NodeNetwork } from "./node-network.ts";
 
 const host = "127.0.0.1";
-const key = clusterKey(clusterSecret);
+const key = deriveClusterKey(clusterSecret);
 
 /** Allocates loopback addresses for a node with no proxy in front of it. */
 export async function allocateEndpoints(): Promise<NodeEndpoints> {

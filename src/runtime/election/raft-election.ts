@@ -18,7 +18,6 @@ import { readSpool, spoolResults } from "../attached/app-processes.ts";
 import { RemoteEvents } from "../attached/remote-events.ts";
 import { stoppedEarlyError, stoppedError } from "../call-arguments.ts";
 import type { LocalRuntimeDeps } from "../local/local-runtime.ts";
-import { clusterKey } from "../node/cluster-key.ts";
 import type { KnownLeader } from "../node/node-messages.ts";
 import { NodeThread } from "../node/node-thread.ts";
 import { ElectedRuntime } from "./elected-runtime.ts";
@@ -116,11 +115,11 @@ class RaftElection implements Election {
   /** Waits for as long as it takes, so that the app reconnects the moment there's a leader. */
   readonly dial = async (): Promise<DialedSocket> => {
     const { clock, random, logger } = this.#deps.settings;
-    const { secret, address, listen } = this.#cluster;
-    const credentials = { cluster: "", id: 0, incarnation: "", key: clusterKey(secret), tls: undefined };
+    const { address, listen } = this.#cluster;
     for (let delayMs = minRedialMs; this.#isDialing && this.failure === undefined; ) {
       const [leader, { signal }] = [this.#leader, this.#tenure];
       if (leader !== undefined) {
+        const credentials = { cluster: "", id: 0, incarnation: "", key: leader.key, tls: undefined };
         const hello = { purpose: "app", cluster: leader.cluster, from: 0, incarnation: "", to: 0, address } as const;
         try {
           // Behind NAT, a node may be unable to reach its own advertised address.

@@ -47,7 +47,7 @@ import { packageVersion } from "../../system/version.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
 import type { EngineHost } from "../local/engine-host.ts";
 import { serveRuntimeMetrics } from "../local/metrics-server.ts";
-import { clusterKey } from "../node/cluster-key.ts";
+import { deriveClusterKey } from "../node/cluster-key.ts";
 import { EngineNode } from "../node/engine-node.ts";
 import { httpFileName, reserveDirectory } from "../storage/service-files.ts";
 import { type ClusterToken, hasWeakToken, type NodeSettings, resolveClusterToken } from "./node-options.ts";
@@ -360,7 +360,7 @@ function clusterSettings(
     join: node.join,
     address: node.advertised.raft && formatAddress(node.advertised.raft),
     http: formatAddress(node.advertised.http ?? node.http),
-    key: clusterKey(node.clusterToken),
+    key: deriveClusterKey(node.clusterToken),
     tls: node.raftFiles && currentCredentials(node.raftFiles, { clock, logger }),
     timing: timings[profile],
     logger,

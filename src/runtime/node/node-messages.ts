@@ -23,6 +23,8 @@ export interface KnownLeader {
   readonly address: string;
   /** The cluster ID, in hex. */
   readonly cluster: string;
+  /** The key to connect with. The node derives it, since that would block the app's event loop. */
+  readonly key: Uint8Array;
   readonly isLocal: boolean;
 }
 

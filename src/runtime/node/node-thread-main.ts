@@ -14,7 +14,7 @@ import { type LogLine, neverThrowing } from "../../system/logger.ts";
 import { systemClock, systemRandom } from "../../system/system.ts";
 import { watchTicks } from "../event-loop-ticks.ts";
 import { FailureLog } from "../warnings.ts";
-import { clusterKey } from "./cluster-key.ts";
+import { deriveClusterKey } from "./cluster-key.ts";
 import { EngineNode } from "./engine-node.ts";
 import type { FromNode, NodeThreadData, ToNode } from "./node-messages.ts";
 
@@ -54,7 +54,7 @@ const cluster = {
   ...addresses,
   http: "",
   join: [],
-  key: clusterKey(secret),
+  key: deriveClusterKey(secret),
   tls: undefined,
   timing: timings[settings.profile],
   logger,
@@ -119,7 +119,10 @@ async function openUntilClosed(): Promise<void> {
   const reportLeader = (): void => {
     const address = log?.leaderAddress;
     const isLocal = log?.isLeading === true;
-    post({ kind: "leader", leader: address === undefined ? undefined : { address, cluster: host.uuid, isLocal } });
+    post({
+      kind: "leader",
+      leader: address === undefined ? undefined : { address, cluster: host.uuid, key: cluster.key, isLocal },
+    });
   };
   await node.serve().catch(onError);
   log?.onLeaderChange(reportLeader);
