@@ -20,7 +20,7 @@ const importRetryMs = 1_000;
 
 /** Options for `TokenAuthenticator`. */
 export interface TokenAuthenticatorOptions {
-  readonly state: Pick<State, "tokens">;
+  readonly state: Pick<State, "tokens" | "atMs" | "untrustedClock">;
   readonly dataDir: string;
   /** Grants the `admin` role while there are no other tokens. With neither, every request is rejected. */
   readonly clusterToken: string | undefined;
@@ -54,7 +54,10 @@ export class TokenAuthenticator implements Authenticator {
     if (token === undefined) return { failure: "missing bearer token" };
     if (state.tokens !== undefined && state.tokens !== this.#index.tokens)
       this.#index = new TokenIndex(state.tokens, random);
-    return this.#index.find(token, clock.nowMs()) ?? { failure: unknownToken };
+
+    // A clock that's behind the log mustn't revive an expired token.
+    const nowMs = Math.max(clock.nowMs(), state.atMs, state.untrustedClock?.untilMs ?? 0);
+    return this.#index.find(token, nowMs) ?? { failure: unknownToken };
   }
 
   /** Imports the token file, if there is one. Retries until it succeeds or `close` is called, since there may be no leader yet. */

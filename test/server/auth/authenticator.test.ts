@@ -2,7 +2,7 @@ import { chmodSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import type { Token } from "../../../src/core/state/tokens.ts";
+import { State } from "../../../src/core/state/state.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import type { Logger } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -24,7 +24,7 @@ class TokenFileRig {
   readonly dataDir = mkdtempSync(join(directory, "api-"));
   readonly path = join(this.dataDir, "kron.tokens.json");
   readonly clock = new VirtualClock();
-  readonly state: { tokens: readonly Token[] | undefined } = { tokens: undefined };
+  readonly state = new State();
 
   open(clusterToken?: string): TokenAuthenticator {
     const { dataDir, state, clock } = this;
@@ -142,6 +142,22 @@ test("rejects an insecure, malformed or oversized file at startup", () => {
     "actor" in digestOnly.open().authenticate("Bearer a"),
     "a file that holds only digests can be world-readable",
   );
+});
+
+test("a clock that's behind the log doesn't revive an expired token", () => {
+  const rig = new TokenFileRig();
+  const { state, clock } = rig;
+  const expiresAtMs = clock.nowMs() + 1_000;
+  state.tokens = [{ name: "a", digest: hashToken("a"), role: "admin", tenant: null, notBeforeMs: null, expiresAtMs }];
+  const isAccepted = (): boolean => "actor" in rig.open().authenticate("Bearer a");
+  assert.ok(isAccepted());
+
+  state.atMs = expiresAtMs;
+  assert.not.ok(isAccepted(), "on a follower");
+
+  state.atMs = clock.nowMs();
+  state.untrustedClock = { untilMs: expiresAtMs, shiftMs: 0, timers: new Set(), runs: new Set() };
+  assert.not.ok(isAccepted(), "on a leader that has written with its old clock");
 });
 
 test.run();
