@@ -30,6 +30,8 @@ interface ClusterLogDeps {
   readonly format: () => number;
   /** See `NodeOptions.logTimeMs`. */
   readonly logTimeMs: () => number;
+  /** See `NodeOptions.unsetBeforeMs`. */
+  readonly unsetBeforeMs?: () => number;
   /** Whether the leader has recorded the named node as lost. */
   readonly isLost?: (name: string) => boolean;
   readonly clock: Clock;
@@ -100,6 +102,7 @@ export class ClusterLog implements Log, ClusterControl {
       send: (messages) => this.#send(messages),
       snapshot: () => this.#snapshot(),
       logTimeMs: deps.logTimeMs,
+      unsetBeforeMs: deps.unsetBeforeMs,
     });
     this.membership = new Membership({
       node: this.#log.node,

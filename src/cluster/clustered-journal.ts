@@ -123,6 +123,7 @@ export class ClusteredJournal implements RuntimeJournal {
       members: loadMembers(this.#replica, snapshot.index, snapshotMembers),
       format: () => engine.data.format,
       logTimeMs: () => engine.data.atMs,
+      unsetBeforeMs: () => engine.data.clockHistory.unsetBeforeMs,
       isLost: (name) => engine.data.lostNodes.has(name),
       roles: {
         leading: () => {

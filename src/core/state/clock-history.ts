@@ -76,6 +76,15 @@ export class ClockHistory {
     return this.#spans;
   }
 
+  /**
+   * A clock that's earlier than this was never set, because the log didn't exist yet. The log's latest time would be a tighter bound, but a
+   * clock that was ahead may have written it.
+   */
+  get unsetBeforeMs(): number {
+    const timesMs = this.#spans.map(({ fromMs }) => fromMs).filter((ms) => ms >= earliestPlausibleMs);
+    return timesMs.length === 0 ? earliestPlausibleMs : Math.min(...timesMs) - clockToleranceMs;
+  }
+
   /** Restores the result of `spans`. */
   restore(spans: readonly Span[]): void {
     this.#spans = [...spans];

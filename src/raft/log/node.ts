@@ -71,6 +71,8 @@ export interface NodeOptions {
   readonly snapshot: () => Snapshot | undefined;
   /** The wall time of the last applied entry that had records. Breaks the tie when two clocks disagree. */
   readonly logTimeMs: () => number;
+  /** A clock that's earlier than this wall time was never set, so its node only leads if no other can. */
+  readonly unsetBeforeMs?: (() => number) | undefined;
 }
 
 /** Maximum size of uncommitted entries. The engine's own limit is lower. */
@@ -362,10 +364,15 @@ export class ClusterNode {
    * we settle for a quorum of responses after an election timeout.
    */
   #compareClocks(): boolean {
-    const { id, timing, clock, logTimeMs } = this.#options;
+    const { id, timing, clock, logTimeMs, unsetBeforeMs } = this.#options;
     const { voters } = this.#members.confState;
     const others = this.#softState.raftState === "leader" ? voters.filter((voter) => voter !== id) : [];
-    const { comparedCount, agreeingCount } = this.peers.compareClocks(others, timing.electionMs, logTimeMs());
+    const { comparedCount, agreeingCount } = this.peers.compareClocks(
+      others,
+      timing.electionMs,
+      logTimeMs(),
+      unsetBeforeMs?.(),
+    );
     const quorum = Math.floor(voters.length / 2) + 1;
     const hasWaited = clock.monotonicMs() - this.#electedAtMs >= timing.electionMs;
     return agreeingCount >= quorum || comparedCount > others.length || (hasWaited && comparedCount >= quorum);

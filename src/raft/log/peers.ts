@@ -90,16 +90,24 @@ export class Peers {
 
   /**
    * Compares our clock with those of `others` that were heard from within `withinMs`. Only a leader has measurements. `logTimeMs` is the
-   * time of the last applied entry that had records.
+   * time of the last applied entry that had records. A clock before `unsetBeforeMs` counts as skewed and gets no vote, unless they all are.
    */
-  compareClocks(others: readonly number[], withinMs: number, logTimeMs: number): ClockComparison {
+  compareClocks(others: readonly number[], withinMs: number, logTimeMs: number, unsetBeforeMs = 0): ClockComparison {
     const clocks = new Map([[0, { offsetMs: 0, errorMs: 0 }]]);
     for (const id of others) {
       const clock = this.clockOffsetOf(id);
       if (clock !== undefined && this.hasHeardFrom(id, withinMs)) clocks.set(id, clock);
     }
-    this.#skewedIds = findSkewedClocks(clocks, logTimeMs - this.#clock.nowMs());
-    return { comparedCount: clocks.size, agreeingCount: [...clocks.values()].filter(agreesWithOurs).length };
+
+    const nowMs = this.#clock.nowMs();
+    const plausible = new Map([...clocks].filter(([, { offsetMs }]) => nowMs + offsetMs >= unsetBeforeMs));
+    const voting = plausible.size > 0 ? plausible : clocks;
+    const outvotedIds = findSkewedClocks(voting, logTimeMs - nowMs);
+    const unsetIds = [...clocks.keys()].filter((id) => !voting.has(id));
+    this.#skewedIds = unsetIds.length === 0 ? outvotedIds : new Set([...unsetIds, ...(outvotedIds ?? [])]);
+
+    // Boards that boot together agree that it's 1970, which is no reason to stop waiting for the remaining clocks.
+    return { comparedCount: clocks.size, agreeingCount: [...plausible.values()].filter(agreesWithOurs).length };
   }
 
   /** Whether our clock is too skewed for us to lead. Uses our own measurement if we have one, and the leader's otherwise. */

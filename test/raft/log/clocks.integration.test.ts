@@ -96,4 +96,17 @@ test("a node that boots with a wrong clock never leads, even if it wins the elec
   ok(skewedWins >= 6, `the skewed node won ${skewedWins} elections`);
 });
 
+test("unset clocks don't outvote one that's set, but can lead without it", async () => {
+  for (const setId of [1, 2, 3]) {
+    const rig = await ClusterRig.of(3);
+    rig.unsetBeforeMs = rig.clock.nowMs();
+    await powerCycle(rig, new Map([1, 2, 3].map((id) => [id, id === setId ? 0 : behindMs])));
+    await rig.until(() => rig.hasLeader, "a node leads", 20_000);
+    is(rig.leader.id, setId);
+
+    rig.node(setId).kill();
+    await rig.until(() => rig.hasLeader && rig.leader.id !== setId, "another node leads", 20_000);
+  }
+});
+
 test.run();

@@ -120,6 +120,7 @@ export class RigNode implements LogSink, RoleListener {
       roles: this,
       snapshot: () => undefined,
       logTimeMs: () => this.rig.logTimeMs,
+      unsetBeforeMs: () => this.rig.unsetBeforeMs,
     });
     this.isUp = true;
     this.log.start();
@@ -203,6 +204,7 @@ export class ClusterRig {
   filter: (message: Message) => boolean = () => true;
   /** The time of the last applied entry, as reported to the nodes. */
   logTimeMs = 0;
+  unsetBeforeMs = 0;
   #lastEntryNumber = 0;
 
   constructor(timing: Timing = timings.standard) {
