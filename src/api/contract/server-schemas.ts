@@ -126,6 +126,7 @@ export const serverRouteSchemas = {
       state: serverState,
       reason,
       cluster: optional(oneOf(["ok", "degraded", "no-quorum"], "`degraded` if a node is unreachable")),
+      clock: optional(oneOf(["behind"], "Set while scheduled work is waiting for the leader's clock")),
     }),
   },
   "server.metrics": {

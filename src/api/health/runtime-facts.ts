@@ -32,6 +32,7 @@ export function runtimeFactsOf(context: HealthContext, processes: ReturnType<typ
     role,
     sinceMs: (role === "stopped" ? stoppedAtMs : startedAtMs) || clock.nowMs(),
     isDiskFull: isLive(context) && !logWriter.isWritable,
+    isClockBehind: data.untrustedClock !== undefined,
     lowFreeBytes: lowFreeBytes(context),
     backlog: backPressure.usage().sort((a, b) => b.usedBytes / b.limitBytes - a.usedBytes / a.limitBytes)[0],
     downNodes: (view === undefined ? [] : clusterHealthOf(view).unreachable).map((name) => ({

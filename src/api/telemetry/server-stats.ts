@@ -19,6 +19,8 @@ export interface ApiStatus {
   readonly state: "starting" | "ready" | "no-quorum" | "read-only" | "draining" | "failed";
   /** Why the server isn't ready, if it isn't. */
   readonly reason: string | undefined;
+  /** Whether the leader distrusts its clock. The server still accepts and runs new jobs. */
+  readonly isClockBehind: boolean;
   readonly role: "leader" | "follower" | "learner";
   readonly leaderId: number | null;
   readonly leaderHttp: string | null;
@@ -96,6 +98,7 @@ export function serverStatus(runtime: ServedRuntime): ApiStatus {
     ...(lacksQuorum && { state: "no-quorum", reason: "This node can't reach a leader or a majority of the nodes" }),
     role:
       cluster === undefined || self?.role === "leader" ? "leader" : self?.role === "learner" ? "learner" : "follower",
+    isClockBehind: data.untrustedClock !== undefined,
     leaderId: leader?.id ?? null,
     leaderHttp: leader?.http ?? null,
     cluster,

@@ -3,6 +3,7 @@
 import { unreachable } from "../../primitives/assert.ts";
 import { formatBytes, formatCount } from "../../text/format.ts";
 import { formatDurationLabel, formatList, formatRoughDuration, pluralize } from "../../text/prose.ts";
+import { untrustedClockHint } from "../state/clock-history.ts";
 import { backlogAdvice, describeBacklog } from "./describe-backlog.ts";
 import type { Health, HealthCheck, HealthCheckName, IssueDetails, IssueSubject, ResolvedIssue } from "./health.ts";
 
@@ -201,6 +202,13 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
         cause: "Kron can't start runs or save changes.",
         nextStep: "Free up space, and Kron will resume automatically.",
       };
+    case "clock-behind":
+      return {
+        label: "Clock behind",
+        title: "The clock looks wrong",
+        cause: "It shows a time that has already passed, so scheduled work is waiting.",
+        nextStep: `${untrustedClockHint}.`,
+      };
     case "disk-low":
       return {
         label: "Disk nearly full",
@@ -267,6 +275,7 @@ export function describeResolved(issue: ResolvedIssue): string {
     stopped: "Kron started",
     "no-leader": "Kron found a leader",
     "disk-full": "Writes resumed",
+    "clock-behind": "The clock was trusted again",
     "disk-low": "Disk space was freed",
     "backlog-limit": "The backlog had room again",
     "node-down": "A node outage ended",

@@ -28,6 +28,8 @@ export interface RuntimeFacts {
   /** When the leader took over, or when Kron stopped. */
   readonly sinceMs: number;
   readonly isDiskFull: boolean;
+  /** Whether the leader distrusts its clock. */
+  readonly isClockBehind?: boolean;
   /** Set if the disk is nearly full. */
   readonly lowFreeBytes?: number | undefined;
   /** The resource that the backlog is closest to using up. */

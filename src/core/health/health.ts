@@ -128,7 +128,7 @@ export type IssueDetails =
   | { readonly kind: "more-timers"; readonly count: number }
   /** Summarizes one tenant's issues in a view that leaves tenants out. Its check and severity are those of the most urgent one. */
   | { readonly kind: "tenant-issues"; readonly count: number }
-  | { readonly kind: "stopped" | "no-leader" | "disk-full" }
+  | { readonly kind: "stopped" | "no-leader" | "disk-full" | "clock-behind" }
   | { readonly kind: "disk-low"; readonly freeBytes: number }
   /** Unfinished jobs use over half of what Kron allows them. The issue is critical from 95%, and at the limit, new jobs are rejected. */
   | ({ readonly kind: "backlog-limit" } & BacklogUsage)

@@ -356,6 +356,7 @@ function checkRuntime({ runtime, nowMs, openSinceMs }: RuleInput): RuleResult {
     add(isFull ? "critical" : "warning", { kind: "backlog-limit", ...backlog });
   }
   if (role === "leading") {
+    if (runtime.isClockBehind) add("critical", { kind: "clock-behind" });
     for (const { name, sinceMs } of downNodes) add("warning", { kind: "node-down", names: [name] }, sinceMs);
     for (const { name, sinceMs, tenant } of unresponsive)
       add("warning", { kind: "process-unresponsive", names: [name] }, sinceMs, tenant);

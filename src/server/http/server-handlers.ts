@@ -52,8 +52,10 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
   return {
     "server.health": () => ({ status: "ok" }),
     "server.readiness"() {
-      const { state, reason = null, cluster } = api.status();
-      if (state === "ready") return { state, reason, ...(cluster && { cluster: clusterHealthOf(cluster).status }) };
+      const { state, reason = null, cluster, isClockBehind } = api.status();
+      const clock = isClockBehind && { clock: "behind" as const };
+      if (state === "ready")
+        return { state, reason, ...clock, ...(cluster && { cluster: clusterHealthOf(cluster).status }) };
       throw new HttpError(503, { error: "the server is not ready", state, reason }, { "retry-after": "1" });
     },
     "server.metrics": ({ tenant, input }) => serverMetrics(api, stats(), tenant, input.maxTimers),

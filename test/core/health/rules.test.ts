@@ -105,4 +105,10 @@ test("no checks pass on a node without a leader, and a tenant sees only that Kro
   assert.equal(summarize(assessHealth(facts, noTrackedIssues, "acme")), ["critical no-leader"]);
 });
 
+test("a distrusted clock is critical", () => {
+  assert.equal(summarize(assessHealth(factsOf({}, { isClockBehind: true }), noTrackedIssues)), [
+    "critical clock-behind",
+  ]);
+});
+
 test.run();
