@@ -110,6 +110,7 @@ export class ClusterLog implements Log, ClusterControl {
       timing: settings.timing,
       journal,
       snapshots: deps.snapshots,
+      addressOf: (id) => this.#addressOf(id),
       onChange: () => {
         transport.refresh();
         // Followers don't talk to each other until the leader fails, but then they need those connections immediately.
@@ -145,6 +146,7 @@ export class ClusterLog implements Log, ClusterControl {
       onFatalRejection,
       listen: settings.listen,
       address: settings.address,
+      peers: settings.peers,
       snapshots: deps.snapshots ?? { open: () => undefined },
       format: deps.format,
       members: () => log?.membership.members ?? deps.members,
@@ -209,12 +211,20 @@ export class ClusterLog implements Log, ClusterControl {
   view(): ClusterView {
     const { status, members } = this.membership;
     const { peers } = this.#log.node;
-    return clusterView(status, members, {
-      isUp: (id) => this.#transport.isUp(id),
-      isResponsive: (id) => peers.hasHeardFrom(id, this.#deps.settings.timing.electionMs),
-      isLost: this.#deps.isLost,
-      clockOffsetOf: (id) => peers.clockOffsetOf(id),
-    });
+    // A node only stores its new address once it leads.
+    const nodes = new Map(
+      Array.from(members.nodes, ([id, node]) => [id, { ...node, address: this.#addressOf(id) ?? node.address }]),
+    );
+    return clusterView(
+      status,
+      { ...members, nodes },
+      {
+        isUp: (id) => this.#transport.isUp(id),
+        isResponsive: (id) => peers.hasHeardFrom(id, this.#deps.settings.timing.electionMs),
+        isLost: this.#deps.isLost,
+        clockOffsetOf: (id) => peers.clockOffsetOf(id),
+      },
+    );
   }
 
   async leaderView(): Promise<ClusterView> {

@@ -235,7 +235,7 @@ class StateFetcher {
   async #fetch(index: number): Promise<void> {
     const { directory, settings, context, identity, covers, onFetched } = this.#deps;
     settings.logger.info({ index }, "This node is too far behind, so it's downloading a snapshot from the leader");
-    const join = knownPeerAddresses(directory, context.disk, settings.join);
+    const join = knownPeerAddresses(directory, context.disk, settings);
     const fetchContext = { ...context, signal: this.#abort.signal };
     const fetched = await fetchState(directory, { ...settings, join }, fetchContext, identity, Math.max(1, index));
     // Another leader may have sent us the entries during the download. If so, we must keep what we've acknowledged since.

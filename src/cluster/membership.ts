@@ -27,6 +27,8 @@ interface MembershipContext {
   readonly journal: Pick<ReplicaJournal, "firstIndex">;
   /** Snapshots for nodes that need compacted entries. Undefined if the journal is never compacted. */
   readonly snapshots: SnapshotOffers | undefined;
+  /** Returns a member's current address, which may be newer than the stored one. */
+  readonly addressOf: (id: number) => string | undefined;
   /** Called when the members or their addresses change. */
   readonly onChange: () => void;
 }
@@ -108,7 +110,7 @@ export class Membership {
     const existing = nodes.find(({ incarnation }) => incarnation === node.incarnation);
     if (existing !== undefined) return existing;
     const previous = nodes.find(
-      ({ address, name }) => address === node.address || (name !== undefined && name === node.name),
+      ({ id, name }) => this.#context.addressOf(id) === node.address || (name !== undefined && name === node.name),
     );
     if (previous !== undefined) {
       await this.#waitUntilDown(previous);
@@ -150,10 +152,7 @@ export class Membership {
     const [firstParam, address, http, name] = Array.isArray(params) ? (params as unknown[]) : [];
     // A new leader may be unable to commit until its followers have its snapshot, so it has to serve snapshots before then.
     const isLeading = method === "snapshot" ? this.status.state === "leader" : this.#node.isLeading;
-    if (!isLeading) {
-      const leader = this.members.nodes.get(this.#node.leader);
-      return ["redirect", leader?.address ?? null];
-    }
+    if (!isLeading) return ["redirect", this.#context.addressOf(this.#node.leader) ?? null];
     if (
       method === "join" &&
       typeof firstParam === "string" &&
@@ -202,7 +201,7 @@ export class Membership {
       this.#requireLeadership();
       await sleep(this.#clock, 10);
     }
-    return [self.id, self.address, ...(await snapshots.offer(minIndex))];
+    return [self.id, this.#context.addressOf(self.id), ...(await snapshots.offer(minIndex))];
   }
 
   /** The label that `kron cluster status` shows. Numbers follow the join order, so node 2 may be named n3. */
@@ -242,9 +241,9 @@ export class Membership {
   }
 
   /** Waits for a member to count as down, which takes a while if it has only just stopped. */
-  async #waitUntilDown({ id, address, name }: Member): Promise<void> {
+  async #waitUntilDown({ id, name }: Member): Promise<void> {
     if (await pollUntil(this.#clock, () => !this.#isUp(id), 3 * this.#timing.electionMs)) return;
-    throw new KronError("KRON_CONFLICT", `Node ${name ?? id} is still running at ${address}`, {
+    throw new KronError("KRON_CONFLICT", `Node ${name ?? id} is still running at ${this.#context.addressOf(id)}`, {
       hint: "Give this node its own address and ID",
     });
   }

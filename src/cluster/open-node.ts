@@ -50,7 +50,7 @@ export async function openNode<Opened>(
   } catch (error) {
     // With no known peers, there's no one to recover from. That's the case for a single-node cluster, and for a directory that was damaged
     // before the cluster existed.
-    const hasNoPeers = knownPeerAddresses(directory, disk, settings.join).length === 0;
+    const hasNoPeers = knownPeerAddresses(directory, disk, settings).length === 0;
     const vote = readVote(directory, disk);
     if (!isCorruptionError(error) || hasNoPeers || vote === undefined) throw error;
     settings.logger.error(
@@ -162,7 +162,7 @@ async function requireSameCluster(
   context: ReplaceContext,
   { uuid }: NodeIdentity,
 ): Promise<void> {
-  const knownAddresses = knownPeerAddresses(directory, context.disk, []);
+  const knownAddresses = knownPeerAddresses(directory, context.disk, { join: [] });
   if (settings.join.length === 0 || settings.join.some((address) => knownAddresses.includes(address))) return;
   const clusterId = await discoverClusterId(settings, context);
   if (clusterId === undefined || clusterId === hex(uuid)) return;
@@ -212,7 +212,7 @@ async function tryReplaceState(
   const { disk } = context;
   const lock = acquireLock(directory);
   try {
-    const peerAddresses = knownPeerAddresses(directory, disk, settings.join);
+    const peerAddresses = knownPeerAddresses(directory, disk, settings);
     await replaceState(directory, { ...settings, join: peerAddresses }, context, identity);
     settings.logger.info({}, "Restored this node's state from the cluster");
     return undefined;

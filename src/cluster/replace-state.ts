@@ -217,14 +217,18 @@ export function savePeers(directory: string, disk: Disk, { nodes }: Members, own
   });
 }
 
-/** Returns the saved peer addresses, followed by `extraAddresses`. */
+/** Returns the other nodes' addresses: those in the peer list, the saved ones, and those to join through. */
 export function knownPeerAddresses(
   directory: string,
   disk: Disk,
-  extraAddresses: readonly string[],
+  settings: Pick<ClusterSettings, "name" | "peers" | "join">,
 ): readonly string[] {
   const text = readSmallFile(disk, join(directory, peersName))?.toString() ?? "";
-  return [...text.split("\n").filter((address) => address !== ""), ...extraAddresses];
+  const saved = text.split("\n").filter((address) => address !== "");
+  const listed = Object.entries(settings.peers ?? {}).flatMap(([name, address]) =>
+    name === settings.name ? [] : [address],
+  );
+  return [...new Set([...listed, ...saved, ...settings.join])];
 }
 
 // The leader's side: it copies its newest snapshot for nodes that need one, and retains the copy and the entries after it for a while.

@@ -207,5 +207,21 @@ test("a member without a quorum reports it, and stops waiting on shutdown", asyn
   assert.equal(await started, "KRON_STOPPED");
 });
 
+test("a cluster follows its peer list after every address changes", async () => {
+  const ids = ["n1", "n2", "n3"] as const;
+  for (const id of ids) directories[id] = freshDirectory();
+  await Promise.all(ids.map((id) => create(id).start()));
+  await waitForVoters("n1,n2,n3");
+  await stopAll(Object.values(nodes));
+
+  // The new network gives n1 the address that n2 had.
+  const moved = { n1: String(peers.n2), ...(await allocatePeers("n2", "n3")) };
+  await Promise.all(ids.map((id) => create(id, { cluster: { id, peers: moved, secret } }).start()));
+
+  const addresses = (await view("n3")).nodes.map(({ name, address }) => [name, address]);
+  assert.deepEqual(Object.fromEntries(addresses), moved);
+});
+
 test.after(() => stopAll(Object.values(nodes)));
+
 test.run();

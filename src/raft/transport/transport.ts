@@ -35,6 +35,8 @@ export interface TransportOptions extends HandshakeContext {
   readonly listen: string;
   /** The address advertised to peers, if it differs from `listen`. */
   readonly address?: string | undefined;
+  /** The configured addresses, by node name. */
+  readonly peers?: Readonly<Record<string, string>> | undefined;
   /** Logs unreachable and rejected peers. */
   readonly logger: Logger;
   /** Returns the current membership. */
@@ -95,9 +97,12 @@ export class Transport {
     return formatAddress({ host, port: this.#acceptor?.port ?? 0 });
   }
 
-  /** Returns a node's address. Prefers the one it gave when it last connected over the one in the membership, since it may have moved. */
+  /** Returns a node's address. It may have moved, so we prefer the one it last gave us, then the configured one, then the stored one. */
   addressOf(id: number): string | undefined {
-    return this.#reportedAddresses.get(id) ?? this.#options.members().nodes.get(id)?.address;
+    const { members, peers = {} } = this.#options;
+    const member = members().nodes.get(id);
+    const configured = Object.entries(peers).find(([name]) => name === member?.name)?.[1];
+    return this.#reportedAddresses.get(id) ?? configured ?? member?.address;
   }
 
   /** Whether we have an open connection to the node. */
