@@ -22,7 +22,10 @@ export interface ClusterOptions {
    * Generate one with `openssl rand -hex 32`.
    */
   readonly secret: string | undefined;
-  /** The address to listen on, such as `"0.0.0.0:7380"`. Default: this node's address in `peers`. */
+  /**
+   * The address to listen on, such as `"0.0.0.0:7380"`. Default: this node's address in `peers`. If that's the machine's name and it resolves
+   * to a loopback address, as on Debian, the node listens on every interface.
+   */
   readonly listen?: string | undefined;
 }
 

@@ -5,6 +5,7 @@ import { createServer as createTlsServer, TLSSocket } from "node:tls";
 import { parseAddress } from "../../core/options/option-parser.ts";
 import type { Logger } from "../../ports.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../../primitives/errors.ts";
+import { resolveListenHost } from "../../system/net/listen-host.ts";
 import { isWrongSecret, pskServerOptions } from "../../system/net/pre-shared-key.ts";
 import { UnauthenticatedConnections } from "../../system/net/unauthenticated-connections.ts";
 import { FrameSocket } from "./frame-socket.ts";
@@ -47,7 +48,8 @@ export class Acceptor {
 
   /** Listens on `address` (`host:port`). Rejects with `KRON_LISTEN_FAILED`. */
   static async listen(address: string, context: AcceptorContext): Promise<Acceptor> {
-    const { host, port } = parseAddress(address, "a node address");
+    const { host: name, port } = parseAddress(address, "a node address");
+    const host = await resolveListenHost(name);
     const acceptor = new Acceptor(context);
     await new Promise<void>((resolve, reject) => {
       // Stays attached, because a failed accept also emits "error", which would otherwise crash the process.

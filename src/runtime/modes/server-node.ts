@@ -42,6 +42,7 @@ import {
   UnavailableServer,
   watchCredentials,
 } from "../../server/http/node-server.ts";
+import { resolveListenHost } from "../../system/net/listen-host.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import { packageVersion } from "../../system/version.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
@@ -113,7 +114,8 @@ export class ServerNode {
         { address: formatAddress(http) },
         "NOT ENCRYPTED: anyone on the network can read tokens and payloads",
       );
-    if (hasWeakToken(settings, settings.isClustered ? [ip, await resolveHost(settings.raft.host)] : [ip]))
+    const raftIps = settings.isClustered ? [await resolveHost(await resolveListenHost(settings.raft.host))] : [];
+    if (hasWeakToken(settings, [ip, ...raftIps]))
       runtime.logger.warn({}, "The cluster token is short enough to guess. Only use it on this machine");
     const events = createEventHub(deps.events, deps.wantsRoutineRuns);
     const engineNode = await EngineNode.open({
