@@ -13,6 +13,7 @@ import type { Message } from "../raft/core/message.ts";
 import type { Members } from "../raft/log/members.ts";
 import type { ClusterNode } from "../raft/log/node.ts";
 import { ReplicatedLog, type RoleListener } from "../raft/log/replicated-log.ts";
+import { createDialQueue } from "../raft/transport/dial-queue.ts";
 import { type Credentials, validateClusterKey } from "../raft/transport/handshake.ts";
 import { callNode, Transport } from "../raft/transport/transport.ts";
 import { clusterView } from "./cluster-view.ts";
@@ -67,6 +68,7 @@ export class ClusterLog implements Log, ClusterControl {
   readonly #log: ReplicatedLog;
   readonly #transport: Transport;
   readonly #credentials: Credentials;
+  readonly #dial = createDialQueue();
   readonly #handlers = new Map<string, RequestHandler>();
   /** Whether `roles` has been notified that this node is the leader. */
   #isLeading = false;
@@ -353,7 +355,7 @@ export class ClusterLog implements Log, ClusterControl {
   #call(address: string, method: string, params: unknown, signal = new AbortController().signal): Promise<unknown> {
     const { clock, random } = this.#deps;
     if (address === this.address) return this.#handleCall(method, params, signal);
-    return callNode(address, { clock, random, credentials: this.#credentials, signal }, method, params);
+    return callNode(address, { clock, random, credentials: this.#credentials, signal }, method, params, this.#dial);
   }
 
   propose(entry: Entry): void {

@@ -4,6 +4,7 @@ import type { Clock } from "../ports.ts";
 import { systemClock, yieldToEventLoop } from "./system.ts";
 
 const sliceMs = 2;
+const maxSlicesPerIteration = 16;
 /** A slice also ends after this many bytes, because a virtual clock doesn't advance on its own. */
 const maxSliceBytes = 1024 * 1024;
 
@@ -32,6 +33,7 @@ export class TimeSlice {
   /** Yields to the event loop, then starts a new slice. */
   async next(): Promise<void> {
     await yieldToEventLoop();
+    await resumedSlices.run(() => Promise.resolve());
     this.#endMs = this.#clock.monotonicMs() + sliceMs;
     this.#bytes = 0;
   }
@@ -88,3 +90,6 @@ export class BurstLimiter {
     }
   }
 }
+
+/** Operations take turns, so that an event loop iteration doesn't get longer with each one that's in progress. */
+const resumedSlices = new BurstLimiter(maxSlicesPerIteration);

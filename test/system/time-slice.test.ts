@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
-import { yieldToEventLoop } from "../../src/system/system.ts";
-import { BurstLimiter } from "../../src/system/time-slice.ts";
+import { systemClock, yieldToEventLoop } from "../../src/system/system.ts";
+import { BurstLimiter, TimeSlice } from "../../src/system/time-slice.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("burst limiter");
@@ -17,6 +17,15 @@ test("starts a burst in order, a few operations per event loop iteration", async
   await yieldToEventLoop();
   void run(6);
   assert.deepEqual(started, [1, 2, 3, 4, 5, 6]);
+});
+
+test("sliced operations don't all resume in the same iteration", async () => {
+  let resumedCount = 0;
+  const operations = Array.from({ length: 100 }, () => new TimeSlice(systemClock()).next().then(() => resumedCount++));
+
+  await yieldToEventLoop();
+  assert.ok(resumedCount < operations.length);
+  await Promise.all(operations);
 });
 
 test.run();

@@ -282,10 +282,11 @@ export async function callNode(
   context: HandshakeContext,
   method: string,
   params: unknown,
+  connect = dial,
 ): Promise<unknown> {
   const { cluster, id: from, incarnation } = context.credentials;
   const hello = { purpose: "call", cluster, from, incarnation, to: 0, address: "" } as const;
-  const { link } = await dial(address, context, hello);
+  const { link } = await connect(address, context, hello);
   try {
     link.send(FRAME_KIND.nodeCall, packCopy([method, params], true));
     return unpackFields(await nextFrame(link, context.clock, FRAME_KIND.nodeResponse, rpcTimeoutMs))[0];
