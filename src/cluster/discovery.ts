@@ -5,8 +5,8 @@
  * With a peer list, a node joins as soon as any peer is a member. It bootstraps only if every peer reports being new too, and it ranks
  * first among them. An unresponsive peer never counts as new, so the first start needs every node, and later ones need a majority.
  *
- * Without a peer list, the node is expected to bootstrap. It still listens for a moment, in case it has lost its disk and its
- * old cluster is dialing it.
+ * Without a peer list, the node may have lost its disk, so it waits for its old cluster to dial it. If it's allowed to bootstrap, it only
+ * waits for a moment.
  */
 
 import { isKronError, KronError } from "../primitives/errors.ts";
@@ -75,9 +75,16 @@ export async function discoverCluster(
   });
   try {
     if (settings.peers !== undefined) return await pollPeers(settings, context, hasData);
-    await sleep(context.clock, listenForClusterMs, context.signal);
-    context.signal?.throwIfAborted();
-    return [...dialers];
+
+    for (let isFirstWait = true; ; isFirstWait = false) {
+      await sleep(context.clock, listenForClusterMs, context.signal);
+      context.signal?.throwIfAborted();
+      if (dialers.size > 0 || settings.canBootstrap !== false) return [...dialers];
+
+      const hint = "To create a new cluster, start this node once with --bootstrap";
+      if (isFirstWait)
+        settings.logger.warn({ hint }, "The data directory is empty. Waiting for this node's cluster to contact it");
+    }
   } finally {
     await acceptor.close();
   }

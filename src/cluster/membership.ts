@@ -310,6 +310,8 @@ export interface ClusterSettings {
   readonly key: Uint8Array;
   /** Addresses of existing nodes to join through or fetch the state from. For a new node that has none, see `discovery.ts`. */
   readonly join: readonly string[];
+  /** If false, a new node with neither `peers` nor `join` waits for a cluster to contact it, and never creates one. */
+  readonly canBootstrap?: boolean;
   /** Certificates for connections between nodes. If undefined, the TLS key is derived from `key`. */
   readonly tls: NodeTls | undefined;
   readonly timing: Timing;

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { is, match } from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
+import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { addTimer, type ServerProcess, startCluster, token, waitForTimer, waitForVoters } from "./server-cluster.ts";
@@ -74,6 +75,17 @@ test("reports missing or invalid options before sending a request", async () => 
   match(await run(["10.0.0.1:7380", "--raft", "127.0.0.1:0"]), /requires a cluster token/);
   match(await run(["10.0.0.1:7380", "--raft", "0.0.0.0:7380"]), /--raft 0\.0\.0\.0.* --advertise-raft is required/);
   match(await run([]), /[Mm]issing required argument/);
+});
+
+test("a node that other machines can reach only creates a cluster with --bootstrap", async () => {
+  const args = ["lan", await freeAddress(), "start", "--advertise-raft", "192.0.2.1:7380"] as const;
+  const waiting = await server(...args);
+  await until(() => waiting.stderr.includes("--bootstrap"), "the node says what it's waiting for");
+  waiting.child.kill("SIGTERM");
+  await waiting.exited();
+
+  await stop(await listening(await server(...args, "--bootstrap")));
+  await stop(await listening(await server(...args)));
 });
 
 test.run();

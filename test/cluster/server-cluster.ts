@@ -45,7 +45,10 @@ export class ServerProcess {
     // This client talks only to this node, and gives up quickly if the node is down.
     this.client = new Client(this.url, { token, deadline: "2s" });
     this.#args = [
-      ...["server", ...(members.length === 0 ? ["start"] : ["join", ...members.map((node) => node.address)])],
+      ...[
+        "server",
+        ...(members.length === 0 ? ["start", "--bootstrap"] : ["join", ...members.map((node) => node.address)]),
+      ],
       ...["--data-dir", this.dataDir, "--cluster-token", token, "--insecure"],
       ...["--http", http, "--raft", raft, "--advertise-raft", address],
     ];

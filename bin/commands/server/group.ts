@@ -64,6 +64,7 @@ function addStartCommand(server: KronCommand): void {
     .description("Start a server for remote clients and workers")
     .optionsGroup("Options:")
     .option("--peers <list>", "Run as a cluster node, given every node's ID and address: n1=10.0.0.1:7380,n2=…")
+    .option("--bootstrap", "Create a new cluster with --raft instead of --peers. Only pass it on the first start")
     .repeatableOption(
       "--join <address>",
       "Join a cluster, like `kron cluster join`; useful in service files (repeatable)",
@@ -90,7 +91,7 @@ function configureJoin(command: KronCommand): void {
   addServerOptions(command)
     .description("Start a node and join a cluster, given an existing node's --raft address")
     .note(
-      "Accepts the same options as `kron server start`, except --peers and --join. The first time, the data directory must be empty and an existing node must be reachable. The new node becomes a voter once it has caught up. After that, the same command restarts the node, even if the others are down.",
+      "Accepts the same options as `kron server start`, except --peers, --bootstrap, and --join. The first time, the data directory must be empty and an existing node must be reachable. The new node becomes a voter once it has caught up. After that, the same command restarts the node, even if the others are down.",
     )
     .note("All nodes must share the same token, through --cluster-token-file or KRON_CLUSTER_TOKEN.")
     .example(

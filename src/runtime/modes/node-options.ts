@@ -34,6 +34,7 @@ export interface NodeFlags {
   readonly advertiseRaft?: string;
   readonly join?: readonly string[];
   readonly peers?: string;
+  readonly bootstrap?: boolean;
   readonly raftCert?: string;
   readonly raftKey?: string;
   readonly raftCa?: string;
@@ -64,6 +65,8 @@ export interface NodeSettings {
   readonly isClustered: boolean;
   /** Nodes to contact if the directory isn't part of a cluster yet. */
   readonly join: readonly string[];
+  /** Whether an empty directory may become a new cluster when there's neither `join` nor `peers`. */
+  readonly canBootstrap: boolean;
   /** Every node's address by ID, as an alternative to `join`. */
   readonly peers: PeerList["peers"] | undefined;
   /** Certificates for connections between nodes. If undefined, the TLS key is derived from the cluster token. */
@@ -118,6 +121,7 @@ export function parseNodeFlags(
     },
     isClustered,
     join: parseJoin(flags),
+    canBootstrap: parseBootstrap(flags),
     peers: list?.peers,
     raftFiles: parseRaftFiles(flags),
     clusterToken: token === undefined ? undefined : validateToken(token),
@@ -156,6 +160,17 @@ function withPeerDefaults(flags: NodeFlags, { name, address }: PeerList): NodeFl
     }),
   };
   return { raft: address, ...advertiseHttp, ...flags, nodeId: name, advertiseRaft: address };
+}
+
+/** A cluster on a loopback address is confined to this machine, so it needs no flag. That's also how Kron for Python starts one. */
+function parseBootstrap({ bootstrap, raft, advertiseRaft = raft, peers, join }: NodeFlags): boolean {
+  if (bootstrap !== true) {
+    const host = advertiseRaft === undefined ? "localhost" : parseAddress(advertiseRaft, "--raft", raftHint).host;
+    return host === "localhost" || isLoopback(host);
+  }
+
+  if (raft !== undefined && peers === undefined && join === undefined) return true;
+  throw optionError("--bootstrap", "--bootstrap requires --raft, and can't be used with --peers or --join");
 }
 
 /** A joining node needs an explicit address at which the others can reach it. */

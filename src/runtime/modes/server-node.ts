@@ -360,6 +360,7 @@ function clusterSettings(
     peers: node.peers,
     listen: formatAddress(node.raft),
     join: node.join,
+    canBootstrap: node.canBootstrap,
     address: node.advertised.raft && formatAddress(node.advertised.raft),
     http: formatAddress(node.advertised.http ?? node.http),
     key: deriveClusterKey(node.clusterToken),
