@@ -23,6 +23,11 @@ export interface Clock {
   /** Fractional milliseconds since an arbitrary origin, which all processes on the machine share. Never decreases. */
   monotonicMs(): number;
   /**
+   * Milliseconds since the machine booted, including any time that it was suspended. Without this, setting the wall clock forward looks
+   * like a suspend, and shortens delays.
+   */
+  uptimeMs?(): number;
+  /**
    * Calls `wake` once after `delayMs` (0 to 2^31 - 1) of monotonic time. If `keepAlive` is false, the timeout doesn't keep the process
    * alive.
    */

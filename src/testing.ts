@@ -235,6 +235,7 @@ export class VirtualClock implements Clock {
   /** Counts timeouts added and cancelled, to detect when the program is idle. */
   #changes = 0;
   #isAdvancing = false;
+  #suspendedMs = 0;
 
   /** Creates a clock set to `start`: an ISO 8601 string, epoch milliseconds, or a `Date`. Default: 2026-01-01T00:00Z. */
   constructor(start: string | number | { getTime(): number } = defaultStart, options: VirtualClockOptions = {}) {
@@ -268,6 +269,11 @@ export class VirtualClock implements Clock {
   /** Returns the virtual milliseconds elapsed since the clock was created. */
   monotonicMs(): number {
     return this.#monotonicMs;
+  }
+
+  /** Like `monotonicMs`, but includes the time that `suspend` and `set` have skipped. */
+  uptimeMs(): number {
+    return this.#monotonicMs + this.#suspendedMs;
   }
 
   /**
@@ -367,19 +373,25 @@ export class VirtualClock implements Clock {
 
   /** Sets the wall clock to `instant`, as an administrator might. Doesn't affect monotonic time or pending timeouts. */
   set(instant: string | number | { getTime(): number }): void {
-    this.#wallOffsetMs = parseInstant(instant, "instant") - this.#monotonicMs;
+    const toMs = parseInstant(instant, "instant");
+    this.#suspendedMs += Math.max(0, toMs - this.nowMs());
+    this.#jumpTo(toMs);
+  }
+
+  #jumpTo(toMs: number): void {
+    this.#wallOffsetMs = toMs - this.#monotonicMs;
     for (const listener of this.#jumpListeners) listener();
   }
 
   /**
    * Steps the wall clock, as NTP might, by milliseconds or a string such as `"2m"` or `"-2m"`. Doesn't affect monotonic time or pending
-   * timeouts.
+   * timeouts. No time passes, so a step forward doesn't shorten a job's delay.
    */
   stepWallClock(by: string | number): void {
     const isBack = typeof by === "string" ? by.startsWith("-") : by < 0;
     const size = typeof by === "string" ? by.replace(/^-/, "") : Math.abs(by);
     const ms = parseDuration(size, "by");
-    this.set(this.nowMs() + (isBack ? -ms : ms));
+    this.#jumpTo(parseInstant(this.nowMs() + (isBack ? -ms : ms), "instant"));
   }
 
   /**

@@ -689,13 +689,17 @@ export class Engine implements LogWriterListener {
     const nowMs = this.clock.nowMs();
     this.#activeAlerts?.pump(nowMs);
     if (this.isInService) this.queues.pump(nowMs);
-    if (this.isInService) this.finishedTimers.expire(nowMs);
+    if (this.#canTrustDeadlines) this.finishedTimers.expire(nowMs);
     this.scheduler.pump(nowMs);
     this.rearm();
   }
 
+  get #canTrustDeadlines(): boolean {
+    return this.isInService && this.clockMonitor.isInSync;
+  }
+
   get #activeAlerts(): AlertScheduler | undefined {
-    return this.isInService && this.clockMonitor.isInSync ? this.#alerts : undefined;
+    return this.#canTrustDeadlines ? this.#alerts : undefined;
   }
 
   /** Sets the wake-up to the earliest deadline. Call it whenever a component's deadline moves earlier. */
@@ -709,7 +713,7 @@ export class Engine implements LogWriterListener {
     if (!this.isInService && this.#state !== "draining") return;
     const alertMs = this.#activeAlerts?.nextWakeMs() ?? Number.POSITIVE_INFINITY;
     const resumeMs = this.isInService ? this.queues.nextWakeMs() : Number.POSITIVE_INFINITY;
-    const jobExpiryMs = this.isInService ? this.finishedTimers.nextWakeMs() : Number.POSITIVE_INFINITY;
+    const jobExpiryMs = this.#canTrustDeadlines ? this.finishedTimers.nextWakeMs() : Number.POSITIVE_INFINITY;
     const dueInMs = Math.min(this.scheduler.nextWakeMs(), alertMs, resumeMs, jobExpiryMs) - this.clock.nowMs();
     const expiryMs = Math.min(
       this.workerRegistry.nextDeadlineMs(),

@@ -18,6 +18,7 @@ import { tenantOf, tenantSeparator } from "../core/model/ids.ts";
 import { outcomeCode, outcomeOf, type RunOutcome } from "../core/model/outcome.ts";
 import { noPayload } from "../core/model/payload.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
+import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
 import type { State } from "../core/state/state.ts";
 import { decodeValue, type EncodedValue } from "../core/values/encoded-value.ts";
 import { fromFormat1 } from "../core/values/format-1.ts";
@@ -499,13 +500,14 @@ export function decodeBlockRows({ header, bytes }: Block): BlockRows {
 export interface RowAge {
   readonly nowMs: number;
   readonly ageMs: number;
+  readonly corrections?: readonly ClockCorrection[];
 }
 
 /** Returns a function that finds a block's matching rows with a sequence number under `below`, oldest first. */
 export function createRowFinder(
   { timerId, tenant, task, tags, mayContain }: HistoryFilter,
   { outcomes, run, sinceMs, beforeMs, above }: BlockFilter,
-  { nowMs, ageMs }: RowAge,
+  { nowMs, ageMs, corrections = [] }: RowAge,
 ): (rows: BlockRows, below: number) => FinishedRun[] {
   const id = new DataView(new ArrayBuffer(3 * (timerId?.length ?? 0)));
   const idBytes = writeUtf8(timerId ?? "", id, 0);
@@ -524,7 +526,8 @@ export function createRowFinder(
       const seq = numbers[column.seq + at] as number;
       const finishedAtMs = numbers[column.finishedAtMs + at] as number;
       if (seq <= above || seq >= below || finishedAtMs < sinceMs || finishedAtMs >= beforeMs) continue;
-      if (finishedAtMs < nowMs - ((numbers[column.ageMs + at] as number) || ageMs)) continue;
+      const cutoffMs = nowMs - ((numbers[column.ageMs + at] as number) || ageMs);
+      if (finishedAtMs < cutoffMs && correctedMs(corrections, finishedAtMs) < cutoffMs) continue;
       if ((outcomes & (1 << ((numbers[column.flags + at] as number) & outcomeBits))) === 0) continue;
       if (run !== undefined && numbers[column.run + at] !== run) continue;
       const idNumber = numbers[column.id + at] as number;

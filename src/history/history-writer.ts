@@ -65,7 +65,7 @@ export class HistoryWriter implements CheckpointedHistory {
     const history = this.#history;
     await history.verify();
     const segments = await this.#archive.segments();
-    const chosen = chooseSegmentsToDrop(segments, history.retention, nowMs);
+    const chosen = chooseSegmentsToDrop(segments, history.retention, nowMs, history.clockCorrections);
     const retained = segments.filter((segment) => !chosen.some(([candidate]) => candidate === segment));
     this.#storedBytes = bytesOf(retained);
     if (chosen.length > 0) {
@@ -83,7 +83,7 @@ export class HistoryWriter implements CheckpointedHistory {
       history.pruneRecord.ranges.find((range) => range.series === series && range.firstSeq === 1)?.lastSeq ?? 0;
     history.droppedThrough = { jobs: prunedThrough("jobs"), dead: prunedThrough("dead") };
     history.prunedAtMs = nowMs;
-    return Math.min(...retained.map((segment) => expiryOf(segment, history.retention)));
+    return Math.min(...retained.map((segment) => expiryOf(segment, history.retention, history.clockCorrections)));
   }
 
   async #recordDropped(

@@ -14,6 +14,7 @@ import type {
   Retention,
 } from "../core/model/history.ts";
 import { outcomeCode } from "../core/model/outcome.ts";
+import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
 import type { State } from "../core/state/state.ts";
 import type { Clock } from "../ports.ts";
 import type { ReportSnapshotNotice } from "../snapshot/errors.ts";
@@ -91,6 +92,10 @@ export class History implements HistorySource {
 
   get count(): number {
     return this.#deps.state.historyCount;
+  }
+
+  get clockCorrections(): readonly ClockCorrection[] {
+    return this.#deps.state.clockCorrections;
   }
 
   get isDamaged(): boolean {
@@ -172,7 +177,8 @@ export class History implements HistorySource {
     const times = this.pruneRecord.dropped.filter(({ series }) => isInScope(series)).map(({ untilMs }) => untilMs);
     // Reads hide expired rows before their segment is dropped.
     const expiredMs = this.#deps.clock.nowMs() - ageMs;
-    if (Math.min(this.#oldestMs, this.recent.oldestMs) < expiredMs) times.push(expiredMs);
+    if (correctedMs(this.clockCorrections, Math.min(this.#oldestMs, this.recent.oldestMs)) < expiredMs)
+      times.push(expiredMs);
     const prunedUntilMs = Math.max(...times);
     return { ...(prunedUntilMs >= sinceMs && { prunedUntilMs }), ...(this.isDamaged && { isDamaged: true }) };
   }
@@ -182,7 +188,11 @@ export class History implements HistorySource {
   }
 
   async *#read(filter: HistoryFilter, blocks: BlockFilter): AsyncGenerator<HistoryBatch, void> {
-    const find = createRowFinder(filter, blocks, { nowMs: this.#deps.clock.nowMs(), ageMs: this.retention.ageMs });
+    const find = createRowFinder(filter, blocks, {
+      nowMs: this.#deps.clock.nowMs(),
+      ageMs: this.retention.ageMs,
+      corrections: this.clockCorrections,
+    });
     const cursors = seriesNames
       .filter((series) => hasOutcomes(series, blocks))
       .map((series): Cursor => ({ steps: this.#steps(series, blocks, find), below: blocks.below, rows: [] }));

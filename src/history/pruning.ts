@@ -9,6 +9,7 @@
  */
 
 import type { Retention } from "../core/model/history.ts";
+import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
 import type { Archive } from "./archive.ts";
 import { type Series, type Summary, seriesNames } from "./summary.ts";
 
@@ -47,8 +48,9 @@ export function chooseSegmentsToDrop(
   segments: readonly Summary[],
   retention: Retention,
   nowMs: number,
+  corrections: readonly ClockCorrection[],
 ): (readonly [Summary, DropReason])[] {
-  const isOld = (segment: Summary): boolean => expiryOf(segment, retention) < nowMs;
+  const isOld = (segment: Summary): boolean => expiryOf(segment, retention, corrections) < nowMs;
   const chosen = segments.filter(isOld).map((segment): readonly [Summary, DropReason] => [segment, "age"]);
   const retained = (series: Series): Summary[] =>
     segments.filter((segment) => segment.series === series && !isOld(segment));
@@ -67,8 +69,12 @@ export function chooseSegmentsToDrop(
 }
 
 /** The time after which every row of a segment is past its `history.age`. */
-export function expiryOf({ maxMs, ageMs }: Summary, retention: Retention): number {
-  return maxMs + Math.max(ageMs, retention.ageMs);
+export function expiryOf(
+  { maxMs, ageMs }: Summary,
+  retention: Retention,
+  corrections: readonly ClockCorrection[],
+): number {
+  return correctedMs(corrections, maxMs) + Math.max(ageMs, retention.ageMs);
 }
 
 /** Returns the total size of these segments. */

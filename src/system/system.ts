@@ -4,6 +4,7 @@
  */
 
 import { randomBytes } from "node:crypto";
+import { uptime } from "node:os";
 import { performance } from "node:perf_hooks";
 import timers from "node:timers";
 import type { CancelWait, Clock, Random } from "../ports.ts";
@@ -27,6 +28,7 @@ const poolBytes = 6_000;
 
 /** The machine's monotonic time minus `performance.now()`, whose origin differs per thread. */
 const originMs = readOriginMs();
+const hasUptime = canReadUptime();
 
 /**
  * Returns the system clock.
@@ -36,7 +38,12 @@ const originMs = readOriginMs();
  * waking.
  */
 export function systemClock(): Clock {
-  return { nowMs: () => Date.now(), monotonicMs: () => sinceStartMs() + originMs, wakeAfter };
+  return {
+    nowMs: () => Date.now(),
+    monotonicMs: () => sinceStartMs() + originMs,
+    wakeAfter,
+    ...(hasUptime && { uptimeMs: () => uptime() * 1_000 }),
+  };
 }
 
 /** Returns a cryptographically secure source of randomness. */
@@ -96,6 +103,15 @@ export function yieldToEventLoop(): Promise<void> {
 export function atEndOfTurn(run: () => void): CancelWait {
   const immediate = setImmediate(run);
   return () => clearImmediate(immediate);
+}
+
+/** Only on Linux is the uptime known to be precise, and independent of the wall clock. A sandbox may deny access to it. */
+function canReadUptime(): boolean {
+  try {
+    return process.platform === "linux" && uptime() > 0;
+  } catch {
+    return false;
+  }
 }
 
 function readOriginMs(): number {

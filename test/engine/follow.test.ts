@@ -121,4 +121,34 @@ test("a follower doesn't execute the leader's command targets", async () => {
   assert.deepEqual([leader.targets.attempts.length, follower.targets.attempts.length], [1, 0]);
 });
 
+test("a delay moves once, whichever node's clock is set first", async () => {
+  const stepMs = 2 * 3_600_000;
+  for (const stepped of ["follower", "both", "leader"]) {
+    const [first, second] = [new EngineRig(), new EngineRig({ isFollower: true })];
+    const advance = async (): Promise<void> => {
+      for (const { clock } of [first, second]) await clock.advance("31s");
+    };
+    const handOver = async (from: EngineRig, to: EngineRig): Promise<EngineRig> => {
+      from.engine.step("yield");
+      to.replicate(from);
+      to.engine.step("lead");
+      await advance();
+      return to;
+    };
+    await first.add("job", { after: "30m" });
+    const dueMs = Number(first.view("job").nextRunAtMs);
+    second.replicate(first);
+
+    if (stepped !== "follower") first.clock.stepWallClock(stepMs);
+    if (stepped !== "leader") second.clock.stepWallClock(stepMs);
+    await advance();
+    await handOver(first, second);
+    const leader = stepped === "leader" ? await handOver(second, first) : second;
+
+    // Taking a correction back can't account for the time since the last entry.
+    const lateMs = Number(leader.view("job").nextRunAtMs) - dueMs - stepMs;
+    assert.ok(lateMs >= 0 && lateMs <= 31_000, `${stepped}: ${lateMs}`);
+  }
+});
+
 test.run();

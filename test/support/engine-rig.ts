@@ -74,14 +74,20 @@ const noop = (): void => undefined;
 
 /** One process's view of the clock. Killing it cancels all of its timeouts. */
 class ProcessClock implements Clock {
-  readonly #clock: Clock;
+  readonly #clock: VirtualClock;
+  readonly #bootMs: number;
   readonly #cancels = new Set<CancelWait>();
   isDead = false;
   /** The longest delay requested so far. */
   longestWaitMs = 0;
 
-  constructor(clock: Clock) {
+  constructor(clock: VirtualClock) {
     this.#clock = clock;
+    this.#bootMs = clock.uptimeMs();
+  }
+
+  uptimeMs(): number {
+    return this.#clock.uptimeMs() - this.#bootMs;
   }
 
   nowMs(): number {

@@ -146,6 +146,8 @@ export class RandomRecords {
         return [kind, -draw.below(1_000)];
       case Kind.CLOCK_DISTRUSTED:
         return [kind, draw.below(3) * 500, this.atMs];
+      case Kind.CLOCK_CORRECTED:
+        return [kind, 0, Math.max(0, this.atMs - draw.below(3) * 500), this.atMs];
       case Kind.CLOCK_TRUSTED:
         return [kind, draw.below(3) * 500];
       // These tenants have no timers, so pausing them doesn't stop runs from starting.

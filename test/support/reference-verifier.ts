@@ -78,7 +78,22 @@ class Checker {
         for (const run of outcome.cancelledRuns ?? []) this.#cancel(run);
       } else if (record[0] === Kind.RUNTIME_STARTED) this.#reboot(atMs);
       else if (record[0] === Kind.CLOCK_DISTRUSTED || record[0] === Kind.CLOCK_TRUSTED) this.#followClock(provisional);
+
+      if (record[0] === Kind.CLOCK_CORRECTED) this.#followDelays((movedMs) => movedMs === record[3] - record[2]);
+      else if (record[0] === Kind.CLOCK_TRUSTED) this.#followDelays((movedMs) => movedMs < 0);
     });
+  }
+
+  /** Delays move when the clock is set forward, and move back if that was a mistake. No other due time does. */
+  #followDelays(isExpected: (movedMs: number) => boolean): void {
+    for (const [timerIndex, { definition, nextAtMs }] of this.#timers) {
+      const movedMs = this.state.timers.nextAtMs.get(timerIndex) - nextAtMs;
+      if (movedMs === 0) continue;
+
+      assert.ok(definition.schedule.kind === "after" || isFixedDelay(definition), "only delays follow the clock");
+      assert.ok(isExpected(movedMs), "a delay moves with the clock");
+      this.#followClock([timerIndex]);
+    }
   }
 
   /** Provisional due times move with the clock. `bad-clocks.test.ts` checks that they move by the right amount. */

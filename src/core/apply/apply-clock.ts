@@ -1,24 +1,41 @@
 /**
- * The part of `apply` for a clock that is earlier than the log.
+ * The part of `apply` for a clock that is behind.
  *
- * A deadline computed from such a clock ("in 30 days", "retry in an hour") is provisional: its distance from the clock is right, but its
+ * A deadline computed from a clock that is earlier than the log ("in 30 days", "retry in an hour") is provisional: its distance from the clock is right, but its
  * date isn't. We track these deadlines and move them whenever the clock moves, so correcting the clock doesn't make them overdue. Deadlines
  * from before the clock was distrusted never move.
+ *
+ * A clock that's behind but later than the log only shows itself when it's set. We then find the delays by when they started.
  */
 
-import { type ClockDistrusted, type ClockTrusted, Kind, type LogRecord, nextAtMsOf } from "../model/record.ts";
+import {
+  type ClockCorrected,
+  type ClockDistrusted,
+  type ClockTrusted,
+  Kind,
+  type LogRecord,
+  nextAtMsOf,
+} from "../model/record.ts";
+import { isFixedDelay } from "../plan/recurrence.ts";
+import { type ClockCorrection, correctedMs, withCorrection } from "../state/clock-corrections.ts";
 import { clockToleranceMs, type UntrustedClock } from "../state/clock-history.ts";
 import { isReboot } from "../state/definition-table.ts";
 import type { State } from "../state/state.ts";
 import { maxInstantMs } from "../time/instant.ts";
 import type { Applied, Outcome } from "./applied.ts";
 
+/** Timer indexes, and the IDs of retrying runs. */
+interface Deadlines {
+  readonly timers: Iterable<number>;
+  readonly runs: ReadonlySet<number>;
+}
+
 /** Applies either record. Both are idempotent, because `shiftMs` is a running total. */
 export function applyClock(state: State, atMs: number, record: ClockDistrusted | ClockTrusted, applied: Applied): void {
   const [, shiftMs] = record;
   const { untrustedClock, timers } = state;
   if (untrustedClock !== undefined && shiftMs !== untrustedClock.shiftMs) {
-    shiftProvisional(state, atMs, untrustedClock, shiftMs - untrustedClock.shiftMs, applied);
+    shiftDeadlines(state, atMs, untrustedClock, shiftMs - untrustedClock.shiftMs, applied);
   }
   if (record[0] === Kind.CLOCK_DISTRUSTED) {
     const { 2: untilMs } = record;
@@ -33,6 +50,71 @@ export function applyClock(state: State, atMs: number, record: ClockDistrusted |
     applied.timerIndexes.push(timerIndex);
   }
   state.untrustedClock = undefined;
+  if (untrustedClock === undefined || state.format < 2) return;
+
+  // Runs that finished in the meantime are dated `untilMs`, and their retention starts now. The record number 0 matches no delay.
+  const { untilMs } = untrustedClock;
+  if (atMs > untilMs) state.clockCorrections = withCorrection(state.clockCorrections, [untilMs, untilMs, atMs, 0]);
+  else undoCorrections(state, atMs, untilMs - atMs, applied);
+}
+
+/** Moves the delays that were in progress when the clock was set, so that they keep their remaining time. */
+export function applyClockCorrected(state: State, atMs: number, record: ClockCorrected, applied: Applied): void {
+  const [, sinceMs, fromMs, toMs] = record;
+  shiftDeadlines(state, atMs, findDelays(state, sinceMs, fromMs, state.recordCount), toMs - fromMs, applied);
+  state.clockCorrections = withCorrection(state.clockCorrections, [sinceMs, fromMs, toMs, state.recordCount]);
+}
+
+/** The clock turned out to be `aheadMs` ahead, so takes that much back from the corrections that put it there. */
+function undoCorrections(state: State, atMs: number, aheadMs: number, applied: Applied): void {
+  let remainingMs = aheadMs;
+  for (const [sinceMs, fromMs, toMs, record] of state.clockCorrections.toReversed()) {
+    if (remainingMs === 0 || toMs <= atMs) return;
+
+    const stepMs = toMs - fromMs;
+    const undoneMs = Math.min(stepMs, remainingMs);
+    shiftDeadlines(state, atMs, findDelays(state, sinceMs + stepMs, toMs, record), -undoneMs, applied);
+    remainingMs -= undoneMs;
+
+    const rest: ClockCorrection[] = undoneMs < stepMs ? [[sinceMs, fromMs, toMs - undoneMs, record]] : [];
+    state.clockCorrections = [...state.clockCorrections.slice(0, -1), ...rest];
+  }
+}
+
+/** Finds the delays that were in progress at `atMs`, and that started at or after `sinceMs` and before the record numbered `record`. */
+function findDelays(state: State, sinceMs: number, atMs: number, record: number): Deadlines {
+  const isInProgress = (startMs: number, dueMs: number): boolean =>
+    startMs >= sinceMs && startMs <= atMs && dueMs > atMs;
+
+  const { rank, nextAtMs } = state.timers;
+  const timers: number[] = [];
+  for (const [timerIndex, startMs] of delayedTimers(state)) {
+    if (rank.get(timerIndex) < record && isInProgress(startMs, nextAtMs.get(timerIndex))) timers.push(timerIndex);
+  }
+
+  const runs = new Set<number>();
+  for (const run of state.runs.values()) {
+    if (run.state !== "retrying" || run.token >= record) continue;
+    const startMs = Math.max(run.dueAtMs, run.startedAtMs, run.failures?.latest().endedAtMs ?? 0);
+    if (isInProgress(correctedMs(state.clockCorrections, startMs), run.retryAtMs)) runs.add(run.id);
+  }
+
+  return { timers, runs };
+}
+
+/** Yields the timers whose due time is the end of a delay rather than a date, with the time that the delay started. */
+export function* delayedTimers(state: State): Iterable<readonly [timerIndex: number, startMs: number]> {
+  const { timers } = state;
+  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+    const dueMs = timers.nextAtMs.get(timerIndex);
+    if (dueMs === 0 || !timers.has(timerIndex)) continue;
+
+    const definition = state.definitionOf(timerIndex);
+    const { schedule, startsMs } = definition;
+    if (schedule.kind === "after") yield [timerIndex, timers.anchorMs.get(timerIndex)];
+    else if (schedule.kind === "every" && isFixedDelay(definition) && dueMs !== startsMs)
+      yield [timerIndex, dueMs - schedule.everyMs];
+  }
 }
 
 /** Whether this is a cron timer that was scheduled by the distrusted clock. It can't run until we know the time of day. */
@@ -83,16 +165,10 @@ export function trackProvisional(
   else untrustedClock.timers.delete(timerIndex);
 }
 
-function shiftProvisional(
-  state: State,
-  atMs: number,
-  untrustedClock: UntrustedClock,
-  deltaMs: number,
-  applied: Applied,
-): void {
+function shiftDeadlines(state: State, atMs: number, deadlines: Deadlines, deltaMs: number, applied: Applied): void {
   const { timers } = state;
   const shifted = (ms: number): number => Math.min(maxInstantMs, Math.max(1, ms + deltaMs));
-  for (const timerIndex of untrustedClock.timers) {
+  for (const timerIndex of deadlines.timers) {
     const kind = timers.has(timerIndex) ? state.definitionOf(timerIndex).schedule.kind : undefined;
     const hasDueTime = timers.nextAtMs.get(timerIndex) !== 0;
     if (kind !== "every" && !(kind === "after" && hasDueTime)) continue;
@@ -109,7 +185,7 @@ function shiftProvisional(
     applied.timerIndexes.push(timerIndex);
   }
   for (const run of state.runs.values()) {
-    if (!untrustedClock.runs.has(run.id)) continue;
+    if (!deadlines.runs.has(run.id)) continue;
     state.changes.touch(run.timerIndex, run);
     run.retryAtMs = shifted(run.retryAtMs);
     applied.runs.push(run);

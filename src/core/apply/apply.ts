@@ -40,7 +40,7 @@ import type { State } from "../state/state.ts";
 import { appLeaseMs, isAppId } from "../state/worker-table.ts";
 import { type Accepted, type Applied, invalidId, type Outcome, type Rejection, rejected } from "./applied.ts";
 import { applyDeadlines, hasAlerts, updateAlerts } from "./apply-alerts.ts";
-import { applyClock, trackProvisional } from "./apply-clock.ts";
+import { applyClock, applyClockCorrected, trackProvisional } from "./apply-clock.ts";
 import { evictTimers, removeTimer } from "./apply-eviction.ts";
 import { applyNode } from "./apply-nodes.ts";
 import { applyQueue } from "./apply-queue.ts";
@@ -270,6 +270,9 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       state.clockHistory.recordStep(atMs - deltaMs, atMs);
       return accepted;
     }
+    case Kind.CLOCK_CORRECTED:
+      applyClockCorrected(state, atMs, record, applied);
+      return accepted;
     case Kind.CLOCK_DISTRUSTED:
     case Kind.CLOCK_TRUSTED:
       applyClock(state, atMs, record, applied);

@@ -31,7 +31,10 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   timers.liveRuns.add(timerIndex, -1);
   run.state = "finished";
   state.runs.remove(run);
-  timers.lastFinishedAtMs.set(timerIndex, atMs);
+  // A job's retention counts from this time, so it's dated like its history row.
+  const { untrustedClock } = state;
+  const isRedated = untrustedClock !== undefined && state.format >= 2 && state.isJob(timerIndex);
+  timers.lastFinishedAtMs.set(timerIndex, isRedated ? Math.max(atMs, untrustedClock.untilMs) : atMs);
   if (!run.isManual) timers.busyUntilMs.set(timerIndex, atMs);
   timers.lastTookUs.set(timerIndex, durationUs);
   // A job's run only has its own payload if it was superseded. In that case, `retry` should reopen the newer run instead.

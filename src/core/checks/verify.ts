@@ -5,6 +5,7 @@
 
 import type { Outcome } from "../apply/applied.ts";
 import { apply } from "../apply/apply.ts";
+import { delayedTimers } from "../apply/apply-clock.ts";
 import { type Entry, Kind, type KindName, kindName, type LogRecord, startsAttempt, tokenOf } from "../model/record.ts";
 import { attemptLimitOf, formatRunId, outcomeFrom, type Run } from "../model/run.ts";
 import type { State } from "../state/state.ts";
@@ -41,11 +42,16 @@ export class LogVerifier {
     if (this.state.appliedIndex === 0) this.state.appliedIndex = index - 1;
     let wasRunning = this.state.isRunning;
     const provisional = this.state.untrustedClock?.timers ?? [];
+    let corrections = this.state.clockCorrections;
     const { createdJobs = [] } = apply(this.state, index, term, entry, (record, outcome) => {
       if (record[0] === Kind.RUNTIME_STARTED && wasRunning) this.crashCount += 1;
       wasRunning = this.state.isRunning;
       if (record[0] === Kind.CLOCK_DISTRUSTED || record[0] === Kind.CLOCK_TRUSTED) {
         for (const timerIndex of provisional) this.timers.adopt(timerIndex);
+      }
+      if (corrections !== this.state.clockCorrections) {
+        corrections = this.state.clockCorrections;
+        for (const [timerIndex] of delayedTimers(this.state)) this.timers.adopt(timerIndex);
       }
       this.#verifyRecord(index, atMs, record, outcome);
     });

@@ -233,6 +233,7 @@ const format2Specs: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> } 
   ...format1Specs,
   RUNTIME_STARTED: [...format1Specs.RUNTIME_STARTED, "unsynced?: flag"],
   RATE_START_DELAYED: ["queueKey: text", "rateWindowMs: count", "claimedAtMs: time"],
+  CLOCK_CORRECTED: ["sinceMs: time", "fromMs: time", "toMs: time"],
   CALL_RECORDED: [
     "client: text",
     "sequence: count",

@@ -109,6 +109,7 @@ export const Kind = {
   NODE_LOST: 84,
   NODE_RECOVERED: 85,
   NODE_REMOVED: 86,
+  CLOCK_CORRECTED: 90,
 } as const;
 
 /** The user-facing name of a record kind. */
@@ -178,6 +179,13 @@ export type ClockStepped = readonly [kind: typeof Kind.CLOCK_STEPPED, deltaMs: n
 export type ClockDistrusted = readonly [kind: typeof Kind.CLOCK_DISTRUSTED, shiftMs: number, untilMs: number];
 /** The clock is trusted again, and provisional deadlines are final. */
 export type ClockTrusted = readonly [kind: typeof Kind.CLOCK_TRUSTED, shiftMs: number];
+/** A trusted clock was set forward from `fromMs` to `toMs`. Delays that started between `sinceMs` and `fromMs` move with it. */
+export type ClockCorrected = readonly [
+  kind: typeof Kind.CLOCK_CORRECTED,
+  sinceMs: number,
+  fromMs: number,
+  toMs: number,
+];
 /** Later entries and snapshots may use this format. The layout of this record must never change. See `format.ts`. */
 export type FormatRaised = readonly [kind: typeof Kind.FORMAT_RAISED, format: number];
 /**
@@ -546,6 +554,7 @@ export type LogRecord =
   | ClockStepped
   | ClockDistrusted
   | ClockTrusted
+  | ClockCorrected
   | FormatRaised
   | AllPaused
   | AllResumed

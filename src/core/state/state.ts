@@ -9,6 +9,7 @@ import { charsOf } from "../model/run-details.ts";
 import { maxQueueLimit } from "../policy/queue.ts";
 import { Alerts } from "./alerts.ts";
 import { Changes } from "./changes.ts";
+import type { ClockCorrection } from "./clock-corrections.ts";
 import { ClockHistory, type UntrustedClock } from "./clock-history.ts";
 import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
@@ -49,6 +50,8 @@ export class State {
   readonly queueStarts = new QueueStarts();
   readonly clockHistory = new ClockHistory();
   untrustedClock: UntrustedClock | undefined;
+  /** Oldest first. */
+  clockCorrections: readonly ClockCorrection[] = [];
   readonly restarts = new Restarts();
   readonly pauses = new Pauses();
   readonly queues = new QueueTable();

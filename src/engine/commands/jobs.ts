@@ -209,6 +209,8 @@ export class Jobs {
     for (const job of reused) this.#restoreTried.add(job);
 
     const restore = async (job: Registration): Promise<void> => {
+      // Until the log has a clock step, the job's history may look expired.
+      await this.#engine.clockMonitor.shiftProvisional();
       const isRestored = await this.#engine.finishedTimers.restore(job.id);
       if (isRestored === false && this.#hasOwnAge(job)) this.#replacingExpired.add(job);
     };

@@ -402,6 +402,7 @@ type WithoutEvent =
       | "FORMAT_RAISED"
       | "CLOCK_DISTRUSTED"
       | "CLOCK_TRUSTED"
+      | "CLOCK_CORRECTED"
       | "TIMER_CLOCK_CORRECTED"
       | "TIMERS_EVICTED"
       | "TIMER_RESTORED"

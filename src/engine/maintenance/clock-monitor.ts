@@ -13,9 +13,11 @@
  * - An operator runs `kron runtime trust-clock`.
  *
  * After the last two, timers that were scheduled in the future are moved back (see `clock-correction.ts`).
+ *
+ * If a trusted clock is set forward, we assume that it has been behind since the machine booted, and move the delays that started since.
  */
 
-import { Kind, type LogRecord } from "../../core/model/record.ts";
+import { type ClockCorrected, Kind, type LogRecord } from "../../core/model/record.ts";
 import {
   clockToleranceMs,
   distrustedUntilMs,
@@ -29,9 +31,7 @@ import type { LogWriter, Receipt } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import { rewindRecords } from "./clock-correction.ts";
-
-/** Anything smaller is ordinary clock drift correction. */
-const minStepMs = 1_000;
+import { type ClockStep, StepDetector } from "./step-detector.ts";
 
 /** One per engine, across all of its terms as leader. */
 export class ClockMonitor {
@@ -40,8 +40,13 @@ export class ClockMonitor {
   readonly #recurrences: Recurrences;
   readonly #logger: Logger;
   readonly #createdAtMs: number;
-  /** Wall time minus monotonic time, as last read. */
-  #offsetMs: number;
+  readonly #steps: StepDetector;
+  /** Corrections that the log doesn't have yet, oldest first. */
+  #corrections: ClockCorrected[] = [];
+  #lastCorrection: ClockCorrected | undefined;
+  #pendingCorrection: Promise<void> | undefined;
+  /** Whether our clock agreed with another leader's when `#steps` was last read. */
+  #hasAgreedWithLeader = false;
   /** Steps that `check` hasn't recorded yet. */
   #pendingStepMs = 0;
   /** Whether the clock has been compared with the log yet. */
@@ -64,11 +69,15 @@ export class ClockMonitor {
     this.#recurrences = recurrences;
     this.#logger = logger;
     this.#createdAtMs = clock.nowMs();
-    this.#offsetMs = this.#createdAtMs - clock.monotonicMs();
+    this.#steps = new StepDetector(clock);
   }
 
   /** Whether the log reflects the current clock. Until it does, provisional deadlines may look overdue, so nothing may start. */
   get isInSync(): boolean {
+    return this.#corrections.length === 0 && this.#isTrustLogged;
+  }
+
+  get #isTrustLogged(): boolean {
     const { untrustedClock } = this.#logWriter.state;
     return (
       untrustedClock?.untilMs === this.#untilMs &&
@@ -78,7 +87,7 @@ export class ClockMonitor {
 
   /** The monotonic time at which `check` next needs to be called. */
   get nextDeadlineMs(): number {
-    return Math.min(this.#rewindAtMonotonicMs, (this.#untilMs ?? Number.POSITIVE_INFINITY) - this.#offsetMs);
+    return Math.min(this.#rewindAtMonotonicMs, (this.#untilMs ?? Number.POSITIVE_INFINITY) - this.#steps.offsetMs);
   }
 
   /** Call when the engine becomes the leader, before the scheduler has looked at any timer. */
@@ -100,11 +109,12 @@ export class ClockMonitor {
     const logWriter = this.#logWriter;
     // `leadingRecord` is only written along with an entry, so propose one if none is on its way.
     const needsEntry =
-      !this.isInSync && !this.#isWriteQueued && logWriter.isWritable && logWriter.pending.entries === 0;
+      !this.#isTrustLogged && !this.#isWriteQueued && logWriter.isWritable && logWriter.pending.entries === 0;
     if (stepMs !== 0 || needsEntry) {
       this.#isWriteQueued = true;
       logWriter.propose([Kind.CLOCK_STEPPED, stepMs]);
     }
+    void this.#writeCorrection();
     if (stepMs === 0) return false;
     const nowMs = this.#clock.nowMs();
     scheduler.timeline.onClockStep(nowMs - stepMs, nowMs);
@@ -115,19 +125,19 @@ export class ClockMonitor {
   leadingRecord(): LogRecord | undefined {
     this.#isWriteQueued = false;
     this.#refresh();
-    if (this.isInSync) return undefined;
+    if (this.#isTrustLogged) return undefined;
     if (this.#untilMs === undefined) return [Kind.CLOCK_TRUSTED, this.#shiftMs];
     return [Kind.CLOCK_DISTRUSTED, this.#shiftMs, this.#untilMs];
   }
 
   /**
-   * If provisional deadlines haven't followed the clock's latest step yet, writes an entry that moves them, and resolves once it has been
+   * If relative deadlines haven't followed the clock's latest step yet, writes an entry that moves them, and resolves once it has been
    * applied or rejected. Otherwise, returns undefined.
    */
   shiftProvisional(): Promise<void> | undefined {
     const { untrustedClock } = this.#logWriter.state;
-    if (untrustedClock === undefined) return undefined;
-    this.#refresh();
+    if (untrustedClock !== undefined || this.#hasAssessed) this.#refresh();
+    if (untrustedClock === undefined) return this.#writeCorrection();
     if (untrustedClock.shiftMs === this.#shiftMs) return this.#pendingShift;
     this.#pendingShift ??= new Promise((resolve) => {
       this.#logWriter.propose([Kind.CLOCK_STEPPED, 0], () => {
@@ -141,7 +151,12 @@ export class ClockMonitor {
   /** Call after each entry that another leader wrote. */
   onAppliedAsFollower(): void {
     const { untrustedClock, atMs } = this.#logWriter.state;
-    this.#hasClockEvidence ||= untrustedClock === undefined && Math.abs(this.#clock.nowMs() - atMs) <= clockToleranceMs;
+    if (untrustedClock !== undefined || Math.abs(this.#clock.nowMs() - atMs) > clockToleranceMs) return;
+
+    this.#readStep();
+    this.#hasClockEvidence = true;
+    this.#hasAgreedWithLeader = true;
+    if (this.#undoneCorrectionMs() > 0) this.#lastCorrection = undefined;
   }
 
   /** Call after each entry while leading. */
@@ -178,22 +193,39 @@ export class ClockMonitor {
   /** Compares the clock with the log. We can't tell how long ago the last entry was written, so we assume that no time has passed since. */
   #assess(): void {
     const { state } = this.#logWriter;
-    // The previous leader recorded its own steps.
-    this.#readStepMs();
+    const { correctionMs } = this.#readStep();
     this.#pendingStepMs = 0;
     this.#hasAssessed = true;
     const nowMs = this.#clock.nowMs();
     this.#shiftMs = state.untrustedClock === undefined ? 0 : state.untrustedClock.shiftMs + nowMs - state.atMs;
     this.#setUntil(distrustedUntilMs(state, nowMs));
+
+    // The previous leader recorded its own steps. But if our clocks were behind together, ours may have been set first.
+    const unloggedMs = (this.#hasAgreedWithLeader ? correctionMs : 0) + this.#undoneCorrectionMs();
+    const isLogBehind = state.untrustedClock === undefined && state.atMs <= nowMs - unloggedMs + clockToleranceMs;
+    this.#hasAgreedWithLeader = false;
+    this.#corrections = [];
+    if (isLogBehind && unloggedMs > clockToleranceMs) this.#addCorrection(unloggedMs);
+  }
+
+  /** Returns the size of our last correction if the log doesn't have it, as when a leader whose clock was still behind took it back. */
+  #undoneCorrectionMs(): number {
+    if (this.#lastCorrection === undefined) return 0;
+
+    const [, , fromMs, toMs] = this.#lastCorrection;
+    return this.#logWriter.state.clockCorrections.some(([, , loggedToMs]) => loggedToMs === toMs) ? 0 : toMs - fromMs;
   }
 
   #observe(): void {
-    const stepMs = this.#readStepMs();
+    const { stepMs, correctionMs } = this.#readStep();
     this.#pendingStepMs += stepMs;
     if (this.#untilMs !== undefined) {
       this.#shiftMs += stepMs;
       if (this.#clock.nowMs() >= this.#untilMs) this.#setUntil(undefined);
-    } else if (stepMs < -clockToleranceMs) this.#setUntil(this.#clock.nowMs() - stepMs);
+    } else if (stepMs < -clockToleranceMs) {
+      this.#corrections = [];
+      this.#setUntil(this.#clock.nowMs() - stepMs);
+    } else if (correctionMs > 0) this.#addCorrection(correctionMs);
   }
 
   #setUntil(untilMs: number | undefined): void {
@@ -216,12 +248,34 @@ export class ClockMonitor {
     return true;
   }
 
-  /** Returns how far the wall clock has stepped against the monotonic clock since the last call. */
-  #readStepMs(): number {
-    const offsetMs = this.#clock.nowMs() - this.#clock.monotonicMs();
-    const stepMs = Math.round(offsetMs - this.#offsetMs);
-    this.#offsetMs = offsetMs;
-    this.#hasClockEvidence ||= Math.abs(stepMs) > clockToleranceMs;
-    return Math.abs(stepMs) < minStepMs ? 0 : stepMs;
+  #readStep(): ClockStep {
+    const step = this.#steps.read();
+    this.#hasClockEvidence ||= Math.abs(step.stepMs) > clockToleranceMs;
+    if (step.stepMs < -clockToleranceMs) this.#lastCorrection = undefined;
+    return step;
+  }
+
+  #addCorrection(correctionMs: number): void {
+    const uptimeMs = this.#clock.uptimeMs?.() ?? 0;
+    const toMs = this.#clock.nowMs();
+    const fromMs = Math.max(0, toMs - correctionMs);
+    const bootedAtMs = Math.max(0, Math.floor(fromMs - uptimeMs));
+    this.#lastCorrection = [Kind.CLOCK_CORRECTED, bootedAtMs, fromMs, toMs];
+    this.#corrections.push(this.#lastCorrection);
+  }
+
+  /** Proposes the oldest correction, unless it's in flight. Resolves once it has been applied or rejected. */
+  #writeCorrection(): Promise<void> | undefined {
+    const record = this.#corrections[0];
+    if (record === undefined || !this.#logWriter.isWritable) return undefined;
+
+    this.#pendingCorrection ??= new Promise((resolve) => {
+      this.#logWriter.propose(record, (outcome) => {
+        if (outcome !== undefined && this.#corrections[0] === record) this.#corrections.shift();
+        this.#pendingCorrection = undefined;
+        resolve();
+      });
+    });
+    return this.#pendingCorrection;
   }
 }

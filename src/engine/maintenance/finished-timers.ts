@@ -9,6 +9,7 @@ import type { HistorySource } from "../../core/model/history.ts";
 import { finishedStateOf, outcomeCode } from "../../core/model/outcome.ts";
 import { Kind, payloadBytesOf } from "../../core/model/record.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
+import { correctedMs } from "../../core/state/clock-corrections.ts";
 import type { State } from "../../core/state/state.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -173,14 +174,22 @@ export class FinishedTimers {
 
   /** Returns the earliest time at which a finished job may be past its own `history.age`, or Infinity if `expire` must leave it alone. */
   #ownExpiryOf(timerIndex: number): number {
-    const { timers, evictable } = this.#state;
+    const { evictable } = this.#state;
     const ageMs = evictable.has(timerIndex) ? this.#state.definitionOf(timerIndex).history?.ageMs : undefined;
     if (ageMs === undefined || !this.#state.isJob(timerIndex) || this.#isDeclaredJob(timerIndex)) {
       return Number.POSITIVE_INFINITY;
     }
     if (!this.#hasFinishTime(timerIndex) && this.#mustRetain(timerIndex)) return Number.POSITIVE_INFINITY;
 
-    return Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex)) + ageMs + 1;
+    return this.#finishedAtMs(timerIndex) + ageMs + 1;
+  }
+
+  #finishedAtMs(timerIndex: number): number {
+    const { timers, clockCorrections } = this.#state;
+    return correctedMs(
+      clockCorrections,
+      Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex)),
+    );
   }
 
   /** Whether `lastFinishedAtMs` is when the job finished. It isn't for one that was cancelled or missed before it started. */
@@ -205,7 +214,7 @@ export class FinishedTimers {
       // `expire` handles these.
       if (this.#ownExpiryOf(timerIndex) !== Number.POSITIVE_INFINITY) continue;
       // This is too early for a job that never ran, which is harmless: it can be restored for as long as the history has its row.
-      const finishedAtMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));
+      const finishedAtMs = this.#finishedAtMs(timerIndex);
       if (finishedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
       if (!isOneShot(definition) || this.#isDeclaredJob(timerIndex) || this.#isPinned(timerIndex)) continue;
       if (this.#mustRetain(timerIndex) && timers.lastRow.get(timerIndex) > prunedThroughRow) continue;

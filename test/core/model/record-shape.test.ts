@@ -75,6 +75,7 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.NODE_LOST, "n1"],
   [Kind.NODE_RECOVERED, "n1"],
   [Kind.NODE_REMOVED, "n1"],
+  [Kind.CLOCK_CORRECTED, 1, 2, 3],
 ];
 
 function assertRejects(

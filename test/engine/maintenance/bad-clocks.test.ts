@@ -45,7 +45,7 @@ class Machine {
   }
 
   syncClock(): void {
-    this.rig.clock.set(this.trueMs);
+    this.rig.clock.stepWallClock(this.trueMs - this.rig.clock.nowMs());
   }
 
   /** Timers whose ID starts with `failing` always throw. */
@@ -155,6 +155,77 @@ test("delays that start while the clock is behind keep their duration", async ()
     if (!isFirstBoot) assert.is(rig.history("soon")[0]?.finishedAtMs, startMs, "it doesn't expire early");
     assertLogVerifies(rig.store.entries());
   }
+});
+
+/** Boots with a clock that's a day behind but later than the log, and starts each kind of delay. */
+async function bootWithSavedClock(): Promise<{ machine: Machine; dueTimes: () => number[] }> {
+  const machine = new Machine();
+  const { rig } = machine;
+  await machine.add("earlier", { after: "30d" });
+  await machine.reboot(dayMs + hourMs, startMs + hourMs);
+  await machine.add("at", { at: startMs + 9 * dayMs });
+  await machine.add("after", { after: "30m" });
+  await machine.add("delay", { every: "1h" });
+  await machine.add("failing", { after: 0 });
+  await rig.clock.advance("5m");
+
+  const dueTimes = () => [
+    ...["earlier", "at", "after", "delay"].map((id) => Number(rig.view(id).nextRunAtMs)),
+    ...Array.from(rig.engine.data.runs.values(), ({ retryAtMs }) => retryAtMs),
+  ];
+  return { machine, dueTimes };
+}
+
+test("setting a trusted clock forward moves only the delays that started since the boot", async () => {
+  for (const isDiskFull of [false, true]) {
+    const { machine, dueTimes } = await bootWithSavedClock();
+    const { rig } = machine;
+    const before = dueTimes();
+
+    rig.log.isFull = isDiskFull;
+    rig.clock.stepWallClock("3h");
+    await rig.clock.advance("2m");
+    machine.syncClock();
+    rig.clock.suspend("5m");
+    await rig.clock.advance("2m");
+    rig.log.isFull = false;
+    await rig.clock.advance("2m");
+
+    assert.equal(
+      dueTimes().map((ms, n) => ms - Number(before[n])),
+      [0, 0, dayMs, dayMs, dayMs],
+    );
+    assert.is(machine.runs.length, 1);
+    assertLogVerifies(rig.store.entries());
+  }
+});
+
+test("steps that cancel out leave delays as they were", async () => {
+  for (const steps of [
+    ["365d", "-365d"],
+    ["1d", "2d", "-3d"],
+    ["3d", "-1d", "-2d"],
+    ["-20s", "20s", "-20s", "20s"],
+  ]) {
+    const { machine, dueTimes } = await bootWithSavedClock();
+    const { rig } = machine;
+    const before = dueTimes();
+
+    for (const step of steps) {
+      rig.clock.stepWallClock(step);
+      await rig.clock.advance("31s");
+    }
+
+    assert.equal(dueTimes(), before, steps.join());
+    assertLogVerifies(rig.store.entries());
+  }
+});
+
+test("a delayed job can be promoted just after a trusted clock is set", async () => {
+  const { machine } = await bootWithSavedClock();
+  machine.syncClock();
+  await Promise.all([machine.rig.commands.promote("after"), machine.rig.clock.advance("5m")]);
+  assert.is(machine.timesOf("after").length, 1);
 });
 
 test("a job scheduled just after the correction isn't moved by it", async () => {

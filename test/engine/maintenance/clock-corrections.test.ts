@@ -46,8 +46,8 @@ for (const [name, options] of Object.entries(minutely)) {
 test("a job waits until a forward clock step has lasted a minute, unless it was created after the step", async () => {
   const rig = new EngineRig();
   const [long, short] = [new Work(rig, 0), new Work(rig, 0)];
-  await rig.add("long", { after: "364d" }, long.run);
-  await rig.add("short", { after: "20h" }, short.run);
+  await rig.add("long", { at: rig.clock.nowMs() + 364 * 86_400_000 }, long.run);
+  await rig.add("short", { at: rig.clock.nowMs() + 20 * 3_600_000 }, short.run);
   for (const step of ["1d", "365d"]) {
     rig.clock.stepWallClock(step);
     await rig.clock.advance("5s");

@@ -271,6 +271,7 @@ const entries: Entry[] = [
   [5_003, [Kind.RUNTIME_STARTED, "everysec", 0, "", 1], [Kind.RATE_START_DELAYED, "send-mail", 60_000, 2_021]],
   // This job's due time may have been used, so its key comes from its record.
   [5_004, [Kind.TIMER_CREATED, "job", oneShot, 4_200, 4_200, null]],
+  [8_000, [Kind.CLOCK_CORRECTED, 0, 6_000, 8_000]],
 ];
 
 async function write(): Promise<SimDisk> {
