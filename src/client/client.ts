@@ -65,6 +65,7 @@ import {
   schemaOfJob,
 } from "../core/options/job-options.ts";
 import {
+  optionError,
   parseBoolean,
   parseNonEmptyString,
   parseTriggerOptions,
@@ -221,6 +222,10 @@ export class Client implements Disposable {
 
     const { options: named, schema } = extractSchema(options);
     const body = toPlainOptions(named);
+    // The request has fields besides the options, so the server can't catch these.
+    const stray = ["id", "ifAbsent", "requestId"].find((name) => body[name] !== undefined);
+    if (stray !== undefined)
+      throw optionError(stray, `Unknown option "${stray}"`, "Call schedule(id, options, { ifAbsent })");
 
     const input = withActiveTrace({ ...body, id: validateId(id), ifAbsent });
     const response = await this.#call("timer.define", input, { validation: validatePayloads([body], [schema]) });
