@@ -161,7 +161,8 @@ function isDefinition(task: unknown): task is { readonly name: unknown; readonly
   return typeof task === "object" && task !== null && "name" in task && "schema" in task;
 }
 
-function nameOf(task: unknown): unknown {
+/** Returns a task definition's name, or any other value unchanged. */
+export function nameOf(task: unknown): unknown {
   return isDefinition(task) ? task.name : task;
 }
 
