@@ -1,6 +1,7 @@
 /** The objects behind `kron.jobs` and `kron.timers`, and the same properties of a `Client`, a tenant, and a task. */
 
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
+import { nameOf } from "../../core/options/job-options.ts";
 import {
   optionError,
   parseNonEmptyString,
@@ -10,6 +11,7 @@ import {
 import type { InstantInput } from "../../core/options/options.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import { withCallerStacks } from "../../system/caller-stack.ts";
+import type { TaskDefinition } from "./define-task.ts";
 import type { JobList, JobState, JobView } from "./job-views.ts";
 import { bulkActions, defaultJobsPerPage, filterFields, type InputOf, type OutputOf } from "./operations.ts";
 import { formatTimeParam, parseInput } from "./params.ts";
@@ -20,7 +22,8 @@ export interface JobFilter {
   readonly ids?: readonly string[] | undefined;
   /** Matches IDs that start with this prefix. */
   readonly prefix?: string | undefined;
-  readonly task?: string | undefined;
+  /** A task's name or definition. */
+  readonly task?: string | TaskDefinition | undefined;
   readonly queue?: string | undefined;
   /** Matches any of these states. `failed` is another name for `dead`. */
   readonly state?: JobState | "failed" | readonly (JobState | "failed")[] | undefined;
@@ -258,6 +261,7 @@ function parseFilter(filter: unknown, ...otherNames: readonly string[]): RawOpti
   const { state, text, since, until } = fields as JobFilter;
   return {
     ...fields,
+    task: nameOf(fields.task),
     state: typeof state === "string" ? [state] : state,
     text: typeof text === "string" ? [text] : text,
     since: formatTimeParam(since, "since"),
