@@ -272,11 +272,11 @@ function Actions({ job, payload, onResult }: ActionProps & { readonly payload: u
 function CopyDialog({ job: { id, task }, onResult, close }: ActionProps & DialogProps): VNode {
   const [copyId] = useState(() => `${task?.slice(0, 100)}:copy:${newRequestId()}`);
   const copy = async (): Promise<void> => {
-    const { timerId } = await callApi("job.copy", { id, copyId });
+    const created = await callApi("job.copy", { id, copyId });
     close();
     onResult(
       <>
-        Enqueued <a href={jobHref(timerId)}>a copy</a>.
+        Enqueued <a href={jobHref(created.id)}>a copy</a>.
       </>,
     );
   };

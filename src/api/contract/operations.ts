@@ -714,7 +714,7 @@ export const operations = {
     summary:
       "Enqueue a new job with another job's task, payload and options. It's due now, and has its own idempotency key",
     input: changeInput({ id, copyId: string("The new job's ID. If it already exists, nothing changes") }),
-    output: typed<ScheduleResult>("`{ timerId, action }`"),
+    output: typed<{ readonly id: string; readonly action: ScheduleResult["action"] }>("`{ id, action }`"),
   },
   "all.pause": {
     ...change,

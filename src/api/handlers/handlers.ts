@@ -223,7 +223,7 @@ function toEnqueued(results: readonly ScheduleResult[]): OutputOf<"job.enqueue">
   return results.map(({ timerId, action }) => ({ id: timerId, action }));
 }
 
-async function copyJob(context: QueryContext, { id, copyId }: InputOf<"job.copy">): Promise<ScheduleResult> {
+async function copyJob(context: QueryContext, { id, copyId }: InputOf<"job.copy">): Promise<OutputOf<"job.copy">> {
   const { definition, timer } = (await getTimer(context, { id })) as TimerRow;
   const { target } = definition;
   if (target.kind !== "task" || !isOneShot(definition)) {
@@ -234,7 +234,7 @@ async function copyJob(context: QueryContext, { id, copyId }: InputOf<"job.copy"
   const options = Object.entries(timer.options).filter(([name]) => name in jobOptions && !(name in scheduleOptions));
   const job = { ...Object.fromEntries(options), id: copyId, task: target.task, payload: timer.payload };
   const input = { jobs: [job], tenant: timer.tenant ?? undefined };
-  const toResult = ([result]: readonly ScheduleResult[]) => result as ScheduleResult;
+  const toResult = (results: readonly ScheduleResult[]) => toEnqueued(results)[0] as OutputOf<"job.copy">;
   return toResult(await enqueueJobs(context.engine, input, context.call?.map(toResult)));
 }
 

@@ -14,7 +14,7 @@ export function findTimer(state: State, id: string): number {
   if (state.tombstones.get(id) !== undefined) {
     throw new KronError(
       "KRON_TIMER_NOT_FOUND",
-      `Timer ${quote(id)} has finished, and its history is no longer available`,
+      `Job ${quote(id)} has finished, and its history is no longer available`,
       {
         hint: "The ID can be reused once the history file that holds it is pruned (see the history option)",
       },
@@ -23,8 +23,8 @@ export function findTimer(state: State, id: string): number {
   const ids = state.timers.size <= maxTimersForSuggestions ? [...idsOf(state, tenantOf(id))] : [];
   // Crontab timers have IDs like `cron:backup.sh`, but people type `backup.sh`.
   const prefixed = ids.find((known) => known.endsWith(`:${id}`));
-  throw new KronError("KRON_TIMER_NOT_FOUND", `Timer ${quote(id)} not found`, {
-    hint: didYouMean(prefixed ?? id, ids, quote) ?? "Run `kron timer list` to see all timer IDs",
+  throw new KronError("KRON_TIMER_NOT_FOUND", `Job or timer ${quote(id)} not found`, {
+    hint: didYouMean(prefixed ?? id, ids, quote) ?? "Run `kron job list` or `kron timer list` to see their IDs",
   });
 }
 
