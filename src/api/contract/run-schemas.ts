@@ -1,7 +1,7 @@
 /** HTTP request and response schemas for runs and workers. Field names match Kron for Python wherever it has an equivalent. */
 
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
-import { runOutcomes } from "../../core/model/outcome.ts";
+import { finishedStates, runOutcomes } from "../../core/model/outcome.ts";
 import { maxQueues } from "../../core/policy/queue.ts";
 import { maxDurationMs } from "../../core/time/duration.ts";
 import { runStates, searchStates } from "../../core/views/views.ts";
@@ -220,7 +220,7 @@ export const runRouteSchemas = {
         ),
       ),
     }),
-    response: nullable(occurrence),
+    response: nullable(object({ state: oneOf(finishedStates), ...occurrence.fields })),
   },
   "worker.register": {
     id: "registerWorker",

@@ -3,6 +3,7 @@
  * same operations as the socket API. An operation needs its own handler here only if its HTTP format differs.
  */
 
+import { toRunResult } from "../../api/contract/finished.ts";
 import { toCamelCase } from "../../api/contract/json-codec.ts";
 import type { ListName } from "../../api/contract/operations.ts";
 import { type InputOf, type OutputOf, operations } from "../../api/contract/operations.ts";
@@ -135,7 +136,8 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       const cancel = clock.wakeAfter(waitMs, () => timeout.abort());
       const { signal, unlink } = linkSignals([caller.signal, timeout.signal]);
       try {
-        return await api.call("run.wait", { id: qualifyId(tenant, id), runId }, signal);
+        const entry = await api.call("run.wait", { id: qualifyId(tenant, id), runId }, signal);
+        return { ...entry, state: toRunResult(entry).state };
       } catch (error) {
         if (signal.aborted) return null;
         throw error;
