@@ -48,8 +48,8 @@ export interface TestKron extends Kron {
    * Resolves once the jobs that are due have run, including any that they enqueue. It doesn't reject if a job fails, and doesn't wait for
    * jobs that are paused, rate limited, or without a handler.
    *
-   * With `delayed: true`, it also advances the clock through delays, retries, and snoozes. Timers that come due on the way run
-   * too. Rejects with `KRON_CONFLICT` if jobs are still delayed after 1,000 steps, as when a job always enqueues another.
+   * With `delayed: true`, it also advances the clock through delays, retries, snoozes, and rate limits. Timers that come due on the way
+   * run too. Rejects with `KRON_CONFLICT` if jobs are still delayed after 1,000 steps, as when a job always enqueues another.
    */
   drain(options?: { readonly delayed?: boolean | undefined }): Promise<void>;
 }
@@ -168,16 +168,23 @@ async function longestDelayMs(kron: Kron, nowMs: number): Promise<number> {
   let cursor: string | undefined;
   do {
     const page = await execute("job.list", {
-      state: ["scheduled", "retrying"],
+      state: ["scheduled", "retrying", "waiting"],
       allTenants: true,
       limit: 1_000,
       cursor,
     });
-    for (const { dueAtMs = 0 } of page.items) untilMs = Math.max(untilMs, dueAtMs);
+    for (const { dueAtMs = 0, delayedBy } of page.items)
+      untilMs = Math.max(untilMs, dueAtMs, nowMs + rateWindowMs(delayedBy));
     cursor = page.cursor;
   } while (cursor !== undefined);
 
   return untilMs - nowMs;
+}
+
+/** Returns the window of a rate limit that's the only thing blocking a job, or else 0. */
+function rateWindowMs(delayedBy = ""): number {
+  const [, window = 0] = /^rate \d+\/(\w+)$/.exec(delayedBy) ?? [];
+  return parseDuration(window, "rate");
 }
 
 /**

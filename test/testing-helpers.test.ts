@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { z } from "zod";
-import { Kron, type RunContext, SnoozeError } from "../src/index.ts";
+import { defineTask, Kron, type RunContext, SnoozeError } from "../src/index.ts";
 import { createTestKron, runTask } from "../src/testing.ts";
 import { scratchDirectory } from "./bin/command-line.ts";
 import { suite } from "./support/suite.ts";
@@ -72,6 +72,16 @@ test("runTask gives a plain handler its own copy of the payload", async () => {
   const payload = [1];
   const length: number = await runTask(async (context: RunContext<number[]>) => context.payload.push(2), payload);
   assert.deepEqual([length, payload], [2, [1]]);
+});
+
+test("drain skips ahead through a rate limit", async () => {
+  const kron = await createTestKron();
+  const task = defineTask("limited");
+  await kron.task(task, { rate: "2/1m" }, () => undefined).enqueueMany([{}, {}, {}, {}, {}]);
+
+  await kron.drain({ delayed: true });
+  assert.equal(await kron.jobs.count({ task, state: "completed" }), 5);
+  await kron.shutdown();
 });
 
 test.run();
