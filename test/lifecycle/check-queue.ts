@@ -9,6 +9,7 @@ import { Ledger, tickMs } from "./ledger.ts";
 import { QueueModel } from "./queue-model.ts";
 import { choose } from "./sequence.ts";
 
+const countedStates = ["scheduled", "retrying", "waiting", "running", "dead"] as const;
 const retry = { maxAttempts: 1_000, maxInterruptions: 1_000, base: tickMs, maxDelay: tickMs };
 
 /** Throws if a job starts out of turn or above a limit, if a job that could start doesn't, or if `counts()` is wrong. */
@@ -127,14 +128,26 @@ class QueueChecker {
     this.#model.forgetTurns();
   }
 
+  /** Returns the queue's counts if its list of jobs agrees with them, and otherwise both, which no model matches. */
+  async #agreedCounts(): Promise<object> {
+    const { api } = this.#deployment;
+    const counts = await api.queue(task).counts();
+    const { items } = await api.jobs.list({ queue: task, state: countedStates, limit: 1_000 });
+
+    const counted = Object.fromEntries(countedStates.map((state) => [state, counts[state]]));
+    const listed = Object.fromEntries(
+      countedStates.map((state) => [state, items.filter((job) => job.state === state).length]),
+    );
+    return isDeepStrictEqual(counted, listed) ? counted : { counted, listed };
+  }
+
   /** Checks the starts that the last step caused, until no more are possible. */
   async #compare(): Promise<void> {
     const model = this.#model;
     const steppedAtMs = Date.now();
     let actual = {};
     const isSettled = async (): Promise<boolean> => {
-      const { scheduled, retrying, waiting, running, dead } = await this.#deployment.api.queue(task).counts();
-      actual = { scheduled, retrying, waiting, running, dead };
+      actual = await this.#agreedCounts();
       for (const id of this.#ledger.takeStarts()) {
         this.trace.push(`  → ${id}`);
         model.start(id);
