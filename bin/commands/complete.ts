@@ -261,7 +261,9 @@ function valueFor(command: Command, { flags, long, argChoices }: Option): ValueS
   const placeholder = /[<[]([^>\]]*)[>\]]/.exec(flags)?.[1] ?? "";
   // A plural placeholder, as in `--state <states>`, takes a comma-separated list.
   if (argChoices !== undefined) return { kind: "words", words: argChoices, isList: placeholder.endsWith("s") };
-  return { kind: valueKinds[`${command.name()} ${long}`] ?? valueKinds[long ?? ""] ?? valueKinds[placeholder] ?? "anything" };
+  return {
+    kind: valueKinds[`${command.name()} ${long}`] ?? valueKinds[long ?? ""] ?? valueKinds[placeholder] ?? "anything",
+  };
 }
 
 interface CompletionContext {
