@@ -26,7 +26,7 @@ const screens = [
   ["failures?", "The error is unresolved."],
   ["timer/digest?", "Failed, triggered manually: no route"],
   ["run/digest?", "after 1 attempt."],
-  ["search?q=route&", "1 job mentions route"],
+  ["search?q=route&", "1 run mentions route"],
 ] as const;
 
 async function expectText(page: Page, route: string, text: string): Promise<void> {

@@ -41,7 +41,7 @@ test.after(async () => await runtime?.kill());
 test("suggests other commands when there's no terminal", () => {
   const { exitCode, stderr } = kron(tui);
   is(exitCode, 2);
-  match(stderr, /needs a terminal[\s\S]*kron runtime status/);
+  match(stderr, /needs a terminal[\s\S]*kron status/);
 });
 
 terminalTest("shows the overview, timer list and timer details, then restores the terminal", async () => {

@@ -32,7 +32,10 @@ test("a global pause is visible on every transport, blocks workers, and can be l
   equal((await acme.resumeAll()).pause, pause);
   is(await codeOf(() => root.pauseAll({ reasons: "" } as object)), "KRON_OPTION_INVALID");
   await acme.enqueue("mail", null, { id: "job" });
-  is((await listAll(acme))[0]?.delayedBy, "everything is paused until 2090-01-01T00:00:00.000Z: move");
+  is(
+    (await listAll(acme))[0]?.delayedBy,
+    'everything is paused until 2090-01-01T00:00:00.000Z: move; no process handles task "mail"',
+  );
   const pauseNotice = /everything is paused until 2090-01-01 .*: move/;
   match((await kron("timer", "list")).stderr, pauseNotice);
   match((await kron("runtime", "status")).stdout, pauseNotice);
