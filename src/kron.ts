@@ -1022,9 +1022,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const input = parseTimerChange(name, parseId(id), options);
     const execute = (runtime: TimerCalls) => runtime.execute(name, input);
 
-    // With an outbox, a call that finds no timer is made again, so later ones have to wait for it.
-    const scope = { ...scopeOf(input), pipeline: this.#outbox === undefined ? timerPipeline : undefined };
-    return this.#lifecycle.admit(scope, () => this.#lifecycle.change(execute, { kind: "one", id: input.id }));
+    return this.#lifecycle.admit({ ...scopeOf(input), pipeline: timerPipeline }, () => {
+      // With an outbox, a call that finds no timer is made again, so later ones have to wait for it.
+      if (this.#outbox !== undefined) this.#lifecycle.closePipeline(input.id);
+      return this.#lifecycle.change(execute, { kind: "one", id: input.id });
+    });
   }
 
   #changeMany<Name extends HandlerName>(name: Name, input: InputOf<Name> & object) {

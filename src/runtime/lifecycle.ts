@@ -170,6 +170,11 @@ export class Lifecycle {
     return this.#admission.run(scope, change, ready);
   }
 
+  /** Makes later changes to this timer wait until the ones in flight have settled. */
+  closePipeline(id: string): void {
+    this.#admission.closePipeline([id]);
+  }
+
   /** Like `call`, for a change that `admit` has let through. If it was made before `start()`, throws `KRON_NOT_STARTED`. */
   changeStarted<Result>(request: (runtime: Runtime) => Promise<Result>): Promise<Result> {
     this.requireRuntime();
