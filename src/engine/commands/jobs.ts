@@ -117,11 +117,11 @@ export class Jobs {
   }
 
   /** Like `enqueue`, for a call that may be resent. A resend has the same IDs, so only the actions are retained. See `Sessions.run`. */
-  async enqueueOnce(jobs: readonly Registration[], areIdsNew: boolean, requestId: unknown): Promise<ScheduleResult[]> {
-    const packed = await this.#engine.sessions.run(requestId, ["enqueue", jobs[0]?.id], (call) =>
-      this.enqueue(jobs, areIdsNew, call.map(packActions)).then(packActions),
-    );
-    return jobs.map(({ id }, at) => ({ timerId: id, action: actions[packed[at] as number] ?? "unchanged" }));
+  enqueueOnce(jobs: readonly Registration[], areIdsNew: boolean, requestId: unknown): Promise<ScheduleResult[]> {
+    const enqueue = (call: Call) => this.enqueue(jobs, areIdsNew, call.map(packActions)).then(packActions);
+    return this.#engine.sessions
+      .run(requestId, ["enqueue", jobs[0]?.id], enqueue)
+      .then((packed) => unpackActions(jobs, packed));
   }
 
   /**
@@ -346,4 +346,8 @@ const actions: readonly ScheduleResult["action"][] = ["created", "updated", "unc
 
 function packActions(results: readonly ScheduleResult[]): number[] {
   return results.map(({ action }) => actions.indexOf(action));
+}
+
+function unpackActions(jobs: readonly Registration[], packed: readonly number[]): ScheduleResult[] {
+  return jobs.map(({ id }, at) => ({ timerId: id, action: actions[packed[at] as number] ?? "unchanged" }));
 }

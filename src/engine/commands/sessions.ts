@@ -13,7 +13,7 @@
  */
 
 import { type CallRecorded, Kind, type LogRecord } from "../../core/model/record.ts";
-import { parseRequestId } from "../../core/model/request-id.ts";
+import { type ParsedRequestId, parseRequestId } from "../../core/model/request-id.ts";
 import { formatRunId } from "../../core/model/run.ts";
 import { type CallId, CallStage, onlyCall, type RecordedCall } from "../../core/state/session-table.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
@@ -34,28 +34,35 @@ export class Sessions {
    * Calls `execute` synchronously, unless this is a resend of a call that has finished or is still executing, which gets the original's
    * result. That must be JSON data. See `parseRequestId` for `scope`. Rejects with `KRON_OUTCOME_UNKNOWN` if the result is no longer retained.
    */
-  async run<Result>(
+  run<Result>(
     requestId: unknown,
     scope: readonly unknown[],
     execute: (call: Call) => Result | Promise<Result>,
   ): Promise<Result> {
+    // Not async, because thousands of calls may be pending, and every garbage collection would copy their frames.
+    try {
+      return this.#run(parseRequestId(requestId, scope), execute);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  #run<Result>(id: ParsedRequestId, execute: (call: Call) => Result | Promise<Result>): Promise<Result> {
     const { sessions } = this.#engine.data;
-    const id = parseRequestId(requestId, scope);
     const key = `${id.sequence} ${id.client}`;
     const original = this.#executing.get(key);
     if (original !== undefined) return original as Promise<Result>;
 
     const recorded = sessions.get(id);
     if (recorded === undefined && sessions.mayHaveDropped(id, id.ageMs)) throw notRetainedError();
-    if (recorded !== undefined && stageOf(recorded) !== CallStage.STARTED) return replay(recorded) as Result;
+    if (recorded !== undefined && stageOf(recorded) !== CallStage.STARTED)
+      return Promise.resolve(replay(recorded) as Result);
 
     const result = new Execution(this.#engine, id, recorded && decode(recorded)).run(execute);
     this.#executing.set(key, result);
-    try {
-      return await result;
-    } finally {
-      this.#executing.delete(key);
-    }
+    const forget = (): void => void this.#executing.delete(key);
+    result.then(forget, forget);
+    return result;
   }
 
   /** Proves that this process still has the log, by writing to it. Rejects like any other change if it doesn't. */
