@@ -168,7 +168,7 @@ test("each schedule() with after runs once, and another task's ID is rejected", 
     () => client.schedule("page", options),
     () => client.schedule("page", options),
     () => send("PUT", "?request_id=a", options),
-    async () => assert.is(await send("PUT", "?request_id=a", options), "unchanged"),
+    async () => assert.is(await send("PUT", "?request_id=a", options), "updated"),
   ];
   const counts: number[] = [];
   for (const call of calls) {
