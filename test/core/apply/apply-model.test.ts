@@ -7,6 +7,7 @@ import { inspect } from "node:util";
 import * as assert from "uvu/assert";
 import type { Outcome } from "../../../src/core/apply/applied.ts";
 import { apply } from "../../../src/core/apply/apply.ts";
+import { delayedTimers } from "../../../src/core/apply/apply-clock.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { type Entry, Kind, type LogRecord, maxSkippedRecordNumber } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";
@@ -60,6 +61,8 @@ class Model {
     const before = { ...logPosition(state), digest: digest(state) };
     const dueTimes = this.#dueTimes();
     const provisional = new Set(state.untrustedClock?.timers);
+    // Delays move back when a correction is undone.
+    if (state.clockCorrections.length > 0) for (const [timerIndex] of delayedTimers(state)) provisional.add(timerIndex);
     let sequence = state.recordCount;
     this.log.push(entry);
     const applied = apply(state, state.appliedIndex + 1, 0, entry, (record, outcome) => {
@@ -248,8 +251,8 @@ test("well-formed hostile records are either rejected or harmless", () => {
 test("the random logs cover every common run record and rejection code", () => {
   const seen = new Map<string, number>();
   const draws = fc.sample(drawsArbitrary, { numRuns: roundsOf(400), seed: 11 });
-  for (const numbers of draws) {
-    const model = new Model({ maxEvictable: 1, maxTimers: 3 });
+  for (const [round, numbers] of draws.entries()) {
+    const model = new Model({ maxEvictable: 1, maxTimers: 2 + (round % 2) });
     model.prelude(new Draw(numbers[0] ?? []));
     for (const stepNumbers of numbers) model.step(new Draw(stepNumbers), false);
     const state = new State(model.limits);
