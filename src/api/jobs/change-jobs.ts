@@ -142,6 +142,8 @@ interface Match {
 class BulkChange {
   readonly #context: QueryContext;
   readonly #options: BulkChangeOptions;
+  /** The finished matches in memory, which wait their turn if the change starts runs. */
+  readonly #deferred: { readonly match: Match; readonly bytes: number; readonly row: number }[] = [];
   #batch: Match[] = [];
   #batchBytes = 0;
 
@@ -155,7 +157,10 @@ class BulkChange {
     await matcher.scanAll(
       (timerIndex, status) => this.#addTimer(timerIndex, status),
       (job) => this.#addEvicted(job),
+      { isOldestFirst: this.#startsRuns },
     );
+    // These finished after the evicted jobs did.
+    for (const { match, bytes } of this.#deferred.sort((a, b) => a.row - b.row)) await this.#add(match, bytes);
     await this.#flush();
 
     const names = input.ids === undefined ? [...progress.listed.keys()].sort() : [...new Set(input.ids)];
@@ -172,6 +177,12 @@ class BulkChange {
       skippedCount: matchedCount - changedCount,
       items,
     };
+  }
+
+  /** One batch's runs start before the next batch is written, so the oldest jobs have to come first. */
+  get #startsRuns(): boolean {
+    const { action, dryRun } = this.#options.input;
+    return (action === "retry" || action === "trigger") && dryRun !== true;
   }
 
   #isBeforeCutoff(timerIndex: number, status: TimerStatus): boolean {
@@ -194,7 +205,12 @@ class BulkChange {
       if (timerIndex < progress.nextTimerIndex) return undefined;
       progress.nextTimerIndex = timerIndex + 1;
     }
-    return this.#add({ id: data.timers.idOf(timerIndex) as string, state: status[0] }, data.historyBytesOf(timerIndex));
+
+    const match = { id: data.timers.idOf(timerIndex) as string, state: status[0] };
+    const bytes = data.historyBytesOf(timerIndex);
+    if (!this.#startsRuns || !isFinishedState(match.state)) return this.#add(match, bytes);
+    this.#deferred.push({ match, bytes, row: data.timers.lastRow.get(timerIndex) });
+    return undefined;
   }
 
   #addEvicted(evicted: EvictedJob): Promise<void> | undefined {
@@ -212,8 +228,7 @@ class BulkChange {
   }
 
   async #flush(): Promise<void> {
-    // The history is read newest first, but retried jobs should run in their original order.
-    const batch = this.#batch.sort((a, b) => (a.evicted?.row.seq ?? 0) - (b.evicted?.row.seq ?? 0));
+    const batch = this.#batch;
     this.#batch = [];
     this.#batchBytes = 0;
     if (batch.length === 0) return;

@@ -49,6 +49,8 @@ export interface EvictedJob {
   readonly state: FinishedState;
 }
 
+type EvictedBatches = AsyncGenerator<{ readonly jobs: readonly EvictedJob[]; readonly below: number }, void>;
+
 /** History sequence numbers, as in `HistoryFilter`. */
 type RowRange = Pick<HistoryFilter, "above" | "below">;
 
@@ -155,7 +157,7 @@ export class JobMatcher {
   async scanAll(
     visit: (timerIndex: number, status: TimerStatus) => Promise<void> | void,
     visitEvicted: (job: EvictedJob) => Promise<void> | void,
-    signal?: AbortSignal,
+    { signal, isOldestFirst }: { readonly signal?: AbortSignal | undefined; readonly isOldestFirst?: boolean },
   ): Promise<void> {
     const { timers, historyCount } = this.#context.engine.data;
     // A finished job may be evicted after we've seen it, and then turn up in the history too.
@@ -166,17 +168,20 @@ export class JobMatcher {
     };
     await this.scan(visitOnce, { signal });
 
-    for await (const { jobs } of this.readEvicted(this.states, { below: historyCount + 1 })) {
+    const range = { below: historyCount + 1 };
+    const batches = isOldestFirst ? this.#readOldestFirst(range) : this.readEvicted(this.states, range);
+    for await (const { jobs } of batches) {
       for (const job of jobs) if (!seenRows.has(job.row.seq)) await visitEvicted(job);
       signal?.throwIfAborted();
     }
   }
 
   /** Yields the matching evicted jobs in any of `states`, newest first, in batches that may be empty. `below` is as in `HistoryBatch`. */
-  async *readEvicted(
-    states: readonly TimerState[],
-    range: RowRange = {},
-  ): AsyncGenerator<{ readonly jobs: readonly EvictedJob[]; readonly below: number }, void> {
+  readEvicted(states: readonly TimerState[], range: RowRange = {}): EvictedBatches {
+    return this.#readParts(states, this.#narrow(range));
+  }
+
+  async *#readParts(states: readonly TimerState[], parts: readonly RowRange[]): EvictedBatches {
     const { engine, history } = this.#context;
     const wanted = finishedStates.filter(
       (state) => states.includes(state) && this.states.includes(state) && engine.data.tombstones.counts[state] > 0,
@@ -188,11 +193,26 @@ export class JobMatcher {
       run: undefined,
       outcomes: wanted.flatMap((state) => lastOutcomes[state]),
     };
-    for (const part of this.#narrow(range)) {
+    for (const part of parts) {
       for await (const { rows, below } of history.read({ ...filter, ...part })) {
         const jobs = rows.flatMap((row) => this.#matchEvicted(row, wanted) ?? []);
         yield { jobs, below: Math.max(below, (part.above ?? 0) + 1) };
       }
+    }
+  }
+
+  /** The history only reads backward. To hold just one batch at a time, this notes where each one is, and then reads them again. */
+  async *#readOldestFirst(range: RowRange): AsyncGenerator<{ readonly jobs: readonly EvictedJob[] }, void> {
+    const parts: RowRange[] = [];
+    for await (const { jobs } of this.readEvicted(this.states, range)) {
+      const [newest, oldest] = [jobs[0], jobs.at(-1)];
+      if (newest && oldest) parts.push({ above: oldest.row.seq - 1, below: newest.row.seq + 1 });
+    }
+
+    for (const part of parts.reverse()) {
+      const jobs: EvictedJob[] = [];
+      for await (const batch of this.#readParts(this.states, [part])) jobs.push(...batch.jobs);
+      yield { jobs: jobs.reverse() };
     }
   }
 

@@ -66,7 +66,7 @@ export async function countJobs(
   const add = (): void => {
     count += 1;
   };
-  await matcher.scanAll(add, add, signal);
+  await matcher.scanAll(add, add, { signal });
   return { count };
 }
 

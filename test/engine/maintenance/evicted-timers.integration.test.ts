@@ -280,6 +280,21 @@ test("a selection retries evicted dead jobs, and its dry run writes nothing", as
   equal(shop.refunded, [7, 0, 1, 2, 3, 4, 5, 6]);
 });
 
+test("a bulk retry runs jobs oldest first, across batches, and whether or not they were evicted", async () => {
+  const shop = new Shop();
+  const payloads = Array.from({ length: 700 }, (_, n) => n);
+  for (const payload of payloads) {
+    await shop.enqueue("refund", `refund:${payload}`, { payload });
+    if (payload === 696) await shop.forceEviction();
+  }
+  equal([shop.isInState("refund:600"), shop.isInState("refund:699")], [false, true]);
+
+  shop.isBankDown = false;
+  await shop.call("job.change", { action: "retry", all: true });
+  await shop.rig.clock.advance(0);
+  equal(shop.refunded, payloads);
+});
+
 test("pruning history frees IDs, with a separate cutoff for dead jobs, and followers agree", async () => {
   const shop = new Shop();
   const { rig } = shop;
