@@ -11,6 +11,7 @@ import { serveStdio } from "@modelcontextprotocol/server/stdio";
 import { callOperation, fetchList } from "../../../src/api/contract/call-operation.ts";
 import {
   type Caller,
+  filterFields,
   type InputOf,
   isList,
   type MethodName,
@@ -191,9 +192,21 @@ async function callTool(
 ): Promise<unknown> {
   const fields = new Set(Object.keys(exposed.tool.inputSchema.properties ?? {}));
   const input: RawOptions = { ...validateOptions(args, "the arguments", "", fields), ...exposed.fixed };
+  rejectNullConditions(exposed.name, input);
+
   if (!isPaged(exposed.name)) return dispatch(context, exposed, input, signal);
   const fetch = (limit: number) => dispatch(context, exposed, { ...input, limit }, signal) as Promise<ResultPage>;
   return fetchPage(parseInteger(input.limit ?? defaultPageSize, "limit", 1, maxPageSize), fetch);
+}
+
+/** The runtime treats null as omitted, because that's how the socket encodes undefined. In a bulk change, that would select too much. */
+function rejectNullConditions(name: MethodName, input: RawOptions): void {
+  if (name !== "job.change" && name !== "timer.change" && name !== "queue.clear") return;
+
+  for (const condition of [...Object.keys(filterFields), "tenant", "asOf"]) {
+    if (input[condition] === null)
+      throw optionError(condition, `Expected ${condition} to have a value, got null`, "Pass a value, or leave it out");
+  }
 }
 
 /** Sends the call to the runtime, or runs it against the stored data. A change isn't repeated if the runtime exits during the call. */

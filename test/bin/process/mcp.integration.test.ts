@@ -171,4 +171,25 @@ test("job tools only cover a tenant that they name", async () => {
   }
 });
 
+test("a null condition doesn't widen a bulk change, whether or not Kron is running", async () => {
+  const dataDir = freshDirectory();
+  await using kron = createKron({ dataDir });
+  kron.task("mail", () => undefined);
+  await kron.start();
+  await kron.enqueue("mail", null, { after: "1d" });
+  await using agent = await connectAgent(dataDir, "--allow-changes");
+
+  for (const isStopped of [false, true]) {
+    if (isStopped) await kron.shutdown();
+    for (const [tool, input] of [
+      ["job_change", { action: "cancel", task: "mail", group: null }],
+      ["timer_change", { action: "cancel", task: "mail", ids: null }],
+      ["queue_clear", { queue: "mail", state: null }],
+    ] as const) {
+      match((await agent.call(tool, input)).error.message, /got null/);
+    }
+    is((await agent.call("job_count", { state: ["scheduled"], group: null })).count, 1);
+  }
+});
+
 test.run();
