@@ -438,7 +438,7 @@ export const ERROR_CODES = {
    */
   KRON_TIMER_NOT_FOUND: "no timer has this ID",
   /**
-   * - **When**: You change a job that was never enqueued, was removed, or has expired from the history, or the ID is a recurring timer's.
+   * - **When**: You change or wait for a job that was never enqueued, was removed, or has expired, or the ID is a recurring timer's.
    * - **What to do**: Check the ID and the tenant with `jobs.list()` or `kron job list`.
    */
   KRON_JOB_NOT_FOUND: "no job has this ID",

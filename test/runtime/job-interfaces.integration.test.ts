@@ -47,6 +47,10 @@ for (const mode of ["embedded", "attached"] as const) {
     is(await kron.status("page"), undefined);
     equal((await kron.search("page")).items, []);
     is(await codeOf(() => kron.finished(runId ?? "")), "KRON_RUN_NOT_FOUND");
+
+    const { id, result, finished } = await kron.enqueue("index", null, { after: "1d" });
+    await kron.remove(id);
+    for (const wait of [result, finished]) is(await codeOf(() => wait()), "KRON_JOB_NOT_FOUND");
     await close();
   });
 }

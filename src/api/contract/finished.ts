@@ -4,8 +4,8 @@ import { splitScopedId } from "../../core/model/ids.ts";
 import { optionError, parseNonEmptyString, validateOptions } from "../../core/options/option-parser.ts";
 import type { ErrorInfo, HistoryEntry } from "../../core/views/views.ts";
 import type { ScheduleResult, TriggerResult } from "../../engine/commands/commands.ts";
-import { describe } from "../../primitives/describe.ts";
-import { KronError } from "../../primitives/errors.ts";
+import { describe, quote } from "../../primitives/describe.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
 
 /**
  * How a job or a timer's run ended. Check `state` to narrow it. `outcome` is what the run's history entry says.
@@ -46,10 +46,14 @@ export interface EnqueuedJob<Result = unknown> extends EnqueueResult {
   /**
    * Waits for the job to complete, and returns its handler's result.
    *
-   * @throws `KRON_JOB_FAILED` if it's dead, cancelled, or missed, `KRON_RESULT_OMITTED`, and the same errors as `kron.finished`.
+   * @throws `KRON_JOB_FAILED` if it's dead, cancelled, or missed, `KRON_RESULT_OMITTED`, and the same errors as `finished`.
    */
   result(options?: Pick<FinishedOptions, "signal">): Promise<Result>;
-  /** Resolves when the job finishes, whatever the outcome. */
+  /**
+   * Resolves when the job finishes, whatever the outcome.
+   *
+   * @throws `KRON_JOB_NOT_FOUND` if it was removed or has expired, or the signal's reason.
+   */
   finished(options?: Pick<FinishedOptions, "signal">): Promise<RunResult<Result>>;
 }
 
@@ -177,6 +181,17 @@ class JobHandle extends RunHandle implements EnqueuedJob {
     super(scopedId, undefined, waitForResult);
     this.id = splitScopedId(scopedId).name;
     this.action = action;
+  }
+
+  override get finished(): EnqueuedJob["finished"] {
+    return (options) =>
+      super.finished(options).catch((error: unknown) => {
+        if (!isKronError(error, "KRON_TIMER_NOT_FOUND") && !isKronError(error, "KRON_RUN_NOT_FOUND")) throw error;
+        throw new KronError("KRON_JOB_NOT_FOUND", `Job ${quote(this.id)} not found`, {
+          hint: "It was removed or has expired from the history, or its transaction hasn't committed",
+          cause: error,
+        });
+      });
   }
 }
 
