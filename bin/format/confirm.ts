@@ -1,14 +1,41 @@
 /** Yes-or-no questions. They go to standard error, so they also work when the output is piped. */
 
 import { createInterface } from "node:readline";
+import type { CommandContext } from "../context.ts";
+import { CommandError, ExitCode } from "../exit-codes.ts";
+
+interface BulkCommand<Result> {
+  readonly needsConfirmation: boolean;
+  send(overrides: { readonly asOf?: number; readonly dryRun?: true }): Promise<Result>;
+  question(preview: Result): string;
+}
+
+/**
+ * Sends a bulk change. In a terminal, it asks first, and rejects if the user declines. No connection or lock is held while the user
+ * decides, and jobs that arrive in the meantime are left alone.
+ */
+export async function sendIfConfirmed<Result extends { readonly changedCount: number; readonly isDryRun: boolean }>(
+  { output }: CommandContext,
+  { needsConfirmation, send, question }: BulkCommand<Result>,
+): Promise<Result> {
+  if (!needsConfirmation || !canConfirm()) return send({});
+
+  const asOf = Date.now();
+  const preview = await send({ asOf, dryRun: true });
+  if (preview.changedCount === 0) return { ...preview, isDryRun: false };
+
+  output.progress.clear();
+  if (!(await confirm(question(preview)))) throw new CommandError(ExitCode.FAILURE, "Nothing was changed");
+  return send({ asOf });
+}
 
 /** Whether someone can see a question and answer it. */
-export function canConfirm(): boolean {
+function canConfirm(): boolean {
   return process.stdin.isTTY === true && process.stderr.isTTY === true;
 }
 
 /** Resolves to true only if the answer is `y` or `yes`. */
-export async function confirm(question: string): Promise<boolean> {
+async function confirm(question: string): Promise<boolean> {
   process.stderr.write(`${question} [y/N] `);
   const lines = createInterface({ input: process.stdin });
   const { done, value } = await lines[Symbol.asyncIterator]().next();

@@ -340,7 +340,8 @@ function addQueueCommands(program: KronCommand): void {
       clearableStates,
     )
     .option("--dry-run", "Count the jobs without changing anything")
-    .note("Running jobs and recurring timers aren't affected.")
+    .option("-y, --yes", "Don't ask for confirmation in a terminal")
+    .note("Without --tenant, it clears every tenant's jobs. Running jobs and recurring timers aren't affected.")
     .example("kron queue clear media --dry-run", "Count the jobs that would be cancelled")
     .example("kron queue clear media --state dead", "Remove the dead jobs")
     .handler(loadQueues, "queueClear");

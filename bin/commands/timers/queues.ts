@@ -1,6 +1,11 @@
 /** `kron queue`: lists, pauses, resumes, updates, and clears queues. Works whether or not a runtime is running. */
 
-import type { clearableStates, QueueChangeResult, QueueView } from "../../../src/api/contract/queue-schemas.ts";
+import type {
+  clearableStates,
+  QueueChangeResult,
+  QueueClearResult,
+  QueueView,
+} from "../../../src/api/contract/queue-schemas.ts";
 import {
   parseQueueChanges,
   type QueueChanges,
@@ -16,8 +21,9 @@ import { pluralize } from "../../../src/text/format.ts";
 import { query, withConnection, withProvenance } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import type { ExitCodeValue } from "../../exit-codes.ts";
+import { sendIfConfirmed } from "../../format/confirm.ts";
 import { printList, printResult } from "../../format/print-result.ts";
-import { printable } from "../../format/printable.ts";
+import { capitalize, printable } from "../../format/printable.ts";
 import type { Cell, Column, Table } from "../../format/table.ts";
 import { displayZone, formatTimeInline } from "../../format/times.ts";
 
@@ -94,15 +100,28 @@ export async function queueClear(
     tenant,
     state,
     dryRun = false,
-  }: Options<"tenant", "dryRun"> & { readonly state?: (typeof clearableStates)[number][] },
+    yes,
+  }: Options<"tenant", "dryRun" | "yes"> & { readonly state?: (typeof clearableStates)[number][] },
 ): Promise<ExitCodeValue> {
-  const input = { queue, tenant, dryRun, state };
-  const { provenance, ...result } = await withProvenance(context, dryRun ? "read" : "write", (client) =>
-    client.call("queue.clear", input, { deadlineMs: 0 }),
-  );
+  const [verb, past] = clearVerbs(state);
+  const describeJobs = ({ changedCount, tenantCount = 0 }: QueueClearResult): string => {
+    const jobs = `${pluralize(changedCount, "job")} in queue ${quote(queue)}`;
+    return tenant === undefined && tenantCount > 0 ? `${jobs}, affecting ${pluralize(tenantCount, "tenant")}` : jobs;
+  };
+
+  const { provenance, ...result } = await sendIfConfirmed(context, {
+    needsConfirmation: !dryRun && !yes,
+    send: (overrides) => {
+      const input = { queue, tenant, dryRun, state, ...overrides };
+      return withProvenance(context, input.dryRun ? "read" : "write", (client) =>
+        client.call("queue.clear", input, { deadlineMs: 0 }),
+      );
+    },
+    question: (preview) => `${capitalize(verb)} ${describeJobs(preview)}?`,
+  });
+
   printResult(context, result, () => {
-    const [verb, past] = clearVerbs(state);
-    const jobs = `${pluralize(result.changedCount, "job")} in queue ${quote(queue)}`;
+    const jobs = describeJobs(result);
     context.output.line(dryRun ? `would ${verb} ${jobs} (dry run)` : `${past} ${jobs}`);
   });
   return provenance.report();

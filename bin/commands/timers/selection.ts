@@ -9,7 +9,7 @@ import { pluralize } from "../../../src/text/format.ts";
 import { type QueryResult, withProvenance } from "../../connect/connect.ts";
 import { type CommandContext, type Options, parseCountOption } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
-import { canConfirm, confirm } from "../../format/confirm.ts";
+import { sendIfConfirmed } from "../../format/confirm.ts";
 import { printResult } from "../../format/print-result.ts";
 import { capitalize, printable } from "../../format/printable.ts";
 import { runCancel, timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
@@ -64,8 +64,11 @@ export async function changeSelection(
   const byId = id !== undefined && { ids, allTenants: tenant === undefined };
   const change: Change = { action, ...filter, ...byId, all, dryRun, abort, catchUp, priority };
   const isDestructive = (action === "cancel" || action === "remove") && id === undefined && !dryRun;
-  const send = isDestructive && !flags.yes && canConfirm() ? sendIfConfirmed : sendChange;
-  const { provenance, ...result } = await send(context, noun, change);
+  const { provenance, ...result } = await sendIfConfirmed(context, {
+    needsConfirmation: isDestructive && !flags.yes,
+    send: (overrides) => sendChange(context, noun, { ...change, ...overrides }),
+    question: ({ changedCount }) => `${capitalize(action)} ${pluralize(changedCount, noun)}?`,
+  });
 
   printResult(context, result, () => printChanges(context, noun, result, isSingle));
   return provenance.report() || (id === undefined ? ExitCode.OK : exitCodeForIds(result));
@@ -80,18 +83,6 @@ async function changeSingleTimer(
   if (action === "trigger") return timerTrigger(context, id, flags);
   await (action === "retry" ? timerRetry(context, id) : timerChange(context, `timer.${action}`, id, flags));
   return ExitCode.OK;
-}
-
-/** No connection or lock is held while the user decides, and jobs that arrive in the meantime are left alone. */
-async function sendIfConfirmed(context: CommandContext, noun: Noun, change: Change): Promise<QueryResult<BulkResult>> {
-  const asOf = Date.now();
-  const preview = await sendChange(context, noun, { ...change, asOf, dryRun: true });
-  if (preview.changedCount === 0) return { ...preview, isDryRun: false };
-
-  context.output.progress.clear();
-  const isConfirmed = await confirm(`${capitalize(change.action)} ${pluralize(preview.changedCount, noun)}?`);
-  if (!isConfirmed) throw new CommandError(ExitCode.FAILURE, "Nothing was changed");
-  return sendChange(context, noun, { ...change, asOf });
 }
 
 /** Only starting runs needs a runtime. Dry runs and the other actions also work on the stored data. */

@@ -798,9 +798,14 @@ export const operations = {
     input: changeInput({
       ...queueInput,
       state: optional(array(oneOf(clearableStates), "Defaults to every state except `dead`", 10)),
+      asOf: bulkChange.asOf,
       dryRun: pauseDryRun,
     }),
-    output: object({ changedCount: integer("Jobs that were cancelled or removed, or would be"), isDryRun: boolean() }),
+    output: object({
+      changedCount: integer("Jobs that were cancelled or removed, or would be"),
+      tenantCount: optional(integer("In a dry run, how many tenants own any of those jobs")),
+      isDryRun: boolean(),
+    }),
     http: "POST /v1/queues/:queue/clear",
   },
   "task.list": {

@@ -53,6 +53,8 @@ export interface QueueChangeResult {
 export interface QueueClearResult {
   /** How many jobs were cancelled or removed. */
   readonly changedCount: number;
+  /** In a dry run, how many tenants own any of those jobs. */
+  readonly tenantCount?: number | undefined;
   readonly isDryRun: boolean;
 }
 

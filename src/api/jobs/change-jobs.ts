@@ -33,6 +33,8 @@ type Input = InputOf<"timer.change">;
 interface BulkRequest {
   readonly scope: "jobs" | "timers";
   readonly input: Input;
+  /** Called with the tenant-scoped ID of each match. */
+  readonly onMatch?: (id: string) => void;
 }
 
 /** A cutoff that excludes nothing. Unlike infinity, it survives JSON. */
@@ -67,12 +69,22 @@ export async function clearQueue(context: QueryContext, input: InputOf<"queue.cl
   const states = input.state ?? ["waiting", "scheduled", "retrying", "paused"];
   if (states.length === 0) throw optionError("state", "Expected at least one state, got an empty array");
 
+  const tenants = new Set<string>();
+  const onMatch = (id: string): void => {
+    const { tenant } = splitScopedId(id);
+    if (tenant !== null) tenants.add(tenant);
+  };
+
   const progress = new BulkProgress(undefined, context.call?.progress);
   for (const action of ["cancel", "remove"] as const) {
     const state = states.filter((each) => action === (each === "dead" ? "remove" : "cancel"));
-    if (state.length > 0) await execute(context, { scope: "jobs", input: { ...input, action, state } }, progress);
+    if (state.length > 0)
+      await execute(context, { scope: "jobs", input: { ...input, action, state }, onMatch }, progress);
   }
-  return { changedCount: progress.changedCount, isDryRun: input.dryRun === true };
+
+  // A real change may be resumed by another leader, which wouldn't see every tenant.
+  const isDryRun = input.dryRun === true;
+  return { changedCount: progress.changedCount, isDryRun, ...(isDryRun && { tenantCount: tenants.size }) };
 }
 
 async function execute(context: QueryContext, request: BulkRequest, progress: BulkProgress): Promise<BulkResult> {
@@ -223,6 +235,7 @@ class BulkChange {
   #add(match: Match, bytes: number): Promise<void> | undefined {
     if (this.#options.progress.listed.has(this.#nameOf(match.id))) return undefined;
 
+    this.#options.onMatch?.(match.id);
     this.#batchBytes += bytes;
     return this.#batch.push(match) >= maxBatchSize || this.#batchBytes >= maxBatchBytes ? this.#flush() : undefined;
   }

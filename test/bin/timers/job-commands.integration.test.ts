@@ -91,4 +91,15 @@ test("a confirmation doesn't cover jobs that were enqueued after the question", 
   equal(scheduledIds(), ["late", "theirs"]);
 });
 
+test("queue clear asks too, and says that it covers tenants", async () => {
+  await createJobs();
+  await inTerminal("queue clear digest", async (terminal) => {
+    await terminal.shows(/Cancel 3 jobs .* 1 tenant\?/);
+    json("enqueue digest --id late --after 1h");
+    terminal.press("y", "Enter");
+    await terminal.shows(/exited with 0/);
+  });
+  equal(scheduledIds(), ["late"]);
+});
+
 test.run();
