@@ -51,8 +51,7 @@ function configureHistory(command: KronCommand): KronCommand {
       "--since <when>",
       "Show runs that finished since a timestamp, a date, or a duration ago, such as 2026-11-24 or 24h",
     )
-    .option("--before <when>", "Show runs that finished before a timestamp, a date, or a duration ago")
-    .handler(loadTimers, "timerHistory");
+    .option("--before <when>", "Show runs that finished before a timestamp, a date, or a duration ago");
 }
 
 function addSearch(program: KronCommand): void {
@@ -77,7 +76,8 @@ function addSearch(program: KronCommand): void {
     .handler(() => import("./search.ts"), "search");
   configureHistory(program.command("history [timer]"))
     .example("kron history --since 12h", "See what ran overnight")
-    .example("kron history nightly-report", "Show one timer's runs (same as kron timer history)");
+    .example("kron history nightly-report", "Show one timer's runs (same as kron timer history)")
+    .handler(loadTimers, "timerHistory");
 }
 
 function addQueryCommands(timer: KronCommand): void {
@@ -108,7 +108,8 @@ function addQueryCommands(timer: KronCommand): void {
     .handler(loadTimers, "timerStatus");
   configureHistory(timer.command("history [timer]"))
     .example("kron timer history nightly-report --limit 5", "Show the last five runs")
-    .example("kron timer history nightly-report --since 24h --json", "Get the past day's runs as JSON");
+    .example("kron timer history nightly-report --since 24h --json", "Get the past day's runs as JSON")
+    .handler(loadTimers, "timerHistory");
   timer
     .command("next <timer>")
     .description("Show a timer's upcoming run times")
@@ -123,7 +124,7 @@ function addQueryCommands(timer: KronCommand): void {
     .example("kron timer runs --state running,retrying", "List runs that are active or waiting to retry")
     .example("kron timer runs --timer backup --json", "Get a timer's unfinished runs as JSON")
     .handler(loadTimers, "runList");
-  addLogsCommand(timer, "timer", "backup");
+  addLogsCommand(timer, "timer", "backup").handler(() => import("./run-logs.ts"), "runLogs");
 }
 
 function addChangeCommands(timer: KronCommand): void {
@@ -204,8 +205,11 @@ function addJobCommands(program: KronCommand): void {
     .note("Also accepts a timer's ID.")
     .example("kron job status charge:42", "See why a job is waiting, or how it ended")
     .handler(loadJobs, "jobStatus");
-  configureHistory(job.command("history <job>")).example("kron job history charge:42", "Show a job's finished runs");
-  addLogsCommand(job, "job", "charge:42");
+  configureHistory(job.command("history <job>"))
+    .option("--tenant <name>", "The job's tenant")
+    .example("kron job history charge:42", "Show a job's finished runs")
+    .handler(loadJobs, "jobHistory");
+  addLogsCommand(job, "job", "charge:42").option("--tenant <name>", "The job's tenant").handler(loadJobs, "jobLogs");
 
   for (const action of bulkActions) {
     const [description, filter, caption] = jobActions[action];
@@ -260,16 +264,15 @@ function addWaitOptions(command: KronCommand, noun: string): KronCommand {
     .option("--wait-timeout <duration>", "Maximum time to wait (default: 24h)");
 }
 
-function addLogsCommand(group: KronCommand, noun: Noun, exampleId: string): void {
-  group
+function addLogsCommand(group: KronCommand, noun: Noun, exampleId: string): KronCommand {
+  return group
     .command(`logs <${noun}>`)
     .description(`Show a run's output, given a run ID or a ${noun} (for its latest run with output)`)
     .option("--run <id>", "Show this run instead of the latest")
     .option("-f, --follow", "Follow the output until the run finishes")
     .example(`kron ${noun} logs ${exampleId}`, `Show a ${noun}'s most recent output`)
     .example(`kron ${noun} logs ${exampleId} -f`, "Follow the output live")
-    .example(`kron ${noun} logs run_00000000a1`, "Show the output of a specific run")
-    .handler(() => import("./run-logs.ts"), "runLogs");
+    .example(`kron ${noun} logs run_00000000a1`, "Show the output of a specific run");
 }
 
 function addTaskCommands(program: KronCommand): void {

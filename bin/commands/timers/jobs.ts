@@ -1,9 +1,10 @@
-/** `kron job list` and `kron job status`. Kron for Python calls its timers jobs, so both also show timers. */
+/** `kron job list`, `status`, `history`, and `logs`. Kron for Python calls its timers jobs, so they also show timers. */
 
 import { callOperation } from "../../../src/api/contract/call-operation.ts";
 import type { JobList, JobView } from "../../../src/api/contract/job-views.ts";
 import { type Caller, defaultJobsPerPage, type InputOf } from "../../../src/api/contract/operations.ts";
 import { lookupId, scopedId } from "../../../src/core/model/ids.ts";
+import { parseRunId } from "../../../src/core/model/run.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";
 import { toneOf } from "../../../src/text/palette.ts";
@@ -26,7 +27,7 @@ import {
 import { errorSummary, payloadPreview } from "../../format/timer-text.ts";
 import { displayZone, formatFullTime, formatRelativeTime, reportPauses } from "../../format/times.ts";
 import { type FilterFlags, parseFilterFlags } from "./filter-flags.ts";
-import { maxPreviewedBytes, timerStatus, timersTable, warnIfNotRunning } from "./timers.ts";
+import { maxPreviewedBytes, timerHistory, timerStatus, timersTable, warnIfNotRunning } from "./timers.ts";
 
 const maxValueLength = 400;
 const maxPageSize = 1_000;
@@ -114,23 +115,48 @@ export async function jobStatus(
   name: string,
   { tenant }: Options<"tenant">,
 ): Promise<ExitCodeValue> {
-  const id = tenant === undefined ? name : scopedId(tenant, name);
+  const id = idOf(name, tenant);
   const { provenance, job } = await query(context, async (client) => ({ job: await client.call("job.get", { id }) }));
-  if (job?.task === undefined) {
-    return timerStatus(context, id).catch((error: unknown) => {
-      if (!isKronError(error, "KRON_TIMER_NOT_FOUND")) throw error;
-      const hint = error.hint?.startsWith("Did you mean")
-        ? error.hint
-        : "Check the ID and the tenant with `kron job list --all-tenants`";
-      throw new KronError("KRON_JOB_NOT_FOUND", `Job ${quote(name)} not found`, { hint });
-    });
-  }
+  if (job?.task === undefined) return timerStatus(context, id).catch((error) => rethrowForJob(error, name));
 
   printResult(context, { runtime: provenance.runtime, job }, () =>
     printLabeled(context.output, statusLines(context, job), 13),
   );
   if (job.finishedAtMs === undefined) warnIfNotRunning(context, provenance, "the job won't run until it starts");
   return provenance.report();
+}
+
+/** Prints a job's finished runs. Rejects with `KRON_JOB_NOT_FOUND`. */
+export function jobHistory(
+  context: CommandContext,
+  name: string,
+  options: Options<"tenant" | "limit" | "since" | "before">,
+): Promise<ExitCodeValue> {
+  return timerHistory(context, idOf(name, options.tenant), options).catch((error) => rethrowForJob(error, name));
+}
+
+/** Prints the output of a job, or of a run. Rejects with `KRON_JOB_NOT_FOUND`. */
+export async function jobLogs(
+  context: CommandContext,
+  name: string,
+  options: Options<"tenant" | "run", "follow">,
+): Promise<void> {
+  const { runLogs } = await import("./run-logs.ts");
+  // Run IDs are unique across tenants.
+  const id = parseRunId(name) === undefined ? idOf(name, options.tenant) : name;
+  await runLogs(context, id, options).catch((error) => rethrowForJob(error, name));
+}
+
+function idOf(name: string, tenant: string | undefined): string {
+  return tenant === undefined ? name : scopedId(tenant, name);
+}
+
+function rethrowForJob(error: unknown, name: string): never {
+  if (!isKronError(error, "KRON_TIMER_NOT_FOUND")) throw error;
+  const hint = error.hint?.startsWith("Did you mean")
+    ? error.hint
+    : "Check the ID and the tenant with `kron job list --all-tenants`";
+  throw new KronError("KRON_JOB_NOT_FOUND", `Job ${quote(name)} not found`, { hint });
 }
 
 function statusLines(context: CommandContext, job: JobView): LabeledValue[] {

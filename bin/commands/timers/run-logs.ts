@@ -66,7 +66,15 @@ export async function runLogs(
   if (printedCount > 0 || run === undefined) return;
   await getTarget(context, id);
   const hint = didYouMeanRun(runId, await runsWithOutput(context, id));
-  throw new CommandError(ExitCode.NOT_FOUND, `No output found for ${runId} of timer "${printable(id)}"`, hint);
+  throw new CommandError(
+    ExitCode.NOT_FOUND,
+    `No output found for ${runId} of ${nounOf(context)} "${printable(id)}"`,
+    hint,
+  );
+}
+
+function nounOf({ name }: CommandContext): string {
+  return name === "job logs" ? "job" : "timer";
 }
 
 async function noOutputMessage(context: CommandContext): Promise<string> {
@@ -103,7 +111,8 @@ async function findTimerForRun(context: CommandContext, runId: string): Promise<
   if (timer !== null) return undefined;
   const [run] = await findRuns(context, { runId });
   if (run !== undefined) return scopedIdOf(run);
-  const hint = "Run `kron timer history <timer>` to list a timer's runs";
+  const noun = nounOf(context);
+  const hint = `Run \`kron ${noun} history <${noun}>\` to list a ${noun}'s runs`;
   throw new CommandError(ExitCode.NOT_FOUND, `No output found for ${runId}`, hint);
 }
 

@@ -51,6 +51,15 @@ test("list pages through jobs, and starts with the timers unless it's filtered",
   equal(json("job list --task digest").timers, []);
 });
 
+test("history and logs take a tenant, and report a missing job", async () => {
+  await createJobs();
+  for (const verb of ["history", "logs"]) {
+    is(run(`job ${verb} theirs --tenant acme`).exitCode, ExitCode.OK);
+    const { stdout, stderr } = run(`job ${verb} theirs --json`);
+    match(stdout + stderr, "KRON_JOB_NOT_FOUND");
+  }
+});
+
 test("kron status shows queues and issues while Kron is stopped", async () => {
   await createJobs();
   const { exitCode, stdout } = run("status");
