@@ -324,7 +324,7 @@ test("the kron: ID prefix is reserved on every transport", async () => {
   const line = { kind: "timer", id, options: { task: "refund", after: "1h" } };
   writeFileSync(exported, `{"kind":"export","format":1}\n${JSON.stringify(line)}\n`);
   is((await kronAsync(["import", exported, "--data-dir", stateDir])).exitCode, 0);
-  match((await kronAsync(["timer", "list", "--data-dir", stateDir])).stdout, `imported:${id}`);
+  match((await kronAsync(["job", "list", "--data-dir", stateDir])).stdout, `imported:${id}`);
   await embedded.shutdown();
 });
 

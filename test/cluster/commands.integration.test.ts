@@ -163,7 +163,7 @@ test("a follower returns the same read results as the leader", async () => {
   // These jobs span several chunks of a forwarded list, and only the leader knows that nothing can run them.
   const ids = Array.from({ length: 40 }, (_, at) => `stuck-${String(at).padStart(2, "0")}`);
   const client = new Client([leader.url, follower.url, otherFollower.url], { token });
-  await client.enqueueMany(ids.map((id) => ({ task: "nobody", id, payload: id.repeat(5_000) })));
+  await Promise.all(ids.map((id) => client.schedule(id, { task: "nobody", after: 0, payload: id.repeat(5_000) })));
   const readsAt = async (node: ServerProcess) => {
     const json = async (path: string) => (await get(node.url + path)).json() as Promise<TimerList["timers"]>;
     const list = async (...args: string[]) =>

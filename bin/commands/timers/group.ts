@@ -93,6 +93,7 @@ function addQueryCommands(timer: KronCommand): void {
       "Show timers created since a timestamp, a date, or a duration ago, such as yesterday or 24h",
     )
     .option("-n, --limit <count>", "Maximum number of timers to show (default: all)")
+    .note("For enqueued jobs, use `kron job list`.")
     .example("kron timer list", "List all timers and their next run times")
     .example("kron timer list --state dead,orphaned", "Find timers that need attention")
     .example(

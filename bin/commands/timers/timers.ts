@@ -67,7 +67,7 @@ export async function timerList(
   const limit = options.limit === undefined ? undefined : parseCountOption(options.limit, "--limit", 1, 1, 100_000_000);
   const maxPayloadSize = context.output.options.isJson ? undefined : maxPreviewedBytes;
   // Fetch one extra row to find out whether there are more.
-  const filter = { state, task, prefix, tags, since, maxPayloadSize, limit: limit && limit + 1 };
+  const filter = { state, task, prefix, tags, since, maxPayloadSize, omitJobs: true, limit: limit && limit + 1 };
   const { provenance, items: all } = await query(context, async (client) => ({
     items: await callOperation(client, "timer.list", filter),
   }));
@@ -75,7 +75,7 @@ export async function timerList(
   const timers = rows.map(({ timer }) => timer);
   let emptyMessage = state === undefined ? "(no timers registered)" : "(no timers in that state)";
   if ([task, prefix, tags, since].some((value) => value !== undefined))
-    emptyMessage = "(no matching timers; use `kron search` to find older jobs)";
+    emptyMessage = "(no matching timers; for enqueued jobs, use `kron job list`)";
   printList(context, { runtime: provenance.runtime }, ["timers", timers], emptyMessage, () =>
     timersTable(rows, displayZone(context), context.nowMs()),
   );

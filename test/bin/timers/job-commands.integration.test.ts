@@ -48,6 +48,7 @@ test("list pages through jobs, and starts with the timers unless it's filtered",
   const second = json(`job list --cursor ${first.cursor}`);
   equal([first.jobs, second.jobs, second.timers].map(idsOf), [["b"], ["a"], []]);
   equal(idsOf(first.timers), ["weekly"]);
+  equal(idsOf(json("timer list").timers), ["weekly"]);
   equal(json("job list --task digest").timers, []);
 });
 
