@@ -132,7 +132,7 @@ export class JobModel extends TimerModel {
 
   override remove(): Result {
     const result = super.remove();
-    if (result === "changed") Object.assign(this, { declaration: undefined, latest: noWork });
+    if (result === "changed") Object.assign(this, { declaration: undefined, latest: noWork, history: [] });
     return result;
   }
 

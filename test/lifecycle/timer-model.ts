@@ -76,7 +76,7 @@ export abstract class TimerModel {
   when: When | undefined;
   isPaused = false;
   active: { readonly run: Run; readonly timesOut: boolean; abortedBy?: "timeout" | "cancel" } | undefined;
-  /** Outlives `remove`, so it's visible again if the ID is reused. */
+  /** A recurring timer's outlives `remove`, so it's visible again if the ID is reused. */
   readonly history: RunOutcome[] = [];
   /** The run that finished last. */
   last: { readonly work: Work; readonly outcome: RunOutcome } | undefined;

@@ -6,12 +6,12 @@ import { payloadOfRun } from "../../core/model/payload.ts";
 import { formatRunId, parseRunId } from "../../core/model/run.ts";
 import { dayMs, minuteMs } from "../../core/time/units.ts";
 import { decodeValue } from "../../core/values/encoded-value.ts";
-import { isRowOfRemovedJob } from "../../engine/maintenance/evicted-timers.ts";
 import { viewRow, viewRun } from "../../engine/views.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { InputOf } from "../contract/operations.ts";
 import { getTimer } from "../handlers/reads.ts";
+import { RemovedJobs } from "../handlers/removed-jobs.ts";
 import { tailOutput } from "../handlers/run-output.ts";
 import { type Deadline, floorToMultiple } from "./aggregates.ts";
 import { errorOf, lastPeriod, listFailures } from "./failures.ts";
@@ -51,7 +51,7 @@ export async function explainRun(
   const details =
     liveDetails ??
     (row && { entry: viewRow(id, row), timerGroup: grouping.ofRow(row), payload: decodeValue(row.payload) });
-  if (details === undefined || (row !== undefined && isRowOfRemovedJob(data, row))) {
+  if (details === undefined || (row !== undefined && (await new RemovedJobs(context).hasRow(row)))) {
     const message = `${runId === undefined ? "No runs" : `Run ${quote(runId)} not`} found for ${quote(timerId)}`;
     throw new KronError("KRON_RUN_NOT_FOUND", message, {
       hint: "The timer hasn't run yet, or its history has been pruned",

@@ -36,6 +36,7 @@ import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf, ListName, OutputOf } from "../contract/operations.ts";
 import type { Page } from "../contract/results.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
+import { RemovedJobs } from "./removed-jobs.ts";
 import { scanTimers } from "./scan-timers.ts";
 
 /** What an operation's handler works with. The engine may be live or loaded offline. */
@@ -349,7 +350,11 @@ async function* listHistory(
   let visibleRows = definition?.history?.count ?? history.retention.count;
   // The retention count applies from the newest row, even on later pages.
   const filter = Number.isFinite(visibleRows) ? { timerId } : { timerId, sinceMs, beforeMs, below };
-  for await (const { rows } of history.read(filter)) {
+  const removedJobs = new RemovedJobs({ engine, history });
+  for await (const batch of history.read(filter)) {
+    const rows = [];
+    for (const row of batch.rows) if (!(await removedJobs.hasRow(row))) rows.push(row);
+
     const wanted = rows
       .slice(0, visibleRows)
       .filter(({ seq, finishedAtMs }) => seq < below && finishedAtMs >= sinceMs && finishedAtMs < beforeMs)

@@ -1,6 +1,6 @@
 /** Waits for a run's result. Any process can request it, even long after the run has finished. */
 
-import { type FinishedRun, newestRun } from "../../core/model/history.ts";
+import { type FinishedRun, type HistoryFilter, newestRun } from "../../core/model/history.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { outcomeOf, Status } from "../../core/model/outcome.ts";
 import { parseRunId } from "../../core/model/run.ts";
@@ -10,10 +10,11 @@ import type { HistoryEntry } from "../../core/views/views.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import type { RunEvent } from "../../engine/events/events.ts";
-import { isRowOfRemovedJob, lastRowOf } from "../../engine/maintenance/evicted-timers.ts";
+import { lastRowOf } from "../../engine/maintenance/evicted-timers.ts";
 import { viewRow } from "../../engine/views.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { QueryContext } from "./reads.ts";
+import { RemovedJobs } from "./removed-jobs.ts";
 
 /** Identifies a run. Defaults to the timer's due or running run, a pending job's next run, or else the most recently finished one. */
 export interface AwaitedRun {
@@ -71,6 +72,7 @@ export async function waitForRunResult(
   const { timerIndex, run } = resolved;
   const timerId = timers.idOf(timerIndex) ?? "";
   const reference = timers.reference(timerIndex);
+  const wasPending = isPending(data, timerIndex, run);
   const rowBefore = timers.lastRow.get(timerIndex);
   const hasRun = (): boolean => timers.lastRow.get(timerIndex) !== rowBefore && !wasLastSkipped(data, timerIndex);
   // A recurring timer with a backlog always has a due occurrence, so only wait for the first one that runs.
@@ -80,7 +82,9 @@ export async function waitForRunResult(
   const timerExists = timers.resolve(reference) === timerIndex;
   const lastSeq = timerExists ? timers.lastRow.get(timerIndex) : history.count;
   const above = timerExists && run === undefined ? Math.max(0, lastSeq - 1) : 0;
-  const row = await newestRun(history, { timerId, run, below: lastSeq + 1, above });
+  const filter = { timerId, run, below: lastSeq + 1, above };
+  // Whoever was already waiting when a job was removed still learns how it ended.
+  const row = await (run === undefined || wasPending ? newestRun(history, filter) : findVisibleRun(runtime, filter));
   if (row !== undefined) return toResultEntry(row);
   throw new KronError("KRON_RUN_NOT_FOUND", `The history of timer "${timerId}" has no ${awaited.runId ?? "run"}`, {
     hint: "It may have been pruned from the history",
@@ -89,11 +93,12 @@ export async function waitForRunResult(
 
 /** Finds the history row for an evicted timer. Returns undefined if the ID might be a run ID instead. */
 function findEvictedResult(
-  { engine: { data }, history }: WaitContext,
+  context: WaitContext,
   { id, runId }: AwaitedRun,
 ): Promise<FinishedRun | undefined> | undefined {
-  if (runId !== undefined) return newestRun(history, { timerId: id, run: parseRunId(runId) ?? -1 });
-  return isEvicted(data, id) ? lastRowOf(data, history, id) : undefined;
+  if (runId !== undefined) return findVisibleRun(context, { timerId: id, run: parseRunId(runId) ?? -1 });
+  const { data } = context.engine;
+  return isEvicted(data, id) ? lastRowOf(data, context.history, id) : undefined;
 }
 
 /** Resolves the ID to a timer and a run. For the ID of a finished run, there is no timer index. */
@@ -115,13 +120,19 @@ function resolveRun(
 }
 
 /** Looks up a finished run by its run ID. */
-async function findResultByRunId({ engine, history }: WaitContext, id: string, run: number): Promise<HistoryEntry> {
+async function findResultByRunId(context: WaitContext, id: string, run: number): Promise<HistoryEntry> {
   const { name, tenant } = splitScopedId(id);
-  const row = await newestRun(history, { run, tenant: tenant ?? undefined });
-  if (row !== undefined && run !== 0 && !isRowOfRemovedJob(engine.data, row)) return toResultEntry(row);
+  const row = await findVisibleRun(context, { run, tenant: tenant ?? undefined });
+  if (row !== undefined && run !== 0) return toResultEntry(row);
   throw new KronError("KRON_RUN_NOT_FOUND", `Run "${name}" not found`, {
     hint: "It may have been pruned from the history",
   });
+}
+
+/** Like `newestRun`, but returns undefined if the run's job has been removed. */
+async function findVisibleRun(context: WaitContext, filter: HistoryFilter): Promise<FinishedRun | undefined> {
+  const row = await newestRun(context.history, filter);
+  return row === undefined || (await new RemovedJobs(context).hasRow(row)) ? undefined : row;
 }
 
 function toResultEntry(row: FinishedRun): HistoryEntry {

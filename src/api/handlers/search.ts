@@ -23,7 +23,6 @@ import { mergeFilters, parseKind, parseSearchQuery, type SearchFilter } from "..
 import { currentRunOf, occurrenceStatusOf, runStatusOf } from "../../core/views/timer-status.ts";
 import { minLateMs, type SearchItem, type SearchPage, type SearchState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { isRowOfRemovedJob } from "../../engine/maintenance/evicted-timers.ts";
 import { liveStatusOf, viewRow, viewRun } from "../../engine/views.ts";
 import { describe } from "../../primitives/describe.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
@@ -34,6 +33,7 @@ import type { InputOf } from "../contract/operations.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
 import { PageCollector } from "./page-collector.ts";
 import type { QueryContext } from "./reads.ts";
+import { RemovedJobs } from "./removed-jobs.ts";
 import { scanTimers } from "./scan-timers.ts";
 import { containsWord, createBytePrefilter } from "./search-text.ts";
 
@@ -90,6 +90,7 @@ export async function search(
   }
   if (!matcher.wantsFinished) return { items };
   const shown = new Set(items.map(({ runId }) => runId));
+  const removedJobs = new RemovedJobs(context);
   const deadlineMs = clock.monotonicMs() + budgetMs;
   let reached: Pick<SearchPage, "searchedToMs"> = {};
   const historyFilter = matcher.historyFilter();
@@ -100,7 +101,7 @@ export async function search(
   for await (const chunk of context.history.read({ ...historyFilter, below })) {
     for (const row of chunk.rows) {
       const isNew = row.run === 0 || !shown.has(formatRunId(row.run));
-      const isMatch = isNew && matcher.matchesRow(row) && !isRowOfRemovedJob(context.engine.data, row);
+      const isMatch = isNew && matcher.matchesRow(row) && !(await removedJobs.hasRow(row));
       if (isMatch && addAndCheckFull(finishedItem(row))) {
         return withGaps({ items, next: `f${row.seq}`, searchedToMs: row.finishedAtMs });
       }

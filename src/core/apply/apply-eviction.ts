@@ -29,7 +29,8 @@ export function evictTimers(state: State, atMs: number, references: readonly num
   }
   timers.remove(timerIndexes);
   // The runtime ID makes a good hash seed: it's random, and clients never see it.
-  state.tombstones.countDroppedDead(state.tombstones.add(tombstones, state.runtimeId), atMs);
+  const droppedCount = state.tombstones.add(tombstones, state.runtimeId, { sumsRows: state.format >= 2 });
+  state.tombstones.countDroppedDead(droppedCount, atMs);
 }
 
 /** Applies `TIMER_REMOVED`. Returns a rejection if it doesn't apply. */

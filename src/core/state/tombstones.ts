@@ -144,8 +144,10 @@ export class Tombstones {
   /**
    * Adds or replaces tombstones, except for those whose last row has already been pruned. An empty table derives its hash key from
    * `secret`, so that a tenant can't craft IDs that collide with another's. Returns how many dead jobs it left out.
+   *
+   * With `sumsRows`, a tombstone also counts the rows of the one that it replaces. Format 1 didn't.
    */
-  add(tombstones: readonly NamedTombstone[], secret: string): number {
+  add(tombstones: readonly NamedTombstone[], secret: string, { sumsRows = false } = {}): number {
     const retained: NamedTombstone[] = [];
     let deadCount = 0;
     for (const tombstone of tombstones) {
@@ -156,7 +158,7 @@ export class Tombstones {
     }
     if (this.#size === 0 && retained.length > 0) this.#key.set([stableHash(secret, 1), stableHash(secret, 2)]);
     for (let from = 0; from < retained.length; from += batchSize)
-      this.#addBatch(retained.slice(from, from + batchSize));
+      this.#addBatch(retained.slice(from, from + batchSize), sumsRows);
     return deadCount;
   }
 
@@ -166,7 +168,7 @@ export class Tombstones {
   }
 
   /** Cache misses dominate here, so a read-only pass first lets the CPU overlap them. */
-  #addBatch(batch: readonly NamedTombstone[]): void {
+  #addBatch(batch: readonly NamedTombstone[], sumsRows: boolean): void {
     const hash = this.#hash;
     for (let i = 0; i < batch.length; i++) {
       scratch.numbers[i] = this.#partNumberOf((batch[i] as NamedTombstone).id);
@@ -179,15 +181,20 @@ export class Tombstones {
     for (let i = 0; i < batch.length; i++) {
       hash[0] = scratch.firstWords[i] as number;
       hash[1] = scratch.secondWords[i] as number;
-      this.#put(this.#writablePart(scratch.numbers[i] as number), batch[i] as NamedTombstone);
+      this.#put(this.#writablePart(scratch.numbers[i] as number), batch[i] as NamedTombstone, sumsRows);
     }
   }
 
-  #put(part: Entries, tombstone: Tombstone): void {
+  #put(part: Entries, tombstone: Tombstone, sumsRows: boolean): void {
     const at = part.find(this.#hash);
-    if (at >= 0) this.#count(part.read(at), -1);
-    else part.insert(~at);
-    part.write(at < 0 ? ~at : at, this.#hash, tombstone);
+    if (at < 0) {
+      part.insert(~at);
+      part.write(~at, this.#hash, tombstone);
+    } else {
+      const stale = part.read(at);
+      this.#count(stale, -1);
+      part.write(at, this.#hash, { ...tombstone, rowCount: tombstone.rowCount + (sumsRows ? stale.rowCount : 0) });
+    }
     this.#count(tombstone, 1);
   }
 

@@ -123,11 +123,6 @@ export async function lastRowOf(
   return seq === undefined ? undefined : newestRun(history, { timerId, below: seq + 1, above: seq - 1 });
 }
 
-/** Whether a row belongs to a job that has been removed. History files are immutable, so readers have to skip it. */
-export function isRowOfRemovedJob({ timers, tombstones }: State, { isOneShot, timerId }: FinishedRun): boolean {
-  return isOneShot && timers.indexOf(timerId) === undefined && tombstones.get(timerId) === undefined;
-}
-
 /** An evicted timer's last row. */
 export type LastRow = readonly [row: FinishedRun, tombstone: Tombstone];
 

@@ -295,6 +295,32 @@ test("a bulk retry runs jobs oldest first, across batches, and whether or not th
   equal(shop.refunded, payloads);
 });
 
+test("reusing a removed job's ID shows all of the new job's runs, and none of the old one's", async () => {
+  const shop = new Shop();
+  const visibleResults = async () => {
+    const entries = await shop.call("timer.history", { id: "job" });
+    const { items } = await shop.call("search", { id: "job" });
+    equal(
+      items.flatMap(({ entry }) => entry ?? []),
+      entries,
+    );
+    return entries.map(({ result }) => result);
+  };
+  await shop.enqueue("mail", "job", { payload: "old" });
+  await shop.call("timer.remove", { id: "job" });
+
+  const expected: number[] = [];
+  for (const payload of [1, 2, 3]) {
+    await shop.enqueue("mail", "job", { payload, unique: "waiting" });
+    expected.unshift(payload);
+    equal(await visibleResults(), expected);
+
+    await shop.forceEviction();
+    not(shop.isInState("job"));
+    equal(await visibleResults(), expected);
+  }
+});
+
 test("pruning history frees IDs, with a separate cutoff for dead jobs, and followers agree", async () => {
   const shop = new Shop();
   const { rig } = shop;

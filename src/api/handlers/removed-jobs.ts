@@ -1,0 +1,57 @@
+import type { FinishedRun } from "../../core/model/history.ts";
+import { maxCountedRows } from "../../core/state/tombstones.ts";
+import type { QueryContext } from "./reads.ts";
+
+type Context = Pick<QueryContext, "engine" | "history">;
+
+/**
+ * Recognizes the history rows of removed jobs. History files are immutable, so readers have to skip them. Create one per request.
+ *
+ * Nothing is stored about a removed job. But whatever has its ID now knows how many rows it has written, and any older ones aren't its own.
+ */
+export class RemovedJobs {
+  readonly #context: Context;
+  readonly #firstRows = new Map<string, number>();
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  /** Whether the row belongs to a removed job. Rejects with a history read error. */
+  async hasRow({ isOneShot, timerId, seq }: FinishedRun): Promise<boolean> {
+    if (!isOneShot) return false;
+
+    const { rowCount, lastRow } = this.#rowsOf(timerId);
+    // A count that may have been capped doesn't say where the job's rows begin.
+    if (seq === lastRow || rowCount >= maxCountedRows) return false;
+    if (rowCount <= 1) return true;
+
+    const firstRow = this.#firstRows.get(timerId) ?? (await this.#readFirstRow(timerId));
+    this.#firstRows.set(timerId, firstRow);
+    return seq < firstRow;
+  }
+
+  /** A job that was enqueued again after its eviction has both a timer and a tombstone. */
+  #rowsOf(id: string): { readonly rowCount: number; readonly lastRow: number } {
+    const { timers, tombstones } = this.#context.engine.data;
+    const evicted = tombstones.get(id) ?? { rowCount: 0, lastRow: 0 };
+    const timerIndex = timers.indexOf(id);
+    if (timerIndex === undefined) return evicted;
+
+    return {
+      rowCount: evicted.rowCount + timers.historyCount.get(timerIndex),
+      lastRow: Math.max(evicted.lastRow, timers.lastRow.get(timerIndex)),
+    };
+  }
+
+  /** Returns the sequence number of a job's first row, or 0 if it has been pruned. */
+  async #readFirstRow(timerId: string): Promise<number> {
+    let { rowCount: remaining, lastRow } = this.#rowsOf(timerId);
+    for await (const { rows } of this.#context.history.read({ timerId, below: lastRow + 1 })) {
+      const first = rows[remaining - 1];
+      if (first !== undefined) return first.seq;
+      remaining -= rows.length;
+    }
+    return 0;
+  }
+}
