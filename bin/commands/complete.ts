@@ -13,6 +13,7 @@ import type { Command, Option } from "commander";
 import { hasEndpoint } from "../../src/admin/presence.ts";
 import { formatRunId } from "../../src/core/model/run.ts";
 import { dataDirectory } from "../../src/journal/fs/ownership.ts";
+import { hostPath } from "../../src/system/process/host-path.ts";
 import type { KronCommand } from "../command.ts";
 import { type RuntimeConnection, withConnection } from "../connect/connect.ts";
 import type { CommandContext } from "../context.ts";
@@ -75,7 +76,9 @@ async function findCandidates(
   const lastItemOffset = value.kind === "words" && value.isList ? typed.lastIndexOf(",") + 1 : 0;
   const prefix = typed.slice(0, Math.max(expected.before.length, lastItemOffset));
   const targetContext =
-    dataDir === undefined ? context : { ...context, dataDir: dataDirectory(dataDir.replace(/^~(?=\/)/, homedir())) };
+    dataDir === undefined
+      ? context
+      : { ...context, dataDir: dataDirectory(dataDir.replace(/^~(?=\/)/, hostPath(homedir()))) };
   const candidates = await Promise.race([
     // If the lookup fails, offer nothing.
     lookUpCandidates(targetContext, value, typed.slice(prefix.length), firstArgument).catch(() => [] as Candidate[]),

@@ -9,6 +9,7 @@ import { join, sep } from "node:path";
 import { hasEndpoint } from "../../src/admin/presence.ts";
 import type { Config } from "../../src/config/read-config.ts";
 import { currentUid, dataDirectory } from "../../src/journal/fs/ownership.ts";
+import { hostPath } from "../../src/system/process/host-path.ts";
 import { shellQuote } from "../../src/text/shell.ts";
 import type { CommandContext } from "../context.ts";
 import { printable } from "../format/printable.ts";
@@ -28,7 +29,7 @@ export interface InstalledService {
 /** Returns the directory for user units or system units. */
 export function unitDirectory(isUser: boolean): string {
   if (!isUser) return "/etc/systemd/system";
-  return join(process.env.XDG_CONFIG_HOME || join(homedir(), ".config"), "systemd", "user");
+  return join(process.env.XDG_CONFIG_HOME || join(hostPath(homedir()), ".config"), "systemd", "user");
 }
 
 /** Switches `context` to the configuration's data directory. If none is configured, an installed service's may be used instead. */

@@ -12,7 +12,7 @@ import { isAlive, readHolder } from "../journal/fs/lock.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
 import { KronError } from "../primitives/errors.ts";
-import { procPath } from "../system/process/proc-path.ts";
+import { hostPath } from "../system/process/host-path.ts";
 import { systemClock } from "../system/system.ts";
 
 /** The status of the last process to write the log. `crashed` means it exited without a clean shutdown. */
@@ -54,7 +54,7 @@ function hasLostSocket(directory: string): boolean {
   if (existsSync(join(directory, socketFileName))) return false;
   try {
     const path = temporarySocketPath(join(realpathSync(dirname(directory)), basename(directory), socketFileName));
-    return readFileSync(procPath("net/unix"), "utf8").includes(` ${path}\n`);
+    return readFileSync(hostPath("/proc/net/unix"), "utf8").includes(` ${path}\n`);
   } catch {
     return false;
   }
@@ -73,7 +73,7 @@ export function findLockHolder(directory: string): number | undefined {
  */
 function holdsLock(pid: number, path: string): boolean {
   try {
-    const files = procPath(pid, "fd");
+    const files = hostPath(`/proc/${pid}/fd`);
     const { dev, ino } = statSync(path);
     return readdirSync(files).some((name) => {
       const file = statSync(join(files, name), { throwIfNoEntry: false });

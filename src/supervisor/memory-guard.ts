@@ -5,7 +5,7 @@
 
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { procPath } from "../system/process/proc-path.ts";
+import { hostPath } from "../system/process/host-path.ts";
 
 /** How many consecutive checks must be over the limit. */
 export const minChecksOverLimit = 3;
@@ -39,7 +39,7 @@ export class MemoryGuard {
 export async function residentBytes(pid: number): Promise<number | undefined> {
   try {
     // Unlike statm, which counts pages, this doesn't depend on the page size: 16 KiB on a Raspberry Pi 5, for example.
-    const [, kibibytes] = /^VmRSS:\s*(\d+) kB$/m.exec(readFileSync(procPath(pid, "status"), "latin1")) ?? [];
+    const [, kibibytes] = /^VmRSS:\s*(\d+) kB$/m.exec(readFileSync(hostPath(`/proc/${pid}/status`), "latin1")) ?? [];
     return kibibytes === undefined ? undefined : Number(kibibytes) * 1_024;
   } catch {
     // Either this isn't Linux, or the process has exited.

@@ -3,6 +3,7 @@
 import { accessSync, constants, statfsSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { codeOf } from "../primitives/errors.ts";
+import { hostPath } from "./process/host-path.ts";
 
 /** A file system's capacity, in bytes. */
 export interface DiskSpace {
@@ -37,7 +38,7 @@ export function isInMemory(directory: string): boolean {
 
 /** Returns the system's temp directory, or `/var/tmp` if `TMPDIR` isn't set and only the latter is on a disk. */
 export function scratchDirectory(): string {
-  const fallback = "/var/tmp";
+  const fallback = hostPath("/var/tmp");
   if (process.env.TMPDIR || !isInMemory(tmpdir()) || isInMemory(fallback)) return tmpdir();
 
   try {

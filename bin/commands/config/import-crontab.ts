@@ -9,6 +9,7 @@ import { parseRegistration } from "../../../src/engine/commands/registration.ts"
 import type { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { voteName } from "../../../src/journal/fs/files.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
+import { hostPath } from "../../../src/system/process/host-path.ts";
 import { localZoneName } from "../../../src/system/zone-source.ts";
 import { pluralize } from "../../../src/text/format.ts";
 import { createRecurrences } from "../../connect/recurrences.ts";
@@ -138,7 +139,7 @@ function resolveSettings(
   recurrences: Recurrences,
   requestedZone?: string,
 ): CrontabSettings {
-  const { home = homedir(), prefix = "cron:" } = options;
+  const { home = hostPath(homedir()), prefix = "cron:" } = options;
   const zone = requestedZone ?? localZoneName();
   // Validate the zone up front, so that it's reported once rather than for every entry.
   try {
@@ -172,7 +173,7 @@ function isDirectory(path: string): boolean {
 /** Reads each user's home directory from /etc/passwd. */
 function readLocalHomes(): ReadonlyMap<string, string | undefined> {
   try {
-    return parsePasswd(readFileSync("/etc/passwd", "utf8"));
+    return parsePasswd(readFileSync(hostPath("/etc/passwd"), "utf8"));
   } catch {
     // Windows and some sandboxes don't have this file.
     return new Map();

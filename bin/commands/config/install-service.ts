@@ -10,6 +10,7 @@ import { syncMarkerName } from "../../../src/journal/fs/files.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { linkedDirectory, resolveLinked } from "../../../src/supervisor/linked-directory.ts";
 import type { SuperviseOptions } from "../../../src/supervisor/supervise-options.ts";
+import { hostPath } from "../../../src/system/process/host-path.ts";
 import { shellQuote } from "../../../src/text/shell.ts";
 import { type ConfigOptions, loadCommandConfig } from "../../connect/command-config.ts";
 import { unitDirectory, unitHeader } from "../../connect/installed-services.ts";
@@ -358,7 +359,9 @@ function environmentFile(name: string, isUser: boolean): string {
  * versions.
  */
 function dataDirOf({ dataDir, isUser, name }: Pick<UnitOptions, "dataDir" | "isUser" | "name">): string {
-  const stateDirectory = isUser ? process.env.XDG_STATE_HOME || join(homedir(), ".local", "state") : "/var/lib";
+  const stateDirectory = isUser
+    ? process.env.XDG_STATE_HOME || join(hostPath(homedir()), ".local", "state")
+    : "/var/lib";
   return dataDir ?? join(stateDirectory, name);
 }
 

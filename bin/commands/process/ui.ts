@@ -5,6 +5,7 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
 import { messageOf } from "../../../src/primitives/errors.ts";
+import { hostPath } from "../../../src/system/process/host-path.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import { listenOnLoopback } from "../../../src/ui/on-loopback.ts";
 import { type CommandContext, type Options, parseCountOption } from "../../context.ts";
@@ -75,7 +76,7 @@ function openBrowser(link: string): (() => void) | undefined {
   const [command = "xdg-open", ...args] = commands[platform] ?? [];
   try {
     // Browsers installed as snaps, as on Ubuntu, can read neither /tmp nor hidden directories in the home directory.
-    const parent = existsSync(join(homedir(), "snap")) ? homedir() : tmpdir();
+    const parent = existsSync(join(hostPath(homedir()), "snap")) ? hostPath(homedir()) : tmpdir();
     const directory = mkdtempSync(join(parent, "kron-ui-"));
     const path = join(directory, "login.html");
     writeFileSync(path, `<!doctype html>\n<meta http-equiv="refresh" content="0; url=${link}">\n`, { mode: 0o600 });

@@ -11,7 +11,7 @@ import { type SpawnSyncReturns, spawnSync } from "node:child_process";
 import { closeSync, constants, ftruncateSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { codeOf, KronError } from "../../primitives/errors.ts";
-import { procPath } from "../../system/process/proc-path.ts";
+import { hostPath } from "../../system/process/host-path.ts";
 import { ignoreErrors, lockName } from "./files.ts";
 import { retryWhileInUse } from "./node-disk.ts";
 
@@ -183,7 +183,7 @@ export interface ProcessIdentity {
 /** Identifies the process that currently has this PID. */
 export function identifyProcess(pid: number): ProcessIdentity {
   try {
-    const stat = readFileSync(procPath(pid, "stat"), "latin1");
+    const stat = readFileSync(hostPath(`/proc/${pid}/stat`), "latin1");
     // See proc_pid_stat(5). The command name can contain spaces, so parse from its closing parenthesis.
     return { pid, startTicks: Number(stat.slice(stat.lastIndexOf(")")).split(" ")[20]) };
   } catch {
@@ -198,7 +198,7 @@ export function isStillRunning({ pid, startTicks }: ProcessIdentity): boolean {
 }
 
 /** Returns an ID that changes on every reboot, or an empty string if the OS has none. */
-export function readBootId(path = procPath("sys/kernel/random/boot_id")): string {
+export function readBootId(path = hostPath("/proc/sys/kernel/random/boot_id")): string {
   try {
     return readFileSync(path, "utf8").trim();
   } catch {

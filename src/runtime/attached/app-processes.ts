@@ -16,7 +16,7 @@ import { pidNamespaceId } from "../../ipc/pid-namespace.ts";
 import { ignoreErrors } from "../../journal/fs/files.ts";
 import { identifyProcess, isAlive, readBootId } from "../../journal/fs/lock.ts";
 import { codeOf } from "../../primitives/errors.ts";
-import { procPath } from "../../system/process/proc-path.ts";
+import { hostPath } from "../../system/process/host-path.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 
 const spoolFileName = "kron.results";
@@ -71,7 +71,7 @@ function conditionOf(id: string, allowsRemoteApps: boolean): ProcessCondition {
   if (!isAlive(Number(pid))) return "gone";
   let stat: string;
   try {
-    stat = readFileSync(procPath(String(pid), "stat"), "latin1");
+    stat = readFileSync(hostPath(`/proc/${pid}/stat`), "latin1");
   } catch {
     // The process state is only available on Linux.
     return "sleeping";

@@ -12,7 +12,7 @@ import { Socket } from "node:net";
 import type { Clock, Logger, Random } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 import { randomId } from "../system.ts";
-import { procPath } from "./proc-path.ts";
+import { hostPath } from "./host-path.ts";
 
 /** The dependencies of `Reaper`. */
 export interface ReaperDeps {
@@ -367,7 +367,9 @@ interface LiveProcess {
 
 function liveProcesses(): LiveProcess[] {
   try {
-    return readdirSync(procPath()).flatMap((name) => (/^\d/.test(name) ? (readProcess(Number(name)) ?? []) : []));
+    return readdirSync(hostPath("/proc")).flatMap((name) =>
+      /^\d/.test(name) ? (readProcess(Number(name)) ?? []) : [],
+    );
   } catch {
     // /proc isn't mounted, or we're out of file descriptors.
     return [];
@@ -376,14 +378,14 @@ function liveProcesses(): LiveProcess[] {
 
 /** Returns undefined if the process has exited, including a zombie. */
 function readProcess(pid: number): LiveProcess | undefined {
-  const stat = readOrEmpty(procPath(pid, "stat"));
+  const stat = readOrEmpty(hostPath(`/proc/${pid}/stat`));
   // See proc_pid_stat(5). The command name can contain spaces, and ends at the last closing parenthesis.
   const [, state = "Z", , group] = stat.slice(stat.lastIndexOf(")")).split(" ");
   return state === "Z" ? undefined : { pid, group: Number(group) };
 }
 
 function hasMark(pid: number, mark: string): boolean {
-  return readOrEmpty(procPath(pid, "environ")).includes(`${markVariable}=${mark}`);
+  return readOrEmpty(hostPath(`/proc/${pid}/environ`)).includes(`${markVariable}=${mark}`);
 }
 
 function readOrEmpty(path: string): string {
