@@ -45,9 +45,10 @@ export function checkRaces(lines: readonly Line[]): {
 
 function* checkCalls({ calls }: Timeline, finals: ReadonlyMap<string, FinalJob>): Generator<string> {
   for (const [callId, batch] of groupBy(calls, ({ callId }) => callId)) {
-    const { status, reply } = batch[0] as RaceCall;
-    if (status === "unknown" && reply.code !== "KRON_OUTCOME_UNKNOWN")
-      yield `unexpected error: ${reply.code} from call ${callId}`;
+    const { operation, status, reply } = batch[0] as RaceCall;
+    const isRead = operation === "status" || operation === "counts";
+    const isExpected = reply.code === "KRON_OUTCOME_UNKNOWN" || (isRead && reply.code === "KRON_DISCONNECTED");
+    if (status === "unknown" && !isExpected) yield `unexpected error: ${reply.code} from call ${callId}`;
     if (countDistinct(batch, ({ id }) => finals.has(id)) > 1) yield `partial batch: call ${callId}`;
   }
 }
