@@ -48,7 +48,7 @@ export class JobModel extends TimerModel {
     return this.#pending === undefined && (this.state === "cancelled" || this.active?.run.isCancelled === true);
   }
 
-  /** Forgets what docs/limits.md says that eviction forgets. Returns false if the job can't be evicted. */
+  /** Marks the job as evicted. Returns false if the job can't be evicted. */
   evict(): boolean {
     const isMoved = this.declaration !== undefined && !isSame(this.declaration, this.when);
     if (this.settings === undefined || this.isBusy || isMoved) return false;
