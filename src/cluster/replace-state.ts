@@ -20,6 +20,7 @@ import {
   isHistoryName,
   listHistory,
   pruneRecordFileName,
+  readHistoryFile,
 } from "../history/history-files.ts";
 import {
   activeName,
@@ -289,9 +290,20 @@ export class SnapshotOffers implements SnapshotSource {
   open(name: string): SnapshotFile | undefined {
     const { directory, disk } = this.#context;
     if (this.#offer === undefined || (name !== offerName && !isHistoryName(name))) return undefined;
-    const path = name === offerName ? join(directory, name) : historyPath(directory, name);
-    if (!disk.exists(path)) return name === offerName ? undefined : { bytes: 0, read: () => 0, close: () => undefined };
     this.#renewTtl();
+
+    if (name !== offerName) {
+      // A file that's been pruned or can't be read is sent empty, so that the node can still catch up.
+      const contents = readHistoryFile(directory, disk, name) ?? Buffer.alloc(0);
+      return {
+        bytes: contents.length,
+        read: (into, position) => contents.subarray(position).copy(into),
+        close: () => undefined,
+      };
+    }
+
+    const path = join(directory, name);
+    if (!disk.exists(path)) return undefined;
     const file = disk.openRead(path);
     return {
       bytes: disk.size(file),

@@ -7,7 +7,8 @@ import { type BlockFilter, blockFilterOf, type Series, type Summary, seriesNames
 /** A range of rows that a search has scanned past. If they might match, `bytes` is their block, not yet verified. */
 export interface ScannedBlock {
   readonly firstSeq: number;
-  readonly minMs: number;
+  /** Absent if the rows are unreadable. */
+  readonly minMs?: number;
   readonly bytes?: Buffer;
 }
 

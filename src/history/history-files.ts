@@ -7,7 +7,10 @@
  */
 
 import { join } from "node:path";
+import { readSmallFile } from "../journal/fs/files.ts";
 import type { Disk } from "../ports.ts";
+import { codeOf, isKronError } from "../primitives/errors.ts";
+import { readError } from "../snapshot/errors.ts";
 
 /** The file that records what has been pruned. */
 export const pruneRecordFileName = "dropped.json";
@@ -25,6 +28,12 @@ export function segmentName(series: string, firstSeq: number): string {
   return `${series}-${String(firstSeq).padStart(16, "0")}.seg`;
 }
 
+/** The inverse of `segmentName`. */
+export function parseSegmentName(name: string): { readonly series: string; readonly firstSeq: number } {
+  const [series = "", firstSeq] = name.split(/[-.]/);
+  return { series, firstSeq: Number(firstSeq) };
+}
+
 /** Whether `name` is a segment or `pruneRecordFileName`. */
 export function isHistoryName(name: string): boolean {
   return name === pruneRecordFileName || /^[a-z]+-\d{16}\.seg$/.test(name);
@@ -34,4 +43,21 @@ export function isHistoryName(name: string): boolean {
 export function listHistory(directory: string, disk: Disk): string[] {
   const path = historyPath(directory);
   return disk.exists(path) ? disk.list(path).sort() : [];
+}
+
+/** Reads a whole file, or returns undefined if it's missing or unusable. Throws `KRON_SNAPSHOT_FAILED` for any other error. */
+export function readHistoryFile(directory: string, disk: Disk, name: string): Buffer | undefined {
+  const path = historyPath(directory, name);
+  try {
+    return readSmallFile(disk, path);
+  } catch (error) {
+    if (isFileUnusable(error)) return undefined;
+    throw readError(path, error);
+  }
+}
+
+/** Whether an error is specific to one file, unlike a full disk or a shortage of file descriptors. */
+export function isFileUnusable(error: unknown): boolean {
+  const code = codeOf(isKronError(error) ? error.cause : error);
+  return code === "EIO" || code === "EACCES" || code === "EPERM" || code === "EISDIR";
 }

@@ -221,7 +221,7 @@ export class History implements HistorySource {
     const open = recent.openBlockOf(series);
     let below = Math.min(filter.below, recent.lastClosedSeqOf(series) + 1);
     yield { rows: open === undefined ? [] : find(open.rows, filter.below), below };
-    const advancePast = (firstSeq: number, reachedMs: number, rows: BlockRows | undefined): ScanStep => {
+    const advancePast = (firstSeq: number, reachedMs: number | undefined, rows: BlockRows | undefined): ScanStep => {
       const found = rows === undefined ? [] : find(rows, below);
       below = Math.min(below, firstSeq);
       return { rows: found, below, reachedMs };

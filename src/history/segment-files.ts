@@ -5,12 +5,15 @@
  * from entries that the journal lost. We truncate them, and replaying the journal recreates them.
  *
  * The constructor lists the directory and, for the lock holder, deletes leftover temporary files. Segments are opened on first use.
+ *
+ * An unreadable file counts as damaged, and new rows go to another one. The error may be temporary, so we leave the file as it is, and try
+ * it again whenever the segments are listed.
  */
 
+import { basename } from "node:path";
 import { defaultRetention, type Retention } from "../core/model/history.ts";
 import {
   ignoreErrors,
-  readSmallFile,
   removeIfExists,
   replaceFile,
   roundToSectors,
@@ -18,13 +21,22 @@ import {
   writeFully,
 } from "../journal/fs/files.ts";
 import type { Disk, FileHandle } from "../ports.ts";
-import { codeOf, KronError } from "../primitives/errors.ts";
+import { codeOf } from "../primitives/errors.ts";
 import { readError } from "../snapshot/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import type { Archive, ScannedBlock } from "./archive.ts";
 import { type Block, termsOf } from "./block.ts";
-import { historyPath, isHistoryName, listHistory, pruneRecordFileName, segmentName } from "./history-files.ts";
+import {
+  historyPath,
+  isFileUnusable,
+  isHistoryName,
+  listHistory,
+  parseSegmentName,
+  pruneRecordFileName,
+  readHistoryFile,
+  segmentName,
+} from "./history-files.ts";
 import { maxBlocksPerSegment, SegmentReader, type StoredBlock } from "./segment.ts";
 import { type BlockFilter, type Header, mayMatch, mergeSummaries, type Series, type Summary } from "./summary.ts";
 
@@ -43,6 +55,13 @@ interface Segment {
   summary: Summary;
   /** Its trailer once it's sealed, and its list of blocks until then. */
   index: Header | StoredBlock[];
+}
+
+/** A file that we couldn't load, so all we know is its name. */
+interface UnreadableSegment {
+  readonly path: string;
+  readonly summary: ReturnType<typeof parseSegmentName>;
+  readonly index: undefined;
 }
 
 /** A file that's open for writing. */
@@ -66,7 +85,7 @@ export class SegmentFiles implements Archive {
   readonly #names: readonly string[];
   #loading: Promise<void> | undefined;
   /** Oldest first within each series. The array is replaced on every change, because scans in progress hold on to it. */
-  #segments: readonly Segment[] = [];
+  #segments: readonly (Segment | UnreadableSegment)[] = [];
   readonly #openFiles = new Map<Segment, OpenFile>();
   #isDirectoryDirty = false;
   #isClosed = false;
@@ -85,37 +104,64 @@ export class SegmentFiles implements Archive {
   async *find(series: Series, filter: BlockFilter): AsyncGenerator<ScannedBlock, void> {
     await this.#ensureLoaded();
     for (const segment of this.#segments.toReversed()) {
-      const { path, summary, index } = segment;
+      const { summary } = segment;
       if (summary.series !== series || summary.firstSeq >= filter.below) continue;
-      const choose = (reader: SegmentReader) =>
-        Array.isArray(index) ? reader.choose(index, filter) : reader.find(index, filter);
-      const blocks = mayMatch(summary, filter) ? this.#read(path, choose) : [];
-      // Only the lock holder drops files, so if that's us, a missing file is damage. Yield an empty block, which fails verification.
-      if (blocks === undefined && this.#isWriter && this.#segments.includes(segment)) {
-        yield { firstSeq: summary.firstSeq, minMs: summary.minMs, bytes: Buffer.alloc(0) };
+
+      try {
+        yield* segment.index === undefined ? [damagedBlockOf(segment)] : this.#findIn(segment, filter);
+      } catch (error) {
+        if (!isFileUnusable(error)) throw error;
+        yield damagedBlockOf(segment);
       }
-      for (const { header, at } of blocks?.reverse() ?? []) {
-        const bytes = this.#read(path, (reader) => reader.read(at, header.bytes));
-        if (bytes !== undefined) yield { firstSeq: header.firstSeq, minMs: header.minMs, bytes };
-      }
-      yield { firstSeq: summary.firstSeq, minMs: summary.minMs };
     }
+  }
+
+  *#findIn(segment: Segment, filter: BlockFilter): Generator<ScannedBlock, void> {
+    const { path, summary, index } = segment;
+    const choose = (reader: SegmentReader) =>
+      Array.isArray(index) ? reader.choose(index, filter) : reader.find(index, filter);
+    const blocks = mayMatch(summary, filter) ? this.#read(path, choose, rethrow) : [];
+    // Only the lock holder drops files, so if that's us, a missing file is damage.
+    if (blocks === undefined && this.#isWriter && this.#segments.includes(segment)) yield damagedBlockOf(segment);
+
+    for (const { header, at } of blocks?.reverse() ?? []) {
+      const bytes = this.#read(path, (reader) => reader.read(at, header.bytes));
+      if (bytes !== undefined) yield { firstSeq: header.firstSeq, minMs: header.minMs, bytes };
+    }
+    yield { firstSeq: summary.firstSeq, minMs: summary.minMs };
   }
 
   async append(block: Block): Promise<void> {
     await this.#ensureLoaded();
     const { header, bytes } = block;
-    const last = this.#segments.findLast(({ summary }) => summary.series === header.series);
-    if (last !== undefined && last.summary.lastSeq >= header.lastSeq) return;
-    if (last !== undefined && Array.isArray(last.index) && !this.#fits(last.summary, last.index, header)) {
-      this.#seal(last, last.index);
-    }
     const terms = termsOf(bytes, header);
-    if (last === undefined || !Array.isArray(last.index)) return this.#createSegment(block, terms);
-    const at = this.#appendOffset(last);
-    this.#write(last, bytes, at);
-    last.index.push({ header, at, terms });
-    last.summary = { ...mergeSummaries(last.summary, header), bytes: at + header.bytes };
+    const last = this.#segments.findLast(({ summary }) => summary.series === header.series);
+    if (last?.index !== undefined && (last.summary.lastSeq >= header.lastSeq || this.#appendOrSeal(last, block, terms)))
+      return;
+
+    this.#createSegment(block, terms);
+  }
+
+  /** Returns false if the block needs a new segment. */
+  #appendOrSeal(segment: Segment, { header, bytes }: Block, terms: Int32Array): boolean {
+    const { summary, index } = segment;
+    if (!Array.isArray(index)) return false;
+
+    try {
+      if (!this.#fits(summary, index, header)) {
+        this.#seal(segment, index);
+        return false;
+      }
+
+      const at = this.#appendOffset(segment);
+      this.#write(segment, bytes, at);
+      index.push({ header, at, terms });
+      segment.summary = { ...mergeSummaries(summary, header), bytes: at + header.bytes };
+      return true;
+    } catch (error) {
+      if (!isFileUnusable(error)) throw error;
+      return false;
+    }
   }
 
   async sync(): Promise<void> {
@@ -133,13 +179,17 @@ export class SegmentFiles implements Archive {
 
   async segments(): Promise<readonly Summary[]> {
     await this.#ensureLoaded();
-    return this.#segments.map(({ summary }) => summary);
+    this.#segments = this.#segments.flatMap((segment) =>
+      segment.index === undefined ? (this.#tryOpen(segment.path) ?? []) : segment,
+    );
+
+    return this.#segments.flatMap(({ summary, index }) => (index === undefined ? [] : summary));
   }
 
   drop(summary: Summary): void {
     // If the segment has gained a block in the meantime, its summary is a different object.
     const segment = this.#segments.find((candidate) => candidate.summary === summary);
-    if (segment === undefined) return;
+    if (segment?.index === undefined) return;
     this.#release(segment);
     removeIfExists(this.#deps.disk, segment.path);
     this.#segments = this.#segments.filter((candidate) => candidate !== segment);
@@ -147,7 +197,8 @@ export class SegmentFiles implements Archive {
 
   readPruneRecordJson(): string | undefined {
     const { directory, disk } = this.#deps;
-    return readSmallFile(disk, historyPath(directory, pruneRecordFileName))?.toString();
+    // If the record is unreadable, the pruned rows are reported as missing, as they are if it's corrupt.
+    return readHistoryFile(directory, disk, pruneRecordFileName)?.toString();
   }
 
   writePruneRecordJson(text: string): void {
@@ -175,13 +226,31 @@ export class SegmentFiles implements Archive {
 
   async #load(): Promise<void> {
     const timeSlice = new TimeSlice(systemClock());
-    const segments: Segment[] = [];
+    const segments: (Segment | UnreadableSegment)[] = [];
     for (const name of this.#names) {
-      const segment = this.#open(historyPath(this.#deps.directory, name));
+      const segment = this.#tryOpen(historyPath(this.#deps.directory, name));
       if (segment !== undefined) segments.push(segment);
       if (timeSlice.isOver) await timeSlice.next();
     }
     this.#segments = segments;
+  }
+
+  #tryOpen(path: string): Segment | UnreadableSegment | undefined {
+    try {
+      return this.#open(path);
+    } catch (error) {
+      if (!isFileUnusable(error)) throw error;
+    }
+
+    const summary = parseSegmentName(basename(path));
+    // If the file starts after the snapshot, the replay has recreated its rows, and will need its name.
+    return summary.firstSeq > this.#deps.count ? this.#discard(path) : { path, summary, index: undefined };
+  }
+
+  #discard(path: string): undefined {
+    if (!this.#isWriter) return;
+    this.#deps.disk.remove(path);
+    this.#isDirectoryDirty = true;
   }
 
   /** Loads a file's blocks up to the snapshot, and truncates the rest. Returns undefined if nothing is left. */
@@ -192,17 +261,12 @@ export class SegmentFiles implements Archive {
       if (trailer !== undefined && trailer.lastSeq <= count) return { index: trailer, size: reader.size };
       return { index: reader.scan().filter(({ header }) => header.firstSeq <= count), size: reader.size };
     };
-    const contents = this.#read(path, readIndex, this.#isWriter ? throwUnreadable(path) : undefined);
+    const contents = this.#read(path, readIndex, this.#isWriter ? rethrow : undefined);
     if (contents === undefined) return undefined;
     const { index, size } = contents;
     if (!Array.isArray(index)) return { path, summary: index, index };
-    const canTruncate = this.#isWriter;
     const last = index.at(-1);
-    if (last === undefined) {
-      if (canTruncate) disk.remove(path);
-      this.#isDirectoryDirty ||= canTruncate;
-      return undefined;
-    }
+    if (last === undefined) return this.#discard(path);
     const bytes = last.at + last.header.bytes;
     const segment = {
       path,
@@ -212,7 +276,7 @@ export class SegmentFiles implements Archive {
     const isPadded = (): boolean =>
       size === roundToSectors(bytes) &&
       this.#read(path, (reader) => reader.read(bytes, size - bytes).every((byte) => byte === 0)) === true;
-    if (canTruncate && bytes < size && !isPadded()) {
+    if (this.#isWriter && bytes < size && !isPadded()) {
       const file = this.#openForWrite(segment, bytes);
       disk.truncate(file, bytes);
       disk.truncate(file, roundToSectors(bytes));
@@ -268,7 +332,7 @@ export class SegmentFiles implements Archive {
     const { disk } = this.#deps;
     const at = this.#appendOffset(segment);
     const file = this.#openForWrite(segment, at);
-    const reader = new SegmentReader(disk, file, throwUnreadable(segment.path));
+    const reader = new SegmentReader(disk, file, rethrow);
     const { index, trailer } = reader.seal(blocks, { ...segment.summary, bytes: at });
     writeFully(disk, file, index, at);
     // An earlier failed write may have left extra bytes.
@@ -302,7 +366,7 @@ export class SegmentFiles implements Archive {
     if (at === undefined) return;
     // After a failed fsync, the kernel may mark the pages clean even though they never reached the disk, so write them again.
     if (openFile.hasSyncFailed) {
-      const reader = new SegmentReader(disk, file, throwUnreadable(segment.path));
+      const reader = new SegmentReader(disk, file, rethrow);
       writeFully(disk, file, reader.read(at, segment.summary.bytes - at), at);
     }
     // A power loss can garble a sector that's being written, so later blocks must not share one with these.
@@ -326,12 +390,11 @@ export class SegmentFiles implements Archive {
 }
 
 /** An I/O error may be temporary, so it must never cause a segment to be truncated, deleted, or indexed incorrectly. */
-function throwUnreadable(path: string): (cause: unknown) => never {
-  return (cause) => {
-    throw new KronError("KRON_SNAPSHOT_FAILED", `Cannot read ${path}: I/O error`, {
-      cause,
-      details: { path },
-      hint: "Check the disk. If the file stays unreadable, stop Kron and delete it, which loses that part of the history",
-    });
-  };
+function rethrow(error: unknown): never {
+  throw error;
+}
+
+/** An empty block, which fails verification, to stand in for a segment's rows. */
+function damagedBlockOf({ summary }: Segment | UnreadableSegment): ScannedBlock {
+  return { firstSeq: summary.firstSeq, bytes: Buffer.alloc(0) };
 }

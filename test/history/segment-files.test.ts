@@ -4,6 +4,7 @@ import * as assert from "uvu/assert";
 import { type HistoryFilter, type Retention, unlimitedRetention } from "../../src/core/model/history.ts";
 import { tenantOf, tenantSeparator } from "../../src/core/model/ids.ts";
 import { State } from "../../src/core/state/state.ts";
+import { readEvictedTimer } from "../../src/engine/maintenance/evicted-timers.ts";
 import { inspectHistory } from "../../src/history/archive.ts";
 import { History } from "../../src/history/history.ts";
 import { HistoryWriter } from "../../src/history/history-writer.ts";
@@ -231,12 +232,46 @@ test("a read error at startup doesn't delete or truncate segments", async () => 
   await lab.fill(10);
   const history = lab.reopened(undefined, lab.sim, small);
   lab.sim.failIf = (call, path) => (call === "read" && path?.endsWith(".json") === false ? "EIO" : undefined);
-  await rejects(history.verify(), { code: "KRON_SNAPSHOT_FAILED" });
+  assert.is((await history.gaps()).isDamaged, true);
+
   lab.sim.failIf = undefined;
-  await history.verify();
-  assert.is(history.missingRows, 0);
+  await history.archive?.segments();
   assert.equal(toExpectedRows(await readAll(history)), lab.rows);
+  assert.equal(await lab.reopened().gaps(), {});
 });
+
+for (const [failingCalls, code] of [
+  [/^read$/, "EIO"],
+  [/^open/, "EACCES"],
+] as const) {
+  for (const when of ["before", "after"]) {
+    test(`${code} ${when} loading doesn't stop checkpoints or free job IDs`, async () => {
+      const lab = new FilesLab();
+      await lab.fill(10);
+      await lab.writer.close();
+      const { state, sim, clock } = lab;
+      const archive = new SegmentFiles({ directory, disk: sim, count: state.historyCount, retention: small });
+      const history = new History({ state, archive, retention: small, clock });
+      const writer = new HistoryWriter(history, () => undefined);
+      if (when === "after") await history.verify();
+
+      const names = sim.list(`${directory}/history`);
+      sim.failIf = (call, path = "") => (failingCalls.test(call) && names.includes(basename(path)) ? code : undefined);
+      await rejects(readEvictedTimer(state, history, "job-2"), { code: "KRON_SNAPSHOT_CORRUPT" });
+
+      for (let n = 0; n < 40; n++) {
+        lab.job(`new-${n}`);
+        writer.closeBlocks();
+        await writer.flush(state.historyCount);
+        await writer.prune(lab.atMs, () => Promise.resolve());
+      }
+      assert.is((await readAll(history, { timerId: "new-39" })).length, 1);
+
+      sim.failIf = undefined;
+      assert.equal(toExpectedRows(await readAll(lab.reopened())), lab.rows);
+    });
+  }
+}
 
 test("a read error during a search doesn't hide rows from later searches", async () => {
   const lab = new FilesLab();
