@@ -82,6 +82,11 @@ export function toOpenError(error: unknown, directory: string, action = "open th
   );
 }
 
+/** Like `toOpenError`, for work that can also fail with the network's or the application's errors, which have no `path`. */
+export function toDirectoryError(error: unknown, directory: string): unknown {
+  return error instanceof Error && "syscall" in error && "path" in error ? toOpenError(error, directory, "use") : error;
+}
+
 /** Options for an empty journal that starts after a snapshot, as when restoring a backup. */
 interface CreateJournalOptions {
   /** The snapshot's 16-byte journal ID. */

@@ -20,6 +20,7 @@ import type { Registration } from "../engine/commands/registration.ts";
 import type { EventHub } from "../engine/events/event-hub.ts";
 import type { KronEvents } from "../engine/events/events.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
+import { toDirectoryError } from "../journal/opening.ts";
 import { AdmissionQueue, type Scope } from "../primitives/admission-queue.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { inMicrotask } from "../primitives/microtask.ts";
@@ -361,7 +362,7 @@ export class Lifecycle {
       }
     } catch (error) {
       this.#step("startFailed");
-      throw error;
+      throw toDirectoryError(error, startSettings.dataDir);
     }
   }
 

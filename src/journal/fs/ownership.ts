@@ -39,14 +39,14 @@ export function dataDirectory(configuredPath: string | undefined, uid = currentU
   parseDataDir(requested, configuredPath === undefined ? "KRON_HOME" : "the data directory");
 
   const path = resolve(requested);
-  const stats = lstatSync(path, { throwIfNoEntry: false });
-  if (stats?.isDirectory() !== true || checkPrivate(stats, uid) === undefined) return path;
-  // If we can't list the directory, assume it's Kron's. Opening it will report the error.
-  let names: readonly string[] = journalNames;
-  ignoreErrors(() => {
-    names = readdirSync(path);
-  });
-  return canRestrictAccess(names, stats.uid === uid) ? path : join(path, subdirectoryName);
+  try {
+    const stats = lstatSync(path);
+    if (!stats.isDirectory() || checkPrivate(stats, uid) === undefined) return path;
+    return canRestrictAccess(readdirSync(path), stats.uid === uid) ? path : join(path, subdirectoryName);
+  } catch {
+    // Opening the directory will create it, or report the error.
+    return path;
+  }
 }
 
 /** Whether Kron may restrict the permissions of a directory containing `names`: it already has a journal, or it's ours and empty. */

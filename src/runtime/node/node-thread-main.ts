@@ -8,6 +8,7 @@ import type { RuntimePhase } from "../../api/handlers/served-runtime.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
 import type { RunEvent } from "../../engine/events/events.ts";
 import { errorBody, toKronError } from "../../ipc/protocol.ts";
+import { toDirectoryError } from "../../journal/opening.ts";
 import { isKronError, type KronError } from "../../primitives/errors.ts";
 import { timings } from "../../raft/log/node.ts";
 import { type LogLine, neverThrowing } from "../../system/logger.ts";
@@ -77,7 +78,8 @@ async function run(): Promise<void> {
     while (!stopping.signal.aborted) await openUntilClosed();
   } catch (error) {
     // Stopping a node that's still opening causes errors of its own.
-    if (!stopping.signal.aborted || node !== undefined) post({ kind: "failed", error: errorBody(toKronError(error)) });
+    if (!stopping.signal.aborted || node !== undefined)
+      post({ kind: "failed", error: errorBody(toKronError(toDirectoryError(error, data.dataDir))) });
   }
   // This only ends the thread.
   process.exit();

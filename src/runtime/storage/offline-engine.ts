@@ -16,6 +16,7 @@ import { Engine, type EngineOptions } from "../../engine/engine.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
 import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
+import { toOpenError } from "../../journal/opening.ts";
 import type { Clock, Log } from "../../ports.ts";
 import type { StoreNode } from "../../postgres/store-node.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
@@ -82,7 +83,12 @@ export class InMemoryCopy implements TimerCalls {
   /** Rejects like `readDirectory` or `readStoreState`. */
   #load(): Promise<QueryContext> {
     const { store } = this.#settings;
-    this.#loaded ??= store === undefined ? this.#read(this.#directory) : this.#readStore(store);
+    this.#loaded ??=
+      store === undefined
+        ? this.#read(this.#directory).catch((error: unknown) =>
+            Promise.reject(toOpenError(error, this.#directory, "read")),
+          )
+        : this.#readStore(store);
     return this.#loaded;
   }
 
