@@ -1,5 +1,6 @@
 /** The `kron export` format: a header line, then the queues, the timers, and the run history. See docs/operations/backup.md. */
 
+import { isEnqueued } from "../core/model/definition.ts";
 import type { FinishedRun } from "../core/model/history.ts";
 import { Status } from "../core/model/outcome.ts";
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
@@ -41,6 +42,35 @@ export interface TimerLine {
   /** The options whose secrets were redacted. */
   readonly redacted?: readonly string[];
   readonly [name: string]: unknown;
+}
+
+/** The timers that an export includes, and the jobs that it can't. */
+export interface ExportSelection {
+  /** Timers by ID, then enqueued jobs in queue order, which an import recreates from the order of the lines. */
+  readonly timerIndexes: readonly number[];
+  /** Jobs with an unfinished run. It holds their attempts, wait, cancellation, and idempotency key, which `schedule` can't recreate. */
+  readonly omittedIds: readonly string[];
+}
+
+/** Chooses the timers to export. */
+export function selectTimers(state: State): ExportSelection {
+  const { timers } = state;
+  const scheduled: { readonly id: string; readonly timerIndex: number }[] = [];
+  const enqueued: number[] = [];
+  const omittedIds: string[] = [];
+  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
+    const id = timers.idOf(timerIndex);
+    // Skip notification timers, which belong to this runtime's rules.
+    if (id === undefined || state.definitionOf(timerIndex).notification !== undefined) continue;
+
+    if (state.isJob(timerIndex) && timers.liveRuns.get(timerIndex) > 0) omittedIds.push(id);
+    else if (isEnqueued(state.definitionOf(timerIndex))) enqueued.push(timerIndex);
+    else scheduled.push({ id, timerIndex });
+  }
+
+  scheduled.sort((a, b) => (a.id < b.id ? -1 : 1));
+  enqueued.sort((a, b) => timers.rank.get(a) - timers.rank.get(b));
+  return { timerIndexes: [...scheduled.map(({ timerIndex }) => timerIndex), ...enqueued], omittedIds };
 }
 
 /** Builds the header line. */
@@ -108,12 +138,7 @@ function exportedAnchorMs(state: State, timerIndex: number): number {
   const { schedule } = state.definitionOf(timerIndex);
   const afterMs = schedule.kind === "after" ? schedule.afterMs : 0;
   const nextAtMs = state.timers.nextAtMs.get(timerIndex);
-  if (nextAtMs !== 0) return Math.max(0, nextAtMs - afterMs);
-  // The job may have been started early. A retry may have been moved, so its run's original due time doesn't count.
-  const dueTimes = state.runs
-    .ofTimer(timerIndex)
-    .map((run) => (run.state === "retrying" ? run.retryAtMs : run.scheduledAtMs));
-  return Math.max(0, Math.min(anchorMs + afterMs, ...dueTimes) - afterMs);
+  return nextAtMs === 0 ? anchorMs : Math.max(0, nextAtMs - afterMs);
 }
 
 /** Builds the line for a finished occurrence. */

@@ -1,16 +1,18 @@
 /** `kron export`: prints the timers as JSON Lines, followed by the run history with `--history`. */
 
-import { headerLine, historyLine, queueLines, timerLine } from "../../../src/admin/export.ts";
+import { headerLine, historyLine, queueLines, selectTimers, timerLine } from "../../../src/admin/export.ts";
 import type { Offline } from "../../../src/admin/offline.ts";
-import type { State } from "../../../src/core/state/state.ts";
 import { pluralize } from "../../../src/text/format.ts";
 import { withStorage } from "../../connect/connect.ts";
 import { reportDamage } from "../../connect/notes.ts";
 import { type CommandContext, jsonVersion, type Options } from "../../context.ts";
 import type { ExitCodeValue } from "../../exit-codes.ts";
+import { truncateText } from "../../format/printable.ts";
 import { reportPrunedHistory } from "../../format/times.ts";
 
-/** Prints a header line, the queues, the timers sorted by ID, and then the history, newest first. */
+const maxListedIds = 20;
+
+/** Prints a header line, the queues, the timers, and then the history, newest first. */
 export async function exportLines(
   context: CommandContext,
   { history: hasHistory = false, secrets = false }: Options<never, "history" | "secrets">,
@@ -27,17 +29,17 @@ async function printExport(
 ): Promise<ExitCodeValue> {
   const { output, nowMs } = context;
   const { state, history } = source;
+  const { timerIndexes, omittedIds } = selectTimers(state);
   let unfinished = 0;
   let redacted = 0;
   try {
-    const timers = exportableTimers(state).sort((a, b) => (a.id < b.id ? -1 : 1));
     const { uuid } = source.journalResult;
     output.jsonLine(
-      headerLine(state, { version: jsonVersion, uuid, nowMs: nowMs(), timerCount: timers.length, hasHistory }),
+      headerLine(state, { version: jsonVersion, uuid, nowMs: nowMs(), timerCount: timerIndexes.length, hasHistory }),
     );
     for (const line of queueLines(state)) output.jsonLine(line);
-    context.progress.begin("writing timers", "timers", timers.length);
-    for (const { timerIndex } of timers) {
+    context.progress.begin("writing timers", "timers", timerIndexes.length);
+    for (const timerIndex of timerIndexes) {
       const line = timerLine(state, timerIndex, withSecrets);
       output.jsonLine(line);
       context.progress.add(1, "timers");
@@ -55,6 +57,10 @@ async function printExport(
   } finally {
     await source.close();
   }
+
+  if (omittedIds.length > 0) output.message(formatOmitted(omittedIds));
+  if (state.pauses.all.length > 0)
+    output.message("warning: the export omits `kron pause --all`; pause the destination before you import it");
   if (unfinished > 0) {
     const what = unfinished === 1 ? "1 unfinished run isn't" : `${unfinished} unfinished runs aren't`;
     output.message(`note: ${what} included in the export; use \`kron backup\` for a full copy`);
@@ -73,14 +79,8 @@ async function printExport(
   return reportDamage(context, source);
 }
 
-function exportableTimers(state: State): { readonly id: string; readonly timerIndex: number }[] {
-  const { timers } = state;
-  const exportable = [];
-  for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-    const id = timers.idOf(timerIndex);
-    // Skip notification timers, which belong to this runtime's rules.
-    if (id !== undefined && state.definitionOf(timerIndex).notification === undefined)
-      exportable.push({ id, timerIndex });
-  }
-  return exportable;
+function formatOmitted(ids: readonly string[]): string {
+  const listed = ids.slice(0, maxListedIds).map((id) => `"${truncateText(id, 60)}"`);
+  const more = ids.length > listed.length ? ` and ${ids.length - listed.length} more` : "";
+  return `warning: the export omits ${pluralize(ids.length, "job")} with an unfinished run: ${listed.join(", ")}${more}; use \`kron backup\` for a full copy`;
 }

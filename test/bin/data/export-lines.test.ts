@@ -1,27 +1,34 @@
 import * as assert from "uvu/assert";
-import { timerLine } from "../../../src/admin/export.ts";
-import { EngineRig, rigStart } from "../../support/engine-rig.ts";
+import { selectTimers } from "../../../src/admin/export.ts";
+import { EngineRig } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("export lines");
 
-const dayMs = 86_400_000;
-const startMs = Date.parse(rigStart);
-const cases = [
-  { name: "at", options: { at: startMs + dayMs }, anchorMs: startMs },
-  { name: "after", options: { after: dayMs }, anchorMs: startMs - dayMs },
-];
+test("a job with an unfinished run is left out", async () => {
+  const rig = new EngineRig();
+  rig.task("hang", () => new Promise(() => undefined));
+  rig.task("fail", () => Promise.reject(new Error("Declined")));
+  await rig.add("delayed", { task: "hang", after: "1d" });
+  await rig.add("running", { task: "hang", after: 0 });
+  await rig.add("retrying", { task: "fail", after: 0, maxAttempts: 2, retry: { base: "1d" } });
+  await rig.clock.advance(1);
 
-for (const { name, options, anchorMs } of cases) {
-  test(`a running job that was promoted ahead of its \`${name}\` is exported as due`, async () => {
-    const rig = new EngineRig();
-    rig.task("work", () => new Promise(() => undefined));
-    await rig.add("job", { task: "work", ...options });
-    await Promise.all([rig.commands.promote("job"), rig.clock.advance(1)]);
-    assert.is(rig.view("job").state, "running");
-    assert.is(timerLine(rig.engine.data, 0, false).anchorMs, anchorMs);
-    rig.crash();
-  });
-}
+  assert.equal(selectTimers(rig.engine.data), { timerIndexes: [0], omittedIds: ["running", "retrying"] });
+  rig.crash();
+});
+
+test("enqueued jobs keep their order", async () => {
+  const rig = new EngineRig();
+  const ids = ["c", "a", "b"];
+  for (const id of ids) await rig.add(id, { task: "work", after: 0 });
+
+  const state = rig.engine.data;
+  assert.equal(
+    selectTimers(state).timerIndexes.map((timerIndex) => state.timers.idOf(timerIndex)),
+    ids,
+  );
+  rig.crash();
+});
 
 test.run();
