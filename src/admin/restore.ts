@@ -6,12 +6,13 @@ import { basename, dirname, join } from "node:path";
 import { hasAlerts } from "../core/apply/apply-alerts.ts";
 import { unlimitedRetention } from "../core/model/history.ts";
 import { digest } from "../core/state/digest.ts";
+import type { Archive } from "../history/archive.ts";
 import { verifyBlock } from "../history/block.ts";
 import { SegmentFiles } from "../history/segment-files.ts";
 import { hex } from "../journal/format/base.ts";
 import { uuidBytes } from "../journal/format/codec.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
-import { createJournal } from "../journal/opening.ts";
+import { createJournal, toOpenError } from "../journal/opening.ts";
 import type { Progress, SnapshotBackend } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
 import type { OpenedDirectory } from "../runtime/storage/open-directory.ts";
@@ -23,11 +24,15 @@ import { systemClock, systemRandom } from "../system/system.ts";
 import type { OpenedBackup } from "./backup.ts";
 import { withLockedDirectory } from "./locked-directory.ts";
 
-/** How far a restored directory's sequence numbers jump ahead of the backup's. */
+/** How far the restored sequence numbers jump ahead of the backup's. */
 const sequenceJump = 2 ** 40;
+/** Sequence numbers this high come from PostgreSQL, where each leader skips ahead to the time in microseconds. */
+const minClockSequence = 2 ** 50;
+/** How far those jump ahead of the clock. It's about an hour, which covers clock skew but lets the clock catch up soon. */
+const clockSequenceJump = 2 ** 32;
 
-/** The result of `restoreBackup`. */
-export interface RestoredDirectory {
+/** The result of a restore. */
+export interface RestoredLog {
   /** The new journal's ID, in hex. */
   readonly uuid: string;
   readonly kind: SnapshotBackend["kind"];
@@ -39,27 +44,62 @@ export interface RestoredDirectory {
  * It gets a new journal ID, so files from the original directory are rejected. Run IDs and fencing tokens jump far ahead, because the
  * original may have issued more since the backup.
  */
-export async function restoreBackup(
+export async function restoreDirectory(
   backup: OpenedBackup,
   directory: string,
   progress: Progress,
-): Promise<RestoredDirectory> {
+): Promise<RestoredLog> {
   const tempDir = join(dirname(directory), `${basename(directory)}.restoring-${randomBytes(4).toString("hex")}`);
   const uuid = systemRandom().bytes(uuidBytes);
   try {
-    createJournal(tempDir, nodeDisk, { uuid, firstIndex: backup.meta.appliedIndex + 1 });
-    progress.begin("writing the snapshot", "bytes");
-    const kind = await writeSnapshot(backup, tempDir, uuid);
-    progress.begin("writing history", "bytes");
-    await writeHistory(backup, tempDir, progress);
-    await verifyRestored(backup, tempDir, progress);
+    const kind = await restoreState(backup, tempDir, uuid, progress);
+    const files = new SegmentFiles({ directory: tempDir, disk: nodeDisk, count: 0, retention: unlimitedRetention });
+    await restoreHistory(backup, files, progress);
+
     if (hasAlerts(backup.state)) markAsCopy(tempDir);
     nodeDisk.syncDirectory(tempDir);
     moveIntoPlace(tempDir, directory);
     return { uuid: hex(uuid), kind };
   } catch (error) {
     rmSync(tempDir, { recursive: true, force: true });
-    throw error;
+    throw toOpenError(error, directory, "restore into");
+  }
+}
+
+/** Creates a directory with the backup's state and the journal ID `uuid`, and verifies it. Resolves to the kind of its snapshot. */
+export async function restoreState(
+  backup: OpenedBackup,
+  directory: string,
+  uuid: Uint8Array,
+  progress: Progress,
+): Promise<SnapshotBackend["kind"]> {
+  createJournal(directory, nodeDisk, { uuid, firstIndex: backup.meta.appliedIndex + 1 });
+  progress.begin("writing the snapshot", "bytes");
+  const kind = await writeSnapshot(backup, directory, uuid);
+
+  await verifyRestored(backup, directory, progress);
+  return kind;
+}
+
+/** Copies the backup's history into an empty archive, one block at a time, and closes the archive. */
+export async function restoreHistory({ store }: OpenedBackup, archive: Archive, progress: Progress): Promise<void> {
+  progress.begin("writing history", "bytes");
+  const keys: Uint8Array[] = [];
+  store.visit(keyRangeOf("history"), (key) => keys.push(Uint8Array.from(key)) > 0);
+
+  try {
+    for (const key of keys) {
+      const block = verifyBlock(Buffer.from(store.get(key) ?? []));
+      if (block === undefined) throw new KronError("KRON_BACKUP_FAILED", "The backup's history is damaged");
+      await archive.append(block);
+      progress.add(block.bytes.length, "bytes");
+    }
+
+    const dropped = store.get(pruneRecordKey);
+    if (dropped !== undefined) await archive.writePruneRecordJson(Buffer.from(dropped).toString());
+    await archive.sync();
+  } finally {
+    archive.close();
   }
 }
 
@@ -84,27 +124,11 @@ async function writeSnapshot(
   }
 }
 
-async function writeHistory({ store }: OpenedBackup, directory: string, progress: Progress): Promise<void> {
-  const keys: Uint8Array[] = [];
-  store.visit(keyRangeOf("history"), (key) => keys.push(Uint8Array.from(key)) > 0);
-  const files = new SegmentFiles({ directory, disk: nodeDisk, count: 0, retention: unlimitedRetention });
-  try {
-    for (const key of keys) {
-      const block = verifyBlock(Buffer.from(store.get(key) ?? []));
-      if (block === undefined) throw new KronError("KRON_BACKUP_FAILED", "The backup's history is damaged");
-      await files.append(block);
-      progress.add(block.bytes.length, "bytes");
-    }
-    const dropped = store.get(pruneRecordKey);
-    if (dropped !== undefined) files.writePruneRecordJson(Buffer.from(dropped).toString());
-    await files.sync();
-  } finally {
-    files.close();
-  }
-}
-
 function restoredMeta(meta: SnapshotMeta, uuid: Uint8Array, writtenAtMs: number): SnapshotMeta {
-  const advanced = meta.recordCount + sequenceJump;
+  const advanced =
+    meta.recordCount < minClockSequence
+      ? meta.recordCount + sequenceJump
+      : Math.max(meta.recordCount, 1_000 * writtenAtMs) + clockSequenceJump;
   const recordCount = advanced <= Number.MAX_SAFE_INTEGER / 2 ? advanced : meta.recordCount;
   // The restored directory is standalone, even if the original belonged to a cluster.
   return { ...meta, uuid, recordCount, serial: meta.serial + 1, writtenAtMs, members: undefined };

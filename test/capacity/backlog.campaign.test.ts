@@ -101,8 +101,9 @@ function startApp(name: string, options: KronOptions): LimitedProcess {
   return new LimitedProcess(name, "dist/test/capacity/backlog-app.js", [JSON.stringify(options)]);
 }
 
-function runCommand(dataDir: string, ...args: string[]): Promise<void> {
-  return new LimitedProcess(`kron ${args[0]}`, "dist/lib/kron.js", [...args, "--data-dir", dataDir]).exited(0);
+function runCommand(location: string, ...args: string[]): Promise<void> {
+  const flag = location.startsWith("postgres") ? "--store" : "--data-dir";
+  return new LimitedProcess(`kron ${args[0]}`, "dist/lib/kron.js", [...args, flag, location]).exited(0);
 }
 
 function createLedger(count: number): string {
@@ -228,6 +229,29 @@ test("PostgreSQL fails over, to a standby and then from a snapshot", async () =>
   } finally {
     await server.remove();
   }
+});
+
+test("moves to PostgreSQL and back", async () => {
+  const [dataDir, backup] = [join(directory, "data"), join(directory, "backup")];
+  const producer = startApp("enqueue", { dataDir });
+  const count = await producer.ask({ kind: "enqueue", bytes: backlogBytes });
+  await producer.kill();
+  await runCommand(dataDir, "backup", backup);
+  rmSync(dataDir, { recursive: true });
+
+  const server = await PostgresServer.start("fsync=off");
+  try {
+    await runCommand(server.url, "restore", backup);
+    const moved = startApp("on PostgreSQL", { store: server.url });
+    equal(await moved.ask({ kind: "countPending" }), count);
+    await moved.kill();
+    await runCommand(server.url, "backup", backup, "--force");
+  } finally {
+    await server.remove();
+  }
+
+  await runCommand(dataDir, "restore", backup);
+  await drain(startApp("moved back", { dataDir }), createLedger(count));
 });
 
 test.run();

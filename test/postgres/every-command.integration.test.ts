@@ -125,11 +125,11 @@ const unsupported = [
   ...["server start", "server status", "server shutdown"],
   ...["cluster status", "cluster join localhost:1", "cluster transfer 2", "cluster leave"],
   ...["token create ci", "token list", "token revoke ci", "audit verify", "audit tail", "audit query"],
-  ...["journal compact", "journal repair", "restore backup"],
+  ...["journal compact", "journal repair"],
 ];
 
-/** These keep running, and have tests of their own. `help` opens nothing. */
-const testedElsewhere = ["kron runtime start", "kron tui", "kron ui", "kron mcp", "kron help"];
+/** These keep running or need an empty store, and have tests of their own. `help` opens nothing. */
+const testedElsewhere = ["kron runtime start", "kron tui", "kron ui", "kron mcp", "kron restore", "kron help"];
 
 test.skipRest(postgresMissing);
 

@@ -28,12 +28,12 @@ export function addDataCommands(program: KronCommand): void {
     .handler(() => import("./backup.ts"), "backup");
   program
     .command("restore <file>")
-    .withoutStore()
-    .description("Restore a backup into a new data directory")
+    .description("Restore a backup into a new data directory or PostgreSQL schema")
     .example(
       "kron restore /mnt/backups/kron-2026-11-24.bak --data-dir ./restored",
       "Restore without touching the current data directory",
     )
+    .example(`kron restore app.bak ${storeUrl}`, "Move to PostgreSQL")
     .withoutServiceDetection()
     .handler(() => import("./restore.ts"), "restore");
   program

@@ -1,8 +1,9 @@
-/** `kron restore <file>`: creates a data directory from a backup. */
+/** `kron restore <file>`: restores a backup into a new data directory or PostgreSQL schema. */
 
 import { resolve } from "node:path";
 import { openBackup } from "../../../src/admin/backup.ts";
-import { restoreBackup } from "../../../src/admin/restore.ts";
+import { restoreDirectory } from "../../../src/admin/restore.ts";
+import { restoreStore } from "../../../src/admin/restore-store.ts";
 import { hasAlerts } from "../../../src/core/apply/apply-alerts.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { hex } from "../../../src/journal/format/base.ts";
@@ -16,15 +17,20 @@ import { printable } from "../../format/printable.ts";
 import { printLabeled } from "../../format/table.ts";
 import { displayZone, formatFullTime } from "../../format/times.ts";
 
-/** Restores the backup in `file` into the data directory, which must be empty or not exist yet. */
+/** Restores the backup in `file` into the data directory or store, which must be empty or not exist yet. */
 export async function restore(context: CommandContext, file: string): Promise<void> {
-  const { dataDir, output, nowMs } = context;
-  requireEmptyDirectory(dataDir);
+  const { dataDir, store, output, nowMs, progress } = context;
+  if (store === undefined) requireEmptyDirectory(dataDir);
+
   const path = resolve(file);
-  const backup = await openBackup(path, context.progress);
+  const backup = await openBackup(path, progress);
   const { meta, state } = backup;
   try {
-    const { uuid, kind } = await restoreBackup(backup, dataDir, context.progress);
+    const { uuid, kind } =
+      store === undefined
+        ? await restoreDirectory(backup, dataDir, progress)
+        : await restoreStore(backup, store, progress);
+
     const source = hex(meta.uuid);
     const { appliedIndex: asOfEntry, atMs: asOfMs, timerCount: timers } = meta;
     const unfinishedRuns = state.runs.size;
@@ -32,7 +38,7 @@ export async function restore(context: CommandContext, file: string): Promise<vo
     printResult(context, fields, () => {
       const unfinishedNote = `${pluralize(unfinishedRuns, "run")}; by default, any that were running will rerun on the next start`;
       printLabeled(output, [
-        ["restored:", printable(dataDir)],
+        ["restored:", store === undefined ? printable(dataDir) : "PostgreSQL"],
         ["as of:", `entry ${asOfEntry}, ${formatFullTime(asOfMs, displayZone(context), nowMs())}`],
         ["timers:", String(timers)],
         ...(unfinishedRuns > 0 ? [["unfinished: ", unfinishedNote] as const] : []),
@@ -43,7 +49,9 @@ export async function restore(context: CommandContext, file: string): Promise<vo
       );
       if (hasAlerts(state)) {
         output.message(
-          "note: the first start removes any notification rules and heartbeats that it doesn't redeclare. To keep them, delete kron.origin from the restored directory",
+          store !== undefined
+            ? "note: this copy keeps the original's notification rules and heartbeats"
+            : "note: the first start removes any notification rules and heartbeats that it doesn't redeclare. To keep them, delete kron.origin from the restored directory",
         );
       }
       warnOfMissingTargets(context, state);

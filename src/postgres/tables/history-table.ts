@@ -12,7 +12,7 @@ import { type Block, termsOf } from "../../history/block.ts";
 import { type BlockFilter, overlapBit, type Series, type Summary, seriesNames } from "../../history/summary.ts";
 import type { PgResult } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { throwStoreError } from "../database.ts";
+import { type Query, throwStoreError } from "../database.ts";
 import type { LogTable } from "./log-table.ts";
 
 /** A search starts with a small page, since it may need only one block. */
@@ -28,14 +28,17 @@ const probes = [0, 1, 2, 3, 4, 5, 6, 7];
 export class HistoryTable implements Archive {
   readonly #table: LogTable;
   readonly #epoch: number;
+  readonly #transaction: Query | undefined;
   readonly #fromSql: string;
   readonly #isLeaderSql: string;
   readonly #pendingCancels = new Set<() => void>();
   #isClosed = false;
 
-  constructor(table: LogTable, epoch: number) {
+  /** With `transaction`, every statement runs in it, and isn't retried. */
+  constructor(table: LogTable, epoch: number, transaction?: Query) {
     this.#table = table;
     this.#epoch = epoch;
+    this.#transaction = transaction;
     this.#fromSql = fromClause(table);
     this.#isLeaderSql = `exists (select from "${table.schema}".head where epoch = ${epoch})`;
   }
@@ -115,6 +118,8 @@ export class HistoryTable implements Archive {
   }
 
   #query(text: string, values?: unknown[]): Promise<PgResult> {
+    if (this.#transaction !== undefined) return this.#transaction(text, values);
+
     const { database } = this.#table;
     return new Promise((resolve, reject) => {
       const cancel = (): void => reject(new KronError("KRON_STOPPED", "The log was closed"));

@@ -17,6 +17,7 @@ import { type Database, type Prepared, prepare, type Query, throwStoreError } fr
 
 /** A plan cached for a nearly empty table keeps doing a full scan after the table has grown, so the first appends aren't prepared. */
 const unpreparedAppends = 100;
+const epochsPerTerm = 1_000_000;
 const nowUsSql = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
 
 /** The `head` row, which identifies the log and its leader. */
@@ -159,6 +160,28 @@ export class LogTable {
     return { seq, epoch, uuid: new Uint8Array(row.uuid as Buffer), mayLackEntries };
   }
 
+  /**
+   * Makes an empty log continue after entry `seq` of term `term`, as part of the transaction that stores that entry's snapshot. Its marker
+   * row blocks `acquire` until the transaction ends.
+   *
+   * Resolves to the new epoch, or to undefined if the log has entries or a leader. Rejects with the driver's error.
+   */
+  async startAfter(seq: number, term: number, query: Query): Promise<number | undefined> {
+    await query(
+      "select set_config('synchronous_commit', 'on', true) where current_setting('synchronous_commit') = 'off'",
+    );
+
+    // Terms never decrease, even if the entry came from a database whose clock was ahead of this one's.
+    const text = `with mark as (
+        insert into "${this.schema}".log (position, last, epoch)
+        select position + 1, $1, greatest(epoch + 1, ${nowUsSql}, $2) from ${this.#tailSql} where last = 0 and not ${this.#hasLeaderSql}
+        on conflict (position) do nothing returning last, epoch
+      ), witnessed as (${this.#writeWitnessSql("mark")})
+      update "${this.schema}".head set epoch = mark.epoch, seq = mark.last, address = null from mark returning mark.epoch`;
+    const [row] = (await query(text, [seq, term * epochsPerTerm])).rows;
+    return row && Number(row.epoch);
+  }
+
   /** The statement behind `renew`. Returns one row on success. */
   get renewSql(): string {
     return `with own as (select from ${this.#tailSql} where epoch = $1 and last >= $2), witnessed as (${this.#writeWitnessSql("own")})
@@ -245,7 +268,7 @@ export class LogTable {
 
 /** Derives the 32-bit term that a leader's entries carry. */
 export function termOf(epoch: number): number {
-  return Math.floor(epoch / 1_000_000);
+  return Math.floor(epoch / epochsPerTerm);
 }
 
 /** The error for a log that's partly missing. */

@@ -83,17 +83,17 @@ export async function uploadSnapshot(
   disk: Disk,
   path: string,
   shouldContinue: () => boolean,
+  query = queryOf(table),
 ): Promise<StoredSnapshot> {
-  const { database, schema } = table;
+  const { schema } = table;
   const { epoch, number, seq } = snapshot;
   const log = `from "${schema}".log`;
-  const lastRow = await database.query(`select position ${log} where last <= $1 order by position desc limit 1`, [seq]);
+  const lastRow = await query(`select position ${log} where last <= $1 order by position desc limit 1`, [seq]);
   const position = Number(lastRow.rows[0]?.position ?? 0);
   const insert = async (part: number, bytes: Uint8Array, condition: string): Promise<void> => {
     const text = `insert into "${schema}".snapshot (epoch, number, part, bytes)
       select epoch, $2::int, $3::int, $4::bytea from "${schema}".head where epoch = $1 ${condition}`;
-    if (!shouldContinue() || (await database.query(text, [epoch, number, part, bytes])).rowCount !== 1)
-      throw notLeaderError();
+    if (!shouldContinue() || (await query(text, [epoch, number, part, bytes])).rowCount !== 1) throw notLeaderError();
   };
   const file = disk.openRead(path);
   try {

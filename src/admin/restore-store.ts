@@ -1,0 +1,65 @@
+/** Restores a backup into PostgreSQL. The result is what a leader leaves behind after a checkpoint: a marker row, a snapshot, and history. */
+
+import { join } from "node:path";
+import { parseStore } from "../config/store-options.ts";
+import { hex } from "../journal/format/base.ts";
+import { nodeDisk } from "../journal/fs/node-disk.ts";
+import { toOpenError } from "../journal/opening.ts";
+import { withReadProgress } from "../journal/reader.ts";
+import type { Progress } from "../ports.ts";
+import { type Query, throwStoreError } from "../postgres/database.ts";
+import { storeLockedError } from "../postgres/postgres-journal.ts";
+import { StoreNode } from "../postgres/store-node.ts";
+import { HistoryTable } from "../postgres/tables/history-table.ts";
+import type { LogTable } from "../postgres/tables/log-table.ts";
+import { uploadSnapshot } from "../postgres/tables/snapshots.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
+import { snapshotPath } from "../snapshot/backends/snapshot-files.ts";
+import { systemClock, systemRandom } from "../system/system.ts";
+import type { OpenedBackup } from "./backup.ts";
+import { type RestoredLog, restoreHistory, restoreState } from "./restore.ts";
+
+/**
+ * Restores a backup in one transaction, after creating the tables if they're missing. Rejects with `KRON_STORE_LOCKED` if the store is in
+ * use, with `KRON_BACKUP_FAILED` if it isn't empty, or like `StoreNode.open`.
+ */
+export async function restoreStore(backup: OpenedBackup, url: string, progress: Progress): Promise<RestoredLog> {
+  const node = await StoreNode.open(parseStore(url), { clock: systemClock(), random: systemRandom() });
+  try {
+    const { table } = node;
+    const { uuid, hasLeader } = await table.head();
+    if (hasLeader) throw storeLockedError();
+    if ((await table.lastSeq()) > 0) throw notEmptyError(table);
+
+    // Build the snapshot first, because the server aborts a transaction that sits idle.
+    const directory = join(node.directory, "restored");
+    const kind = await restoreState(backup, directory, uuid, progress).catch((error: unknown) => {
+      throw toOpenError(error, directory, "prepare the snapshot in");
+    });
+
+    const upload = async (query: Query): Promise<void> => {
+      const { appliedIndex: seq, appliedTerm } = backup.meta;
+      const epoch = await table.startAfter(seq, appliedTerm, query);
+      if (epoch === undefined) throw storeLockedError();
+
+      const path = snapshotPath(directory, kind);
+      const disk = withReadProgress(nodeDisk, progress);
+      progress.begin("uploading the snapshot", "bytes", disk.stat(path)?.bytes);
+      await uploadSnapshot(table, { epoch, number: 1, seq, kind }, disk, path, () => true, query);
+      await restoreHistory(backup, new HistoryTable(table, epoch, query), progress);
+    };
+    await table.database.transaction(upload).catch((error: unknown) => {
+      throw isKronError(error) ? error : throwStoreError(error);
+    });
+
+    return { uuid: hex(uuid), kind };
+  } finally {
+    await node.close();
+  }
+}
+
+function notEmptyError({ schema }: LogTable): KronError {
+  return new KronError("KRON_BACKUP_FAILED", `Cannot restore into schema ${schema}: it isn't empty`, {
+    hint: "Choose a new schema by adding kron_schema=NAME to the URL's query string, or drop this one if you don't need its data",
+  });
+}

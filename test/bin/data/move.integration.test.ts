@@ -1,0 +1,229 @@
+/** Moves a deployment with `kron backup` and `kron restore`, in every direction among a directory, PostgreSQL, and a cluster. */
+
+import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { ExitCode } from "../../../bin/exit-codes.ts";
+import { until } from "../../support/deadline.ts";
+import { allocatePeers, createNode, isLeader, stopAll } from "../../support/modes.ts";
+import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
+import { quiet } from "../../support/quiet.ts";
+import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
+import { Kron, SnoozeError } from "../../support/shipped.ts";
+import { suite } from "../../support/suite.ts";
+import { KronProcess, kronAsync } from "../kron-process.ts";
+
+const test = suite("moving a deployment", 180_000);
+test.skipRest(postgresMissing);
+
+const kinds = ["directory", "postgres", "cluster"] as const;
+const ids = ["completed", "dead", "snoozed", "retrying", "delayed"];
+
+let server: PostgresServer;
+let databaseCount = 0;
+const started: Kron[] = [];
+
+/** Somewhere to keep data. `flags` point a command at it, or at a cluster's last node. */
+interface Place {
+  readonly flags: readonly [flag: string, location: string];
+  readonly kron: Kron;
+  readonly otherNodes: readonly Kron[];
+}
+
+async function createPlace(kind: (typeof kinds)[number]): Promise<Place> {
+  if (kind === "postgres") {
+    const name = `move${++databaseCount}`;
+    await server.sql(`create database ${name}`);
+    const store = new URL(name, server.url).href;
+    return { flags: ["--store", store], kron: new Kron({ store, logger: quiet }), otherNodes: [] };
+  }
+
+  const dataDir = freshDirectory();
+  const flags = ["--data-dir", dataDir] as const;
+  if (kind === "directory") return { flags, kron: createKron({ dataDir }), otherNodes: [] };
+
+  const peers = await allocatePeers("n1", "n2", "n3");
+  return {
+    flags,
+    kron: createNode("n3", peers, { dataDir }),
+    otherNodes: [createNode("n1", peers), createNode("n2", peers)],
+  };
+}
+
+/** Resolves to a live list of the attempts that start there. */
+async function start({ kron, otherNodes }: Place) {
+  const attempts: { id: string; key: string; attempt: number; token: number }[] = [];
+  kron.task("charge", { retry: { base: "1d" } }, async ({ timerId: id, idempotencyKey, attempt, fencingToken }) => {
+    attempts.push({ id, key: idempotencyKey, attempt, token: fencingToken });
+    if (id === "cancelled") await until(() => kron.state !== "running", "the source stops");
+    if (id === "snoozed") throw new SnoozeError("30d");
+    if (id !== "completed" && attempt === 1) throw new Error("Declined");
+    return 42n;
+  });
+
+  started.push(kron, ...otherNodes);
+  await Promise.all([kron, ...otherNodes].map((node) => node.start()));
+  return attempts;
+}
+
+async function run({ flags }: Place, ...args: string[]): Promise<string> {
+  const { exitCode, stdout, stderr } = await kronAsync([...args, ...flags]);
+  equal(exitCode, 0, stdout + stderr);
+  return stdout;
+}
+
+/** Leaves a job in each state, with some history before a checkpoint and some after it. */
+async function populate({ kron }: Place): Promise<void> {
+  await (await kron.enqueue("charge", new Date(0), { id: "completed" })).finished();
+  await kron.checkpoint();
+  await (await kron.enqueue("charge", null, { id: "dead", maxAttempts: 1 })).finished();
+
+  await kron.enqueue("charge", "x".repeat(100_000), { id: "delayed", after: "7d" });
+  for (const id of ["snoozed", "retrying"]) await kron.enqueue("charge", null, { id });
+  await until(async () => (await kron.runs()).filter(({ retryAtMs }) => retryAtMs).length === 2, "both jobs wait");
+}
+
+function describeJobs({ kron }: Place): Promise<unknown> {
+  return Promise.all(ids.map(async (id) => [await kron.status(id), await kron.history(id)]));
+}
+
+async function backUp(place: Place): Promise<string> {
+  const file = freshDirectory();
+  await run(place, "backup", file);
+  return file;
+}
+
+async function createBackup(): Promise<string> {
+  const source = await createPlace("directory");
+  await start(source);
+  await populate(source);
+  return backUp(source);
+}
+
+test.before(async () => {
+  server = await PostgresServer.start("fsync=off");
+});
+
+test.afterEach(() => stopAll(started.splice(0)));
+
+test.after(async () => {
+  await server?.remove();
+  removeDirectories();
+});
+
+for (const from of kinds) {
+  for (const to of kinds) {
+    test(`${from} to ${to}`, async () => {
+      const source = await createPlace(from);
+      const before = await start(source);
+      await populate(source);
+      await source.kron.enqueue("charge", null, { id: "cancelled" });
+      await until(() => before.some(({ id }) => id === "cancelled"), "the job is running");
+      await source.kron.cancel("cancelled");
+      const jobs = await describeJobs(source);
+      const file = await backUp(source);
+      await stopAll(started.splice(0));
+
+      const target = await createPlace(to);
+      const {
+        kron,
+        otherNodes: [blankNode],
+      } = target;
+      const warnings: string[] = [];
+      kron.on("warning", ({ code }) => warnings.push(code));
+      await run(target, "restore", file);
+      const after = await start(target);
+      // A node that started empty has to have everything too.
+      await until(async () => {
+        if (blankNode === undefined || (await isLeader(blankNode))) return true;
+        await kronAsync(["cluster", "transfer", "n1", ...target.flags]);
+        return false;
+      }, "another node leads");
+      deepEqual(await describeJobs(target), jobs);
+
+      equal(await (await kron.enqueue("charge", new Date(0), { id: "completed" })).result(), 42n);
+      equal((await kron.finished("cancelled")).state, "cancelled");
+      await kron.promote("retrying");
+      await kron.finished("retrying");
+      deepEqual(
+        after.map(({ key, attempt }) => [key, attempt]),
+        [[before.find(({ id }) => id === "retrying")?.key, 2]],
+      );
+      ok(after.every(({ token }) => before.every((earlier) => token > earlier.token)));
+      ok(!warnings.includes("KRON_CHANGES_LOST"));
+
+      await kron.checkpoint();
+      await run(target, "doctor");
+    });
+  }
+}
+
+for (const kind of ["directory", "postgres"] as const) {
+  test(`refuses a destination that's in use or isn't empty (${kind})`, async () => {
+    const target = await createPlace(kind);
+    const restore = ["restore", await createBackup(), ...target.flags];
+    await start(target);
+    await target.kron.enqueue("charge", null, { id: "existing", after: "1d" });
+    equal((await kronAsync(restore)).exitCode, kind === "postgres" ? ExitCode.LOCKED : ExitCode.FAILURE);
+
+    await target.kron.shutdown();
+    equal((await kronAsync(restore)).exitCode, ExitCode.FAILURE);
+    match(await run(target, "job", "list"), /existing/);
+  });
+}
+
+/** Starts a restore, and holds it at its first history block, which follows the snapshot, until `resume`. */
+async function holdRestore(target: Place, file: string) {
+  const sql = async (text: string): Promise<string> => (await server.sql(text, target.flags[1])).trim();
+  const isWaitingFor = async (event: string): Promise<boolean> =>
+    (await sql(`select count(*) from pg_stat_activity where wait_event = '${event}'`)) !== "0";
+  await run(target, "store", "migrate");
+  await sql(`create table gate ();
+    create function hold() returns trigger language plpgsql as
+      'begin while not exists (select from gate) loop perform pg_sleep(0.02); end loop; return new; end';
+    create trigger hold before insert on kron.history for each row execute function hold()`);
+
+  const command = new KronProcess(["restore", file, ...target.flags]);
+  await until(() => isWaitingFor("PgSleep"), "the restore has reached the history");
+  return { command, sql, isWaitingFor, resume: () => sql("insert into gate default values") };
+}
+
+test("a restore that's killed leaves the store empty, and can be repeated", async () => {
+  const [target, file] = [await createPlace("postgres"), await createBackup()];
+  const { command, sql, resume } = await holdRestore(target, file);
+  command.child.kill("SIGKILL");
+  await command.exited();
+  await resume();
+  equal(await sql("select (select count(*) from kron.snapshot) + (select max(last) from kron.log)"), "0");
+
+  await run(target, "restore", file);
+  await run(target, "doctor");
+});
+
+test("an app that starts during a restore waits for it", async () => {
+  const target = await createPlace("postgres");
+  const { command, isWaitingFor, resume } = await holdRestore(target, await createBackup());
+  const starting = start(target);
+  await until(() => isWaitingFor("transactionid"), "the app is waiting");
+  await resume();
+  await starting;
+
+  equal((await command.exited()).exitCode, 0);
+  equal((await target.kron.status("dead"))?.state, "dead");
+});
+
+test("terms and fencing tokens don't go back in a database with an earlier clock", async () => {
+  const [source, target] = [await createPlace("postgres"), await createPlace("postgres")];
+  const tomorrowUs = (Date.now() + 86_400_000) * 1_000;
+  await run(source, "store", "migrate");
+  await server.sql(
+    `insert into kron.log values (1, 0, ${tomorrowUs}); update kron.head set epoch = ${tomorrowUs}`,
+    source.flags[1],
+  );
+  await start(source);
+
+  await run(target, "restore", await backUp(source));
+  const attempts = await start(target);
+  await populate(target);
+  ok(attempts.every(({ token }) => token > tomorrowUs));
+});
+
+test.run();
