@@ -1,6 +1,5 @@
 /** The `kron export` format: a header line, then the queues, the timers, and the run history. See docs/operations/backup.md. */
 
-import { isEnqueued } from "../core/model/definition.ts";
 import type { FinishedRun } from "../core/model/history.ts";
 import { Status } from "../core/model/outcome.ts";
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
@@ -46,7 +45,7 @@ export interface TimerLine {
 
 /** The timers that an export includes, and the jobs that it can't. */
 export interface ExportSelection {
-  /** Timers by ID, then enqueued jobs in queue order, which an import recreates from the order of the lines. */
+  /** Timers by ID, then tasks' jobs in queue order, which an import recreates from the order of the lines. */
   readonly timerIndexes: readonly number[];
   /** Jobs with an unfinished run. It holds their attempts, wait, cancellation, and idempotency key, which `schedule` can't recreate. */
   readonly omittedIds: readonly string[];
@@ -64,7 +63,7 @@ export function selectTimers(state: State): ExportSelection {
     if (id === undefined || state.definitionOf(timerIndex).notification !== undefined) continue;
 
     if (state.isJob(timerIndex) && timers.liveRuns.get(timerIndex) > 0) omittedIds.push(id);
-    else if (isEnqueued(state.definitionOf(timerIndex))) enqueued.push(timerIndex);
+    else if (state.isJob(timerIndex) && state.definitionOf(timerIndex).target.kind === "task") enqueued.push(timerIndex);
     else scheduled.push({ id, timerIndex });
   }
 
