@@ -1,6 +1,7 @@
 /** Moves a deployment with `kron backup` and `kron restore`, in every direction among a directory, PostgreSQL, and a cluster. */
 
 import { deepEqual, equal, match, ok } from "node:assert/strict";
+import { once } from "node:events";
 import { ExitCode } from "../../../bin/exit-codes.ts";
 import { until } from "../../support/deadline.ts";
 import { allocatePeers, createNode, isLeader, stopAll } from "../../support/modes.ts";
@@ -51,9 +52,9 @@ async function createPlace(kind: (typeof kinds)[number]): Promise<Place> {
 /** Resolves to a live list of the attempts that start there. */
 async function start({ kron, otherNodes }: Place) {
   const attempts: { id: string; key: string; attempt: number; token: number }[] = [];
-  kron.task("charge", { retry: { base: "1d" } }, async ({ timerId: id, idempotencyKey, attempt, fencingToken }) => {
+  kron.task("charge", { retry: { base: "1d" } }, async ({ timerId: id, idempotencyKey, attempt, fencingToken, signal }) => {
     attempts.push({ id, key: idempotencyKey, attempt, token: fencingToken });
-    if (id === "cancelled") await until(() => kron.state !== "running", "the source stops");
+    if (id === "cancelled") await once(signal, "abort");
     if (id === "snoozed") throw new SnoozeError("30d");
     if (id !== "completed" && attempt === 1) throw new Error("Declined");
     return 42n;
@@ -117,7 +118,9 @@ for (const from of kinds) {
       await populate(source);
       await source.kron.enqueue("charge", null, { id: "cancelled" });
       await until(() => before.some(({ id }) => id === "cancelled"), "the job is running");
-      await source.kron.cancel("cancelled");
+      // Outside a directory, an attempt is leased to its process, and the destination would wait for this one to exit.
+      await source.kron.cancel("cancelled", { abort: from !== "directory" });
+      if (from !== "directory") await source.kron.finished("cancelled");
       const jobs = await describeJobs(source);
       const file = await backUp(source);
       await stopAll(started.splice(0));
