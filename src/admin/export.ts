@@ -63,7 +63,8 @@ export function selectTimers(state: State): ExportSelection {
     if (id === undefined || state.definitionOf(timerIndex).notification !== undefined) continue;
 
     if (state.isJob(timerIndex) && timers.liveRuns.get(timerIndex) > 0) omittedIds.push(id);
-    else if (state.isJob(timerIndex) && state.definitionOf(timerIndex).target.kind === "task") enqueued.push(timerIndex);
+    else if (state.isJob(timerIndex) && state.definitionOf(timerIndex).target.kind === "task")
+      enqueued.push(timerIndex);
     else scheduled.push({ id, timerIndex });
   }
 

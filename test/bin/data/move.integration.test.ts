@@ -52,13 +52,17 @@ async function createPlace(kind: (typeof kinds)[number]): Promise<Place> {
 /** Resolves to a live list of the attempts that start there. */
 async function start({ kron, otherNodes }: Place) {
   const attempts: { id: string; key: string; attempt: number; token: number }[] = [];
-  kron.task("charge", { retry: { base: "1d" } }, async ({ timerId: id, idempotencyKey, attempt, fencingToken, signal }) => {
-    attempts.push({ id, key: idempotencyKey, attempt, token: fencingToken });
-    if (id === "cancelled") await once(signal, "abort");
-    if (id === "snoozed") throw new SnoozeError("30d");
-    if (id !== "completed" && attempt === 1) throw new Error("Declined");
-    return 42n;
-  });
+  kron.task(
+    "charge",
+    { retry: { base: "1d" } },
+    async ({ timerId: id, idempotencyKey, attempt, fencingToken, signal }) => {
+      attempts.push({ id, key: idempotencyKey, attempt, token: fencingToken });
+      if (id === "cancelled") await once(signal, "abort");
+      if (id === "snoozed") throw new SnoozeError("30d");
+      if (id !== "completed" && attempt === 1) throw new Error("Declined");
+      return 42n;
+    },
+  );
 
   started.push(kron, ...otherNodes);
   await Promise.all([kron, ...otherNodes].map((node) => node.start()));
