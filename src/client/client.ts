@@ -546,7 +546,7 @@ export class Client implements Disposable {
       const calls = await this.#open();
       const options = { ...this.#callOptions, ...callOptions };
       if (!isLoggedChange(name)) return calls.call(name, input, options);
-      return this.#session.call((requestId) => calls.call(name, { ...input, requestId: requestId() }, options));
+      return this.#session.call((requestId) => calls.call(name, input, options, requestId));
     };
     if (!isLoggedChange(name)) return send();
 

@@ -45,6 +45,8 @@ export interface ApiRequest {
   readonly body?: unknown;
   /** Whether it's safe to send twice, because it's a read, is idempotent, or has a request ID. */
   readonly isRepeatable: boolean;
+  /** Returns what to send once an earlier try may have taken effect. Defaults to the same path and body. */
+  readonly rebuild?: (() => Pick<ApiRequest, "path" | "body">) | undefined;
   readonly deadlineMs: number;
   /**
    * With several servers, how long to wait for one before trying the next. Doubles after each timeout. A suspended machine accepts
@@ -186,7 +188,7 @@ class RetryLoop {
     this.#deps = deps;
     this.#request = request;
     this.#signal = signal;
-    this.#body = request.body === undefined ? undefined : Buffer.from(stringifyJson(request.body, "tagged"));
+    this.#body = encodeBody(request.body);
     this.#backoff = new Backoff(deps.random);
   }
 
@@ -205,7 +207,8 @@ class RetryLoop {
     const { connections } = this.#deps;
     const { method, isStream = false, lastEventId } = this.#request;
     const bearer = await this.#token();
-    const body = this.#body;
+    const rebuilt = this.mayHaveApplied ? this.#request.rebuild?.() : undefined;
+    const body = rebuilt === undefined ? this.#body : encodeBody(rebuilt.body);
     const headers = {
       // Keeps the server from mistaking this client for Kron for Python, which sends no `User-Agent`.
       "user-agent": "kron",
@@ -218,7 +221,7 @@ class RetryLoop {
     const attempt = this.#attempt(to);
     try {
       const { basePath, ...server } = to;
-      const message = { ...server, method, path: basePath + this.#path, headers, body };
+      const message = { ...server, method, path: basePath + this.#pathOf(rebuilt ?? this.#request), headers, body };
       const stream = await connections.send(message, attempt.signal, attempt.connecting);
       if (isStream && stream.statusCode === 200) {
         return { status: stream.statusCode, headers: stream.headers, body: Buffer.alloc(0), stream };
@@ -256,8 +259,7 @@ class RetryLoop {
     });
   }
 
-  get #path(): string {
-    const { path } = this.#request;
+  #pathOf({ path }: Pick<ApiRequest, "path">): string {
     return this.#isForwarded ? `${path}${path.includes("?") ? "&" : "?"}forward=true` : path;
   }
 
@@ -341,6 +343,10 @@ class RetryLoop {
     await sleep(this.#deps.clock, Math.max(atLeastMs, this.#backoff.nextDelayMs()), this.#signal);
     this.#signal.throwIfAborted();
   }
+}
+
+function encodeBody(body: unknown): Buffer | undefined {
+  return body === undefined ? undefined : Buffer.from(stringifyJson(body, "tagged"));
 }
 
 /** TLS errors for a certificate that no trusted CA has signed. */

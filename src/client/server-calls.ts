@@ -11,6 +11,7 @@ import { claims as claimsSchema } from "../api/contract/run-schemas.ts";
 import { event } from "../api/contract/server-schemas.ts";
 import type { Claim, HeartbeatResponse, ProgressReport, Report, ReportResult } from "../api/contract/work-api.ts";
 import { maxResultBytes } from "../core/model/payload.ts";
+import type { RequestIdSource } from "../core/model/request-id.ts";
 import { formatQueueLimits } from "../core/options/queue-options.ts";
 import { fromTaggedJson } from "../core/values/json.ts";
 import type { Clock, Random } from "../ports.ts";
@@ -53,10 +54,13 @@ export class ServerCalls {
     name: Name,
     input: RouteInput<Name>,
     { tenant, ...callOptions }: HttpCallOptions,
+    requestId?: RequestIdSource,
   ): Promise<RouteOutput<Name>> {
+    const build = () => buildRequest(name, requestId ? { ...input, requestId: requestId() } : input, tenant);
     const response = await this.link.exchange({
       isRepeatable: true,
-      ...buildRequest(name, input, tenant),
+      ...build(),
+      rebuild: requestId && build,
       ...callOptions,
     });
     return fromJson(routes[name].response, parseJsonBody(response)) as RouteOutput<Name>;

@@ -95,7 +95,7 @@ test("pause(), resume(), cancel() and update() send the right requests and repor
   assert.equal(body, { every: "1m", timeout: null });
 });
 
-test("trigger() reuses its request ID when it retries", async () => {
+test("a resend adds its age to its request ID, in the body or the query", async () => {
   replies.push("hangUp");
   const response = { timer_id: "a", run_id: "run_1", state: "waiting" };
   const { result } = await capture(response, () => client.trigger("a", { payload: 5 }));
@@ -103,7 +103,12 @@ test("trigger() reuses its request ID when it retries", async () => {
   const [first, second] = server.received.slice(-2).map(({ body }) => body as { request_id: string; payload: number });
   assert.is(first?.payload, 5);
   assert.type(first?.request_id, "string");
-  assert.is(first?.request_id, second?.request_id);
+  assert.match(second?.request_id ?? "", new RegExp(`^${first?.request_id}_\\d+$`));
+
+  replies.push("hangUp");
+  await capture({ timer_id: "a", changed: true }, () => client.cancel("a"));
+  const [original, resent] = server.received.slice(-2);
+  assert.is(resent?.path.replace(/_\d+$/, ""), original?.path);
 });
 
 test("enqueue() generates the job ID up front and reuses it when it retries", async () => {
