@@ -48,6 +48,8 @@ export class BulkProgress {
   removing: readonly number[] = [];
   /** The matches that the response lists, by name. */
   readonly listed = new Map<string, MatchOutcome>();
+  /** The finished jobs that were skipped and aren't listed. They're left out of what's saved, because a resumed scan finds them again. */
+  #unsavedCount = 0;
   readonly #ids: readonly string[] | undefined;
   readonly #positions: ReadonlyMap<string, number>;
 
@@ -59,14 +61,23 @@ export class BulkProgress {
   }
 
   /** Counts a match. `outcome` is undefined for a no-op. */
-  add(name: string, outcome: Outcome | undefined): void {
-    if (outcome === undefined || outcome.kind === "rejected") this.#add(name, outcome ?? null);
-    else this.#add(name, outcome.kind === "run" ? outcome.id : 0);
+  add(name: string, outcome: Outcome | undefined, isFinished: boolean): void {
+    if (outcome === undefined || outcome.kind === "rejected") {
+      if (isFinished && this.#roomInList === 0) this.#unsavedCount += 1;
+      this.#add(name, outcome ?? null);
+    } else {
+      this.#add(name, outcome.kind === "run" ? outcome.id : 0);
+    }
   }
 
   /** Returns the progress to log with a batch, whose outcomes aren't known yet. */
-  save(names: readonly string[], batch: readonly ProposedPlan[]): SavedProgress {
-    const { cutoff, nextTimerIndex, matchedCount, changedCount, removing } = this;
+  save(names: readonly string[], proposed: readonly ProposedPlan[], finished: ReadonlySet<string>): SavedProgress {
+    const { cutoff, nextTimerIndex, changedCount, removing } = this;
+    const matchedCount = this.matchedCount - this.#unsavedCount;
+    const batch = proposed.filter(
+      (plan, at) => typeof plan === "number" || at < this.#roomInList || !finished.has(names[at] as string),
+    );
+
     const keyOf = (name: string): MatchKey => this.#positions.get(name) ?? name;
     const listed = Array.from(this.listed, ([name, outcome]) => [keyOf(name), outcome] as const);
     const batchKeys = names.slice(0, this.#roomInList).map(keyOf);

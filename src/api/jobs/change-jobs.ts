@@ -262,7 +262,7 @@ class BulkChange {
     for (const { id, state } of batch) {
       const isPredictable =
         isEvicted(engine.data, id) && (input.dryRun === true || !changesFinishedTimer(state, input));
-      if (isPredictable) progress.add(this.#nameOf(id), predictOutcome(state, input));
+      if (isPredictable) progress.add(this.#nameOf(id), predictOutcome(state, input), true);
       else plans.set(id, this.#withRecheck(id, await planOf(id)));
     }
     if (plans.size === 0) return;
@@ -273,11 +273,14 @@ class BulkChange {
     }
 
     const names = [...plans.keys()].map((id) => this.#nameOf(id));
+    const finished = new Set(batch.filter(({ state }) => isFinishedState(state)).map(({ id }) => this.#nameOf(id)));
     const outcomes =
       input.dryRun === true
         ? [...plans.values()].map((plan) => this.#tryPlan(plan))
-        : await commands.changeMany(plans, (proposed) => call?.progressReceipt(() => progress.save(names, proposed)));
-    for (const [at, name] of names.entries()) progress.add(name, outcomes[at]);
+        : await commands.changeMany(plans, (proposed) =>
+            call?.progressReceipt(() => progress.save(names, proposed, finished)),
+          );
+    for (const [at, name] of names.entries()) progress.add(name, outcomes[at], finished.has(name));
   }
 
   #tryPlan(plan: TimerPlan): Outcome | undefined {

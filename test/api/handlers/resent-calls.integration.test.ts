@@ -44,6 +44,7 @@ const recur = (id: string): Step => [
   "timer.schedule",
   { id, options: { task: "mail", every: "1d", overlap: "allow" } },
 ];
+const manyCancelled: readonly Step[] = [enqueue(...many), ...many.map((id): Step => ["timer.cancel", { id }])];
 const postpone: Step = ["timer.update", { ...job, options: { after: "5h" } }];
 
 const scenarios: { readonly [Name in ChangeName]: readonly Scenario<InputOf<Name>>[] } = {
@@ -73,12 +74,19 @@ const scenarios: { readonly [Name in ChangeName]: readonly Scenario<InputOf<Name
     { input: { id: "dead" } },
   ],
   "timer.retry": [{ input: { id: "dead" }, conflict: ["timer.cancel", { id: "dead" }] }, { input: { id: "retrying" } }],
-  "timer.change": [{ before: many.map(recur), input: { action: "trigger", prefix: "many" } }],
+  "timer.change": [
+    { before: many.map(recur), input: { action: "trigger", prefix: "many" } },
+    {
+      before: manyCancelled,
+      input: { action: "trigger", state: ["cancelled", "waiting", "scheduled", "orphaned"], prefix: "many" },
+    },
+  ],
   "job.enqueue": [
     { input: { jobs: [{ id: "new", ...later }] }, conflict: ["timer.cancel", { id: "new" }] },
     { input: { jobs: [{ ...job, ...later }] }, conflict: ["timer.cancel", job] },
   ],
   "job.change": [
+    { before: manyCancelled, input: { action: "pause", state: ["cancelled", "scheduled"], ...queue } },
     { before: [enqueue(...many)], input: { action: "pause", ...queue }, conflict: ["timer.resume", job] },
     { before: [enqueue(...many)], input: { action: "remove", ids: ["job", ...many] }, conflict: enqueue("job") },
   ],
@@ -160,7 +168,10 @@ class Leader extends ServiceRig {
   /** Returns the call's response or error code. A queue's view is left out, because it's read after the change. */
   resultOf(name: string, input: object): Promise<string> {
     return this.call(name, input).then(
-      (response) => JSON.stringify(response, (key, value) => (key === "queue" ? undefined : value)),
+      (response) => {
+        ok(survivesJson(response), `${name} has a response that a session can't retain`);
+        return JSON.stringify(response, (key, value) => (key === "queue" ? undefined : value));
+      },
       ({ code }: KronError) => code,
     );
   }
@@ -174,6 +185,12 @@ class Leader extends ServiceRig {
       );
     return [rows.sort(), queues.lists(), pauses.all, tokens, syncMarks.all];
   }
+}
+
+function survivesJson(value: unknown): boolean {
+  if (Array.isArray(value)) return value.every((item) => item !== undefined && survivesJson(item));
+  if (value instanceof Object) return value.constructor === Object && Object.values(value).every(survivesJson);
+  return typeof value === "number" ? Number.isFinite(value) : typeof value !== "bigint";
 }
 
 async function checkEveryCrashPoint(name: string, { before, input, conflict }: Scenario): Promise<void> {
