@@ -160,7 +160,7 @@ export function executeOnce<Context extends QueryContext>(
 
   const subject = id ?? runId ?? queue ?? (jobs as readonly RawOptions[] | undefined)?.[0]?.id;
   const scope = [name, tenant ?? "", subject, action];
-  return context.engine.sessions.run(requestId, scope, (call) => execute({ ...context, call }));
+  return context.engine.sessions.run(requestId, scope, (call) => execute({ ...context, call }), context.callerTenant);
 }
 
 const loadJobs = lazily(() => import("../jobs/list-jobs.ts"));

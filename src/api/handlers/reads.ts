@@ -47,6 +47,8 @@ export interface QueryContext {
   readonly events: EventHub;
   /** Set while executing a change that may be resent. */
   readonly call?: Call;
+  /** The tenant that an HTTP request is confined to, which has its own sessions. */
+  readonly callerTenant?: string;
 }
 
 /** Returns a timer, even one that has been evicted to the history. Rejects with `KRON_TIMER_NOT_FOUND` unless `orNull` is set. */

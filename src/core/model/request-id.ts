@@ -8,10 +8,17 @@
 
 import { ChurnSet } from "../../primitives/churn-map.ts";
 import { optionError } from "../options/option-parser.ts";
-import { type CallId, onlyCall } from "../state/session-table.ts";
+import { type CallId, onlyCall, scopedClient } from "../state/session-table.ts";
+import type { Tenant } from "./ids.ts";
 
 /** Returns a call's request ID. Call it once for each time that the call is sent. */
 export type RequestIdSource = () => string;
+
+/** A call whose result is retained until it's acknowledged. */
+export interface PendingCall {
+  readonly requestId: RequestIdSource;
+  readonly acknowledge: () => void;
+}
 
 /** The maximum length of a request ID. */
 export const maxRequestIdLength = 200;
@@ -34,21 +41,26 @@ export class ClientSession {
 
   /** Makes one call, which `send` may resend until its promise settles. The next call then acknowledges it. `send` must not throw. */
   call<Result>(send: (requestId: RequestIdSource) => Promise<Result>): Promise<Result> {
+    const { requestId, acknowledge } = this.begin();
+    const result = send(requestId);
+    result.then(acknowledge, acknowledge);
+    return result;
+  }
+
+  /** Like `call`, for a call that may be resent even after it has failed. */
+  begin(): PendingCall {
     const sequence = ++this.#lastSequence;
     this.#pending.add(sequence);
 
     let firstSentMs: number | undefined;
-    const result = send(() => {
+    const requestId = (): string => {
       const id = `kron_${this.#client}_${sequence}_${this.#pending.first() ?? sequence}`;
       const nowMs = this.#clock.monotonicMs();
       if (firstSentMs !== undefined) return `${id}_${Math.ceil(nowMs - firstSentMs)}`;
       firstSentMs = nowMs;
       return id;
-    });
-
-    const acknowledge = (): void => void this.#pending.delete(sequence);
-    result.then(acknowledge, acknowledge);
-    return result;
+    };
+    return { requestId, acknowledge: () => void this.#pending.delete(sequence) };
   }
 }
 
@@ -59,18 +71,26 @@ export interface ParsedRequestId extends CallId {
 
 const sessionPattern = /^kron_([0-9a-f]{20})_([1-9]\d{0,14})_(\d{1,15})(?:_(\d{1,15}))?$/;
 
-/** Parses a request ID. One that the caller chose only has to be unique within `scope`. Throws `KRON_OPTION_INVALID`. */
-export function parseRequestId(requestId: unknown, scope: readonly unknown[]): ParsedRequestId {
+/**
+ * Parses a request ID. One that the caller chose only has to be unique within `scope`. A caller that's confined to a `tenant` can only name
+ * that tenant's sessions. Throws `KRON_OPTION_INVALID`.
+ */
+export function parseRequestId(requestId: unknown, scope: readonly unknown[], tenant: Tenant = null): ParsedRequestId {
   validateRequestId(requestId);
   const match = sessionPattern.exec(requestId);
   if (match === null) {
-    const client = JSON.stringify([...scope, requestId]);
+    const client = scopedClient(tenant, JSON.stringify([...scope, requestId]));
     return { client, sequence: onlyCall, oldestPending: onlyCall, ageMs: undefined };
   }
 
   const { 1: client = "", 2: sequence, 3: oldestPending, 4: age } = match;
   const ageMs = age === undefined ? undefined : Number(age);
-  return { client, sequence: Number(sequence), oldestPending: Number(oldestPending), ageMs };
+  return {
+    client: scopedClient(tenant, client),
+    sequence: Number(sequence),
+    oldestPending: Number(oldestPending),
+    ageMs,
+  };
 }
 
 /** Throws `KRON_OPTION_INVALID` unless `id` is a valid request ID. */

@@ -6,15 +6,22 @@
  * below decide what `apply` retains, which makes them part of the log format.
  */
 
-import { ChurnMap } from "../../primitives/churn-map.ts";
+import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
+import type { Tenant } from "../model/ids.ts";
 
 /** Identifies a call. */
 export interface CallId {
+  /** See `scopedClient`. */
   readonly client: string;
   /** Counts from 1, or is `onlyCall`. */
   readonly sequence: number;
   /** The client's lowest sequence number that's still waiting for a response. It will never resend an earlier one. */
   readonly oldestPending: number;
+}
+
+/** Returns the table's name for a client, which may be confined to a tenant. Neither can contain a newline. */
+export function scopedClient(tenant: Tenant, client: string): string {
+  return tenant === null ? client : `${tenant}\n${client}`;
 }
 
 /** The sequence number of a request ID that the caller chose, which is a session of one call that's never acknowledged. */
@@ -34,7 +41,7 @@ export type RecordedCall = readonly [sequence: number, stage: CallStage, value: 
 /** Marks a rejected record in a `RecordedCall`. */
 export const rejectedOutcome = -1;
 
-/** What each of the table's two pools retains. One session can use at most half of `maxBytes`. */
+/** What each of the table's two pools retains. One session, or one tenant, can use at most half of it. */
 export const sessionLimits = { maxSessions: 16_384, maxBytes: 16 * 1024 * 1024, idleMs: 600_000 } as const;
 
 /** The table as plain data, with each pool's sessions from least to most recently used. */
@@ -116,37 +123,49 @@ interface Session {
   oldestRetained: number;
   bytes: number;
   readonly calls: ChurnMap<number, RecordedCall>;
+  readonly share: TenantShare | undefined;
+}
+
+/** What one tenant has in a pool. */
+interface TenantShare {
+  readonly tenant: string;
+  /** In the same order as the pool's sessions. */
+  readonly clients: ChurnSet<string>;
+  bytes: number;
 }
 
 class SessionPool {
   /** Ordered by `usedAtMs`. */
   readonly sessions = new ChurnMap<string, Session>();
-  /** When the most recently expired session was last used. */
+  /** The latest time at which an expired session was used. */
   expiredThroughMs = never;
   #bytes = 0;
+  readonly #shares = new ChurnMap<string, TenantShare>();
 
   set({ client, sequence, oldestPending }: CallId, call: RecordedCall, nowMs: number): void {
     const session = this.sessions.get(client) ?? this.#open(client, nowMs, this.expiredThroughMs, oldestPending);
+    const { share } = session;
     if (session.usedAtMs !== nowMs) {
       session.usedAtMs = nowMs;
       this.sessions.delete(client);
       this.sessions.set(client, session);
+      share?.clients.delete(client);
+      share?.clients.add(client);
     }
 
     this.#dropBefore(session, oldestPending);
     if (sequence >= session.oldestRetained) this.#add(session, call);
-    while (session.bytes > sessionLimits.maxBytes / 2) this.#dropBefore(session, (session.calls.first() as number) + 1);
+    while (session.calls.size > 0 && session.bytes > sessionLimits.maxBytes / 2)
+      this.#dropBefore(session, (session.calls.first() as number) + 1);
+    while (share !== undefined && isOverLimit(share)) this.#close(share.clients.first() as string);
   }
 
   expire(nowMs: number): void {
     const { maxSessions, maxBytes, idleMs } = sessionLimits;
     for (let client = this.sessions.first(); client !== undefined; client = this.sessions.first()) {
-      const { usedAtMs, bytes } = this.sessions.get(client) as Session;
+      const { usedAtMs } = this.sessions.get(client) as Session;
       if (this.sessions.size <= maxSessions && this.#bytes <= maxBytes && nowMs - usedAtMs <= idleMs) return;
-
-      this.sessions.delete(client);
-      this.#bytes -= client.length + bytes;
-      this.expiredThroughMs = usedAtMs;
+      this.#close(client);
     }
   }
 
@@ -166,10 +185,32 @@ class SessionPool {
   }
 
   #open(client: string, usedAtMs: number, expiredThroughMs: number, oldestRetained: number): Session {
-    const session: Session = { usedAtMs, expiredThroughMs, oldestRetained, bytes: 0, calls: new ChurnMap() };
+    const share = this.#shareOf(client);
+    const session: Session = { usedAtMs, expiredThroughMs, oldestRetained, bytes: 0, calls: new ChurnMap(), share };
     this.sessions.set(client, session);
-    this.#bytes += client.length;
+    share?.clients.add(client);
+    this.#resize(session, client.length);
     return session;
+  }
+
+  #close(client: string): void {
+    const session = this.sessions.get(client) as Session;
+    this.sessions.delete(client);
+    this.#resize(session, -session.bytes);
+    this.expiredThroughMs = Math.max(this.expiredThroughMs, session.usedAtMs);
+
+    const { share } = session;
+    share?.clients.delete(client);
+    if (share?.clients.size === 0) this.#shares.delete(share.tenant);
+  }
+
+  #shareOf(client: string): TenantShare | undefined {
+    const tenantEnd = client.indexOf("\n");
+    if (tenantEnd === -1) return undefined;
+
+    const tenant = client.slice(0, tenantEnd);
+    if (!this.#shares.has(tenant)) this.#shares.set(tenant, { tenant, clients: new ChurnSet(), bytes: 0 });
+    return this.#shares.get(tenant);
   }
 
   #add(session: Session, call: RecordedCall): void {
@@ -199,7 +240,12 @@ class SessionPool {
   #resize(session: Session, deltaBytes: number): void {
     session.bytes += deltaBytes;
     this.#bytes += deltaBytes;
+    if (session.share !== undefined) session.share.bytes += deltaBytes;
   }
+}
+
+function isOverLimit({ clients, bytes }: TenantShare): boolean {
+  return clients.size > sessionLimits.maxSessions / 2 || bytes > sessionLimits.maxBytes / 2;
 }
 
 function bytesOf(call: RecordedCall | undefined): number {

@@ -12,6 +12,7 @@
  * commit one, so it never answers from its stale state.
  */
 
+import type { Tenant } from "../../core/model/ids.ts";
 import { type CallRecorded, Kind, type LogRecord } from "../../core/model/record.ts";
 import { type ParsedRequestId, parseRequestId } from "../../core/model/request-id.ts";
 import { formatRunId } from "../../core/model/run.ts";
@@ -32,16 +33,18 @@ export class Sessions {
 
   /**
    * Calls `execute` synchronously, unless this is a resend of a call that has finished or is still executing, which gets the original's
-   * result. That must be JSON data. See `parseRequestId` for `scope`. Rejects with `KRON_OUTCOME_UNKNOWN` if the result is no longer retained.
+   * result. That must be JSON data. See `parseRequestId` for `scope` and `tenant`. Rejects with `KRON_OUTCOME_UNKNOWN` if the result is
+   * no longer retained.
    */
   run<Result>(
     requestId: unknown,
     scope: readonly unknown[],
     execute: (call: Call) => Result | Promise<Result>,
+    tenant?: Tenant,
   ): Promise<Result> {
     // Not async, because thousands of calls may be pending, and every garbage collection would copy their frames.
     try {
-      return this.#run(parseRequestId(requestId, scope), execute);
+      return this.#run(parseRequestId(requestId, scope, tenant), execute);
     } catch (error) {
       return Promise.reject(error);
     }

@@ -16,6 +16,7 @@ import { lookupId, scopedId, splitScopedId, type Tenant, withoutTenant } from ".
 import { scheduleChoices } from "../../core/options/options.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import type { Clock } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
 import { linkSignals } from "../../system/link-signals.ts";
 import type { Identity } from "../auth/identity.ts";
 import { type Call, type Handlers, invalidScheduleError, tenantMismatchError } from "./call.ts";
@@ -30,6 +31,8 @@ const maxPayloadSize = 4 * 1024;
 
 /** Creates the handlers for the timer, job, and run routes. */
 export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute> {
+  const callAs = <Name extends HandlerName>(tenant: Tenant | undefined, name: Name, input: InputOf<Name>) =>
+    api.call(name, input, undefined, tenant);
   const find = (tenant: Tenant | undefined, id: string) =>
     api.call("timer.get", { id: qualifyId(tenant, id), orNull: true });
   // Module, command, and HTTP targets run with the server's privileges and could read any tenant's data, so only a global admin may use
@@ -37,7 +40,12 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
   const allowedTargets = (identity: Identity) =>
     api.targets.filter((kind) => kind === "task" || isGlobalAdmin(identity));
   const toScheduleResponse = async ({ timerId: id, action }: OutputOf<"timer.schedule">, isPython: boolean) => {
-    const row = (await api.call("timer.get", { id })) as TimerRow;
+    // Sessions don't retain the timer, because a few large payloads would push out everyone's results.
+    const row = await api.call("timer.get", { id, orNull: true });
+    if (row === null) {
+      const message = "The change took effect, but the timer has since been removed";
+      throw new KronError("KRON_TIMER_NOT_FOUND", message, { hint: "Don't repeat the change", details: { action } });
+    }
     return { ...toTimerResponse(row, isPython), action } as TimerResponse;
   };
   const define = async ({ identity, tenant, input, isPython }: Call<"timer.define">): Promise<TimerResponse> => {
@@ -46,7 +54,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     if (scheduleChoices.filter((choice) => options[choice] !== undefined).length !== 1) throw invalidScheduleError();
     const targets = allowedTargets(identity);
     return toScheduleResponse(
-      await api.call("timer.schedule", { id, options, ifAbsent, requestId, targets, traceparent }),
+      await callAs(tenant, "timer.schedule", { id, options, ifAbsent, requestId, targets, traceparent }),
       isPython,
     );
   };
@@ -59,7 +67,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       targets: allowedTargets(identity),
     };
     const by = "by" in operations[name].input.json.properties && startedBy(identity, input);
-    return withoutTenant(await api.call(name, { ...scoped, ...by } as InputOf<HandlerName>));
+    return withoutTenant(await callAs(tenant, name, { ...scoped, ...by } as InputOf<HandlerName>));
   };
   const defaultHandlers = Object.keys(handlers).map((name) => [
     name,
@@ -75,7 +83,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       const removed = nulls.map(toCamelCase).filter((field) => field !== "tenantId" && field !== "requestId");
       const options = { ...Object.fromEntries(removed.map((field) => [field, null])), ...updates };
       const targets = allowedTargets(identity);
-      const result = await api.call("timer.update", {
+      const result = await callAs(tenant, "timer.update", {
         id: qualifyId(resolvedTenant, name),
         options,
         requestId,
@@ -84,7 +92,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       return toScheduleResponse(result, isPython);
     },
     async "job.enqueue"({ tenant, input }) {
-      const result = await api.call("job.enqueue", {
+      const result = await callAs(tenant, "job.enqueue", {
         jobs: input.jobs,
         requestId: input.requestId,
         traceparent: input.traceparent,
@@ -98,7 +106,12 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
         path.startsWith("limits.") ? [[toCamelCase(path.slice("limits.".length)), null]] : [],
       );
       const limits = { ...input.limits, ...Object.fromEntries(removed) };
-      return api.call("queue.update", { ...input, ...startedBy(identity, input), limits, tenant: tenant ?? undefined });
+      return callAs(tenant, "queue.update", {
+        ...input,
+        ...startedBy(identity, input),
+        limits,
+        tenant: tenant ?? undefined,
+      });
     },
     async "timer.get"({ tenant, input, isPython }) {
       const row = await find(tenant, input.id);

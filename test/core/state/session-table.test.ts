@@ -1,4 +1,5 @@
 import { equal, is, ok } from "uvu/assert";
+import { parseRequestId } from "../../../src/core/model/request-id.ts";
 import {
   type CallId,
   CallStage,
@@ -54,6 +55,27 @@ test("a restored table expires the same clients, and knows that it did", () => {
   for (const each of [table, restored]) record(each, idOf("new"));
   equal(restored.lists(), table.lists());
   equal([restored.get(idOf("client 0")), restored.mayHaveDropped(idOf("client 0"), 0)], [undefined, true]);
+});
+
+test("a tenant's flood only expires its own results, even across a snapshot", () => {
+  const floods = [
+    [sessionLimits.maxSessions, "null"],
+    [16, "x".repeat(sessionLimits.maxBytes / 16)],
+  ] as const;
+  for (const [count, value] of floods) {
+    const [table, restored] = [new SessionTable(), new SessionTable()];
+    const quiet = parseRequestId("first", [], "quiet");
+    record(table, quiet);
+    for (let n = 0; n < count; n++) record(table, parseRequestId(`${n}`, [], "noisy"), value);
+    ok(table.get(quiet));
+    is(table.get(parseRequestId("0", [], "noisy")), undefined);
+
+    const lists = table.lists();
+    ok(lists);
+    restored.restore(lists);
+    for (const each of [table, restored]) record(each, parseRequestId("last", [], "noisy"), value);
+    equal(restored.lists(), table.lists());
+  }
 });
 
 test.run();
