@@ -1,8 +1,9 @@
+import { ClientSession, clientIdBytes, type PendingCall } from "../core/model/request-id.ts";
 import type { Registration } from "../engine/commands/registration.ts";
 import { profileLimits } from "../journal/format/limits.ts";
 import { isKronError } from "../primitives/errors.ts";
 import type { Callback } from "../runners/callback-context.ts";
-import { systemClock } from "../system/system.ts";
+import { randomId, systemClock, systemRandom } from "../system/system.ts";
 import type { Runtime, TimerCalls } from "./runtime.ts";
 
 /** An in-memory copy of the stored state. */
@@ -19,8 +20,8 @@ type QueuedChange =
 /** The batch size in bytes. The journal rejects changes when too many are waiting for the disk. */
 const maxBatchBytes = profileLimits.edge.maxPendingBytes / 2;
 const changeOverheadBytes = 256;
-/** Half of what a connection to another process accepts. */
-const maxBatchCalls = 50_000;
+/** Few enough that a session can retain all of their results. */
+const maxBatchCalls = 5_000;
 /** How many times to try reading if another process is changing the files. */
 const maxTries = 4;
 /** How long a loaded copy is reused for further calls. */
@@ -31,6 +32,9 @@ export class BeforeStart {
   #queue: QueuedChange[] = [];
   /** The changes that the current start has applied. */
   #applied = new Set<QueuedChange>();
+  /** The changes that the current start has sent without getting a response. Its next attempt resends them with the same request IDs. */
+  readonly #unanswered = new Map<QueuedChange, PendingCall>();
+  #session: ClientSession | undefined;
   readonly #openCopy: () => Promise<StateCopy>;
   /** The copy, and how many of the queued changes it includes. */
   #loaded: { readonly copy: StateCopy; appliedCount: number } | undefined;
@@ -68,7 +72,7 @@ export class BeforeStart {
   }
 
   /** Applies the changes that this start hasn't applied yet. Rejects with the first error. */
-  async applyTo(runtime: TimerCalls & Pick<Runtime, "register">): Promise<void> {
+  async applyTo(runtime: TimerCalls & Pick<Runtime, "register" | "canLoseResponses">): Promise<void> {
     await this.#withLock(() => this.#close());
     const applied = this.#applied;
     const callbacks = new Map<string, Callback>();
@@ -79,13 +83,34 @@ export class BeforeStart {
     }
     const remaining = this.#queue.filter((queued) => !applied.has(queued));
     if (callbacks.size > 0) await runtime.register(callbacks);
-    await applyChanges(runtime, remaining, applied);
+
+    const needsRequestId = (queued: QueuedChange) => runtime.canLoseResponses || this.#unanswered.has(queued);
+    const apply = (queued: QueuedChange) =>
+      needsRequestId(queued) ? this.#applyOnce(runtime, queued) : applyChange(runtime, queued);
+    await applyChanges(apply, remaining, applied);
+  }
+
+  async #applyOnce(runtime: TimerCalls, queued: QueuedChange): Promise<void> {
+    this.#session ??= new ClientSession(randomId(systemRandom(), clientIdBytes), systemClock());
+    const call = this.#unanswered.get(queued) ?? this.#session.begin();
+    this.#unanswered.set(queued, call);
+
+    const withRequestId: TimerCalls = {
+      schedule: (registration, callback) => runtime.schedule(registration, callback, call.requestId),
+      execute: (name, input) => runtime.execute(name, input, call.requestId),
+    };
+    await applyChange(withRequestId, queued);
+
+    this.#unanswered.delete(queued);
+    call.acknowledge();
   }
 
   /** A failed start retains every change, because the next start may use a different directory. */
   onStartSettled(hasSucceeded: boolean): void {
     if (hasSucceeded) this.#queue = [];
     this.#applied = new Set();
+    this.#unanswered.clear();
+    this.#session = undefined;
   }
 
   /** Brings the copy up to `before` queued changes and calls `run`, after which it counts as having `after` changes. */
@@ -95,7 +120,10 @@ export class BeforeStart {
         this.#loaded ??= await this.#open();
         const loaded = this.#loaded;
         try {
-          await applyChanges(loaded.copy, this.#queue.slice(loaded.appliedCount, before));
+          await applyChanges(
+            (queued) => applyChange(loaded.copy, queued),
+            this.#queue.slice(loaded.appliedCount, before),
+          );
           loaded.appliedCount = after;
           return await run(loaded.copy);
         } catch (error) {
@@ -128,11 +156,11 @@ export class BeforeStart {
 }
 
 /**
- * Applies the changes in batches as large as `timers` accepts, preserving each timer's order. A change is added to `applied` once it and
+ * Applies the changes in batches as large as a runtime accepts, preserving each timer's order. A change is added to `applied` once it and
  * all of its timer's earlier changes have been acknowledged.
  */
 async function applyChanges(
-  timers: TimerCalls,
+  apply: (queued: QueuedChange) => Promise<unknown>,
   queue: readonly QueuedChange[],
   applied?: Set<QueuedChange>,
 ): Promise<void> {
@@ -141,11 +169,11 @@ async function applyChanges(
   // For each timer: its latest change, and the change that must be acknowledged before any more are sent.
   const latest = new Map<string, { readonly kind: QueuedChange["kind"]; readonly acknowledged: Promise<unknown> }>();
   const barriers = new Map<string, Promise<unknown>>();
-  const send = (id: string, queued: QueuedChange, apply: () => Promise<unknown>): void => {
+  const send = (id: string, queued: QueuedChange): void => {
     const previous = latest.get(id);
     // An unacknowledged `cancel` gets resent, which must not happen after a later `schedule`.
     if (queued.kind === "schedule" && previous?.kind === "one") barriers.set(id, previous.acknowledged);
-    const sent = barriers.get(id)?.then(apply) ?? apply();
+    const sent = barriers.get(id)?.then(() => apply(queued)) ?? apply(queued);
     const acknowledged = (previous === undefined ? sent : Promise.all([previous.acknowledged, sent])).then(() =>
       applied?.add(queued),
     );
@@ -154,12 +182,12 @@ async function applyChanges(
   };
   for (const queued of queue) {
     if (queued.kind === "schedule") {
-      const { registration, callback } = queued;
-      send(registration.id, queued, () => timers.schedule(registration, callback));
+      const { registration } = queued;
+      send(registration.id, queued);
       bytes += (registration.payload?.length ?? 0) + registration.key.length;
     } else if (!queued.isRejected) {
       if (queued.kind === "many") await Promise.all(inFlight);
-      send(queued.kind === "one" ? queued.id : "", queued, () => ignoreIfGone(queued.apply(timers)));
+      send(queued.kind === "one" ? queued.id : "", queued);
     }
     bytes += changeOverheadBytes;
     if (queued.kind !== "many" && bytes < maxBatchBytes && inFlight.length < maxBatchCalls) continue;
@@ -170,6 +198,11 @@ async function applyChanges(
     bytes = 0;
   }
   await Promise.all(inFlight);
+}
+
+function applyChange(timers: TimerCalls, queued: QueuedChange): Promise<unknown> {
+  if (queued.kind === "schedule") return timers.schedule(queued.registration, queued.callback);
+  return ignoreIfGone(queued.apply(timers));
 }
 
 /** Ignores errors from a timer that has finished since the call, or was never stored. */

@@ -25,14 +25,16 @@ export interface TaskHandler {
 export type TimerCalls = Pick<Runtime, "schedule" | "execute">;
 
 /**
- * A started runtime. Changes reach the engine in the order they were made. See `Kron` for the methods that share a name. A caller that may resend a change passes a `requestId`. Without one, a
- * runtime that may have to resend it adds its own.
+ * A started runtime. Changes reach the engine in the order they were made. See `Kron` for the methods that share a name. A caller that
+ * may resend a change passes a `requestId`. Without one, a runtime that may have to resend it adds its own.
  */
 export interface Runtime {
   /** Whether the log has failed permanently, after which nothing more is acknowledged. */
   readonly isFailed: boolean;
   /** Whether the engine is in this process. */
   readonly hasEngine: boolean;
+  /** Whether a change can take effect without this process hearing of it, and so needs a request ID. */
+  readonly canLoseResponses: boolean;
   /** Schedules a timer, and registers its callback if it has one. */
   schedule(
     registration: Registration,

@@ -1,5 +1,6 @@
 import { rmSync } from "node:fs";
 import * as assert from "uvu/assert";
+import { parseRequestId, type RequestIdSource } from "../../src/core/model/request-id.ts";
 import { defaultRetry } from "../../src/core/model/retry.ts";
 import type { EncodedValue } from "../../src/core/values/encoded-value.ts";
 import type { Registration } from "../../src/engine/commands/registration.ts";
@@ -30,7 +31,7 @@ function registrationOf(id: string, payloadBytes: number): Registration {
 }
 
 const rejectUnexpectedCall = () => Promise.reject(new Error("no files are read"));
-const unusedMethods = { execute: rejectUnexpectedCall, register: rejectUnexpectedCall };
+const unusedMethods = { execute: rejectUnexpectedCall, register: rejectUnexpectedCall, canLoseResponses: false };
 
 function queue(ids: readonly string[], payloadBytes: number): BeforeStart {
   const beforeStart = new BeforeStart(rejectUnexpectedCall);
@@ -84,6 +85,24 @@ test("retrying a change also repeats later changes to the same timer, even if th
   await yieldToEventLoop();
   await beforeStart.applyTo(runtime);
   assert.equal(sent, [0, 1, 2, 0, 2]);
+});
+
+test("a retried start resends an unanswered change as the same call, even as the new leader", async () => {
+  const requestIds: (string | undefined)[] = [];
+  const runtime = {
+    ...unusedMethods,
+    async schedule({ id }: Registration, _callback: unknown, requestId?: RequestIdSource) {
+      if (requestIds.push(requestId?.()) === 1) throw new KronError("KRON_OUTCOME_UNKNOWN", "No response");
+      return { timerId: id, action: "created" } as const;
+    },
+  };
+  const beforeStart = queue(["t"], 0);
+  assert.is(await codeOf(() => beforeStart.applyTo({ ...runtime, canLoseResponses: true })), "KRON_OUTCOME_UNKNOWN");
+  await beforeStart.applyTo(runtime);
+
+  const [original, resent] = requestIds.map((id) => parseRequestId(id, []));
+  assert.equal({ ...resent, ageMs: undefined }, original);
+  assert.type(resent?.ageMs, "number");
 });
 
 test("keeps the calls in flight below the connection's limit", async () => {

@@ -110,6 +110,7 @@ type CallTarget =
 
 /** A connection to the leader, and to each of its successors. */
 export class RemoteRuntime implements Runtime {
+  readonly canLoseResponses = true;
   readonly isFailed = false;
   readonly hasEngine = false;
   readonly #dataDir: string;

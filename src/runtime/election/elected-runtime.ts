@@ -95,6 +95,11 @@ export class ElectedRuntime implements Runtime {
     return this.#current?.hasEngine === true || this.#election.isLeading === true;
   }
 
+  get canLoseResponses(): boolean {
+    // A directory's lock holder leads until it closes.
+    return !(this.#current instanceof LocalRuntime) || this.#election.onDeposed !== undefined;
+  }
+
   async schedule(
     registration: Registration,
     callback: Callback | undefined,
@@ -201,9 +206,7 @@ export class ElectedRuntime implements Runtime {
   }
 
   #change<Result>(invoke: Call<Result>, requestId: RequestIdSource | undefined): Promise<Result> {
-    // A directory's lock holder leads until it closes, so it never resends a call.
-    const leadsForGood = this.#current instanceof LocalRuntime && this.#election.onDeposed === undefined;
-    if (leadsForGood && requestId === undefined) return this.#call(invoke, "change");
+    if (!this.canLoseResponses && requestId === undefined) return this.#call(invoke, "change");
 
     const send = (id: RequestIdSource) => this.#call((runtime, isRetry) => invoke(runtime, isRetry, id), "change");
     return requestId === undefined ? this.#session.call(send) : send(requestId);

@@ -47,6 +47,7 @@ export interface LocalRuntimeDeps {
 
 /** A `Runtime` whose engine is in this process. */
 export class LocalRuntime implements Runtime {
+  readonly canLoseResponses = false;
   readonly hasEngine = true;
   readonly #host: EngineHost;
   readonly #context: QueryContext;
