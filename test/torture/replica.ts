@@ -176,7 +176,7 @@ async function reportResult(mark: string, finished: Promise<{ readonly result: u
   try {
     reportFact({ kind: "result", mark, token: (await finished).result });
   } catch (error) {
-    if (isKronError(error, "KRON_TIMER_NOT_FOUND")) reportFact({ kind: "not-found", mark });
+    if (isKronError(error, "KRON_JOB_NOT_FOUND")) reportFact({ kind: "not-found", mark });
     else if (!isKronError(error) || !unknownOutcomeCodes.includes(error.code)) reportError(error);
   }
 }
