@@ -69,6 +69,7 @@ function conditionOf(id: string, allowsRemoteApps: boolean): ProcessCondition {
     return allowsRemoteApps || bootId === "" || bootId.startsWith(readBootId()) ? "unknown" : "gone";
   }
   if (!isAlive(Number(pid))) return "gone";
+
   let stat: string;
   try {
     stat = readFileSync(hostPath(`/proc/${pid}/stat`), "latin1");
@@ -80,6 +81,9 @@ function conditionOf(id: string, allowsRemoteApps: boolean): ProcessCondition {
   const { 1: state = "", 20: ticks } = stat.slice(stat.lastIndexOf(")")).split(" ");
   // A start time of 0 means that the app couldn't read it.
   if ((startTicks !== "0" && ticks !== startTicks) || "ZX".includes(state)) return "gone";
+
+  // A thread that looks at itself is always running, which would keep an earlier instance's lease alive forever.
+  if (Number(pid) === process.pid && process.getBuiltinModule("node:worker_threads").isMainThread) return "sleeping";
   return "Tt".includes(state) ? "stopped" : state === "R" ? "cpu-bound" : "sleeping";
 }
 
