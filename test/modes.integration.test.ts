@@ -59,6 +59,21 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.equal((await job.finished()).outcome, "CANCELLED");
   },
 
+  async "a cancellation is visible to the handler and in its run"({ kron }) {
+    const calls: { signal: AbortSignal; fail: (error: unknown) => void }[] = [];
+    kron.task("linger", { grace: "1h" }, ({ signal }) => new Promise((_, fail) => calls.push({ signal, fail })));
+    const job = await kron.enqueue("linger");
+    const { signal, fail } = await until(() => calls[0], "the handler has started");
+
+    await kron.cancel(job.id, { abort: true });
+    await until(() => signal.aborted, "the signal is aborted");
+    assert.equal(signal.reason.code, "KRON_CANCELLED");
+    assert.equal((await kron.runs()).find(({ timerId }) => timerId === job.id)?.isCancelling, true);
+
+    fail(signal.reason);
+    assert.equal((await job.finished()).outcome, "CANCELLED");
+  },
+
   async "a task's concurrency limit holds for a batch"({ kron }) {
     let [running, peak] = [0, 0];
     kron.task("few", { concurrency: 2 }, async () => {

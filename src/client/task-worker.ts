@@ -13,8 +13,8 @@ import type {
   ProgressReport,
   Report,
   ReportResult,
-  StopRequest,
 } from "../api/contract/work-api.ts";
+import { type AbortReason, abortError } from "../core/model/abort-reasons.ts";
 import { toLoggedError } from "../core/model/logged-error.ts";
 import type { StoredResult } from "../core/model/payload.ts";
 import {
@@ -136,15 +136,6 @@ const fatalRegistrationCodes = [
 ] as const;
 const fatalReportCodes = ["KRON_PAYLOAD_INVALID", "KRON_OPTION_INVALID"] as const;
 
-/** The error code and message suffix for each reason the server can give for stopping a run. */
-const stopErrors = {
-  timeout: ["KRON_RUN_TIMEOUT", "timed out"],
-  replaced: ["KRON_CANCELLED", "was replaced by a newer run"],
-  requested: ["KRON_CANCELLED", "was cancelled"],
-  "timer-cancelled": ["KRON_CANCELLED", "was cancelled along with its timer"],
-  lost: ["KRON_LEASE_LOST", "no longer belongs to this worker"],
-} as const satisfies Record<StopRequest["reason"], unknown>;
-
 /** Executes runs for one server or cluster. The private methods follow a run's lifecycle: poll, attempt, heartbeats, report. */
 export class TaskWorker {
   readonly #deps: TaskWorkerDeps;
@@ -265,7 +256,7 @@ export class TaskWorker {
     const done = this.#whenDone();
     let isDone = await resolvesWithin(clock, done, drainMs);
     if (!isDone) {
-      this.#abortAll(new KronError("KRON_STOPPED", "The worker is shutting down"));
+      this.#abortAll("shutdown");
       isDone = await resolvesWithin(clock, done, abortTimeoutMs);
     }
     const abandoned = [...this.#runs.values()];
@@ -348,15 +339,13 @@ export class TaskWorker {
 
   #startAttempt(claim: Claim): void {
     const { clock, execute } = this.#deps;
-    const { fencingToken, task, timeoutMs } = claim;
+    const { fencingToken, timeoutMs } = claim;
     const run: TaskRun = { claim, logOffset: 0 };
     this.#runs.set(fencingToken, run);
     run.handle = execute(claim, (attemptResult) => this.#onAttemptFinished(run, attemptResult));
     // A synchronous handler has already finished.
     if (timeoutMs === 0 || !this.#runs.has(fencingToken)) return;
-    run.cancelWait = clock.wakeAfter(timeoutMs, () => {
-      this.#abort(run, new KronError("KRON_RUN_TIMEOUT", `Task "${task}" timed out after ${timeoutMs} ms`));
-    });
+    run.cancelWait = clock.wakeAfter(timeoutMs, () => this.#abort(run, "timeout"));
   }
 
   #areAllAborted(): boolean {
@@ -364,16 +353,16 @@ export class TaskWorker {
     return true;
   }
 
-  #abortAll(reason: Error): void {
+  #abortAll(reason: AbortReason): void {
     for (const run of [...this.#runs.values()]) this.#abort(run, reason);
   }
 
   /** Aborts the run's signal, at most once, and starts its grace period. */
-  #abort(run: TaskRun, reason: Error): void {
+  #abort(run: TaskRun, reason: AbortReason): void {
     const { clock, graceMs, logger } = this.#deps;
     const { runId, task, fencingToken } = run.claim;
     if (run.abortReason !== undefined || !this.#runs.has(fencingToken) || this.#stopped.signal.aborted) return;
-    run.abortReason = reason;
+    run.abortReason = abortError(run.claim, reason);
     run.cancelWait?.();
     run.cancelWait = clock.wakeAfter(graceMs, () => {
       logger.warn({ runId, task }, "Run is still executing after being aborted; freeing its slot");
@@ -381,7 +370,7 @@ export class TaskWorker {
       this.#overdueCount += 1;
       this.#fillSlots();
     });
-    run.handle?.abort(reason);
+    run.handle?.abort(run.abortReason);
   }
 
   /** Results of runs that `stop` abandoned are ignored. */
@@ -480,10 +469,9 @@ export class TaskWorker {
     this.#markSent(reports);
     this.#renewedAtMs = Math.max(this.#renewedAtMs, sentAtMs);
     this.#onResponse();
-    for (const { runId, fencingToken, reason } of stop) {
+    for (const { fencingToken, reason } of stop) {
       const run = this.#runs.get(fencingToken);
-      const [code, suffix] = stopErrors[reason];
-      if (run !== undefined) this.#abort(run, new KronError(code, `Run ${runId} ${suffix}`));
+      if (run !== undefined) this.#abort(run, reason);
     }
     if (!known) this.register().catch((error: unknown) => this.#onRequestFailed(error));
   }
@@ -530,7 +518,7 @@ export class TaskWorker {
       this.#cancelLeaseWatch = undefined;
       // Node's timers may fire a millisecond early.
       if (remainingMs() > 1) this.#watchLease();
-      else this.#abortAll(new KronError("KRON_LEASE_LOST", `The server didn't respond for ${leaseMs} ms`));
+      else this.#abortAll("lost");
     });
   }
 

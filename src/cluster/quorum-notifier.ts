@@ -4,6 +4,7 @@
  */
 
 import { matchesRule } from "../core/apply/apply-notifications.ts";
+import { abortError } from "../core/model/abort-reasons.ts";
 import { isHandlerTarget } from "../core/model/definition.ts";
 import { decodeDefinition } from "../core/model/definition-codec.ts";
 import { type NotificationFacts, notificationPrefix, renderNotification } from "../core/model/notification.ts";
@@ -12,7 +13,6 @@ import type { NotifyRule } from "../core/model/record.ts";
 import { doubledMs } from "../core/model/retry.ts";
 import { formatRunId } from "../core/model/run.ts";
 import type { Alerts } from "../core/state/alerts.ts";
-import { abortError } from "../engine/execution/attempt.ts";
 import type { AttemptResult, AttemptSpec, Clock, Logger, Runner } from "../ports.ts";
 
 /** Dependencies of `QuorumNotifier`. */

@@ -121,6 +121,7 @@ export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Ru
     workerId: worker && splitScopedId(worker.id).name,
     fencingToken: run.token,
     leaseEndsAtMs: worker && clock.nowMs() + Math.round(remainingMs),
+    ...(run.cancellation !== undefined && { isCancelling: true }),
     progress: copyPayload(metadata?.progress),
     failures: (run.failures?.list() ?? []).map(viewFailure),
     ...viewDiagnostics(run, metadata),

@@ -45,8 +45,8 @@ export const ERROR_CODES = {
    */
   KRON_CALLBACK_MISSING: "timers are waiting for a callback that no process has registered",
   /**
-   * - **When**: A request was cancelled, for example because a command was interrupted. In a `Worker`, it's also the abort reason for
-   *   a cancelled run.
+   * - **When**: A request was cancelled, for example because a command was interrupted. It's also a handler's abort reason when its
+   *   run is cancelled or replaced.
    * - **What to do**: Nothing. The request may still have taken effect.
    */
   KRON_CANCELLED: "the caller cancelled the request before it got a response",
@@ -71,9 +71,8 @@ export const ERROR_CODES = {
   KRON_CONFIG_INVALID: "a config file is missing, can't be loaded, or has invalid values",
   /**
    * - **When**: A change kept losing to concurrent changes to the same timer, or `Client.schedule()` with `ifAbsent` found an existing
-   *   timer. It's also a handler's abort reason when its run is cancelled or replaced, and the error from overlapping `advance()` calls on
-   *   a virtual clock. You also get it if a token's name is taken, if you run a cluster command outside a cluster, or if a node can't be
-   *   removed or leadership can't be transferred.
+   *   timer. It's also the error from overlapping `advance()` calls on a virtual clock. You also get it if a token's name is taken, if
+   *   you run a cluster command outside a cluster, or if a node can't be removed or leadership can't be transferred.
    * - **What to do**: Check `status(id)` and try again. In tests, await each `advance()`.
    */
   KRON_CONFLICT: "a concurrent change got in the way",
@@ -235,7 +234,7 @@ export const ERROR_CODES = {
   KRON_JOURNAL_FAILED: "the disk failed, so Kron has stopped",
   /**
    * - **When**: A `task` attempt fails because its worker crashed, hung, or lost its connection. The run is retried if its retry policy
-   *   allows it. When the worker notices, it aborts the handler's `signal` with this code.
+   *   allows it. A worker or attached app that has lost its lease aborts the handler's `signal` with this code.
    * - **What to do**: Nothing, if the worker was restarted. If your tasks block the event loop for a long time, use a longer lease.
    */
   KRON_LEASE_LOST: "the worker's lease expired without a heartbeat",

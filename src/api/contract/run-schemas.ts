@@ -75,6 +75,7 @@ const run = object({
   workerId: nullable(string()),
   fencingToken: integer(),
   leaseEndsAtMs: nullable(instant()),
+  isCancelling: optional(boolean("True if it was cancelled or replaced during an attempt that's still running")),
   progress: optional(anything("The most recently reported progress")),
   failures,
   ...runDiagnostics,

@@ -1,6 +1,7 @@
 /** Implements the worker API on top of an engine. The types are in `work-api.ts`. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
+import { abortError } from "../../core/model/abort-reasons.ts";
 import { lookupId, parseName, scopedId, splitScopedId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import { encodeResult } from "../../core/model/payload.ts";
@@ -16,7 +17,6 @@ import { copyValue } from "../../core/values/encoded-value.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { emitProgress } from "../../engine/events/events.ts";
 import type { RunAttemptSpec } from "../../engine/execution/attempt.ts";
-import { abortError } from "../../engine/execution/attempt.ts";
 import type { ResultRecorder } from "../../engine/execution/result-recorder.ts";
 import type { WorkerLease } from "../../engine/execution/worker-registry.ts";
 import type { Settle } from "../../engine/log-writer.ts";

@@ -195,6 +195,8 @@ export interface RunView extends RunDiagnostics {
   readonly fencingToken: number;
   /** When the worker's lease expires, unless it sends a heartbeat. */
   readonly leaseEndsAtMs: number | undefined;
+  /** True if the run was cancelled or replaced during an attempt that's still running. Absent otherwise. */
+  readonly isCancelling?: boolean;
   /** The most recently reported progress: `{ fraction, note }`, or the object that the handler passed. */
   readonly progress: unknown;
   /** The attempts that have failed so far. */

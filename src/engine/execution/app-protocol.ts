@@ -26,6 +26,7 @@
  * `KRON_IPC_PROTOCOL`.
  */
 
+import { type AbortReason, abortRules } from "../../core/model/abort-reasons.ts";
 import type { TargetSpec } from "../../core/model/definition.ts";
 import { isLoggedDetails } from "../../core/model/logged-error.ts";
 import { isTermination } from "../../core/model/outcome.ts";
@@ -37,7 +38,7 @@ import { type EncodedValue, parseEncodedValue } from "../../core/values/encoded-
 import type { AttemptSpan, CancelWait, Clock, Link } from "../../ports.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
 import type { StoppableSpec } from "./attempt.ts";
-import type { AbortReason, ResultReport } from "./result-recorder.ts";
+import type { ResultReport } from "./result-recorder.ts";
 import { parseTraceparent } from "./tracing.ts";
 
 /** The kinds of messages that the engine sends. */
@@ -60,14 +61,7 @@ export const FromApp = {
 /** A message in either direction. */
 export type Message = readonly unknown[];
 
-const abortReasons: readonly AbortReason[] = [
-  "timeout",
-  "replaced",
-  "requested",
-  "timer-cancelled",
-  "shutdown",
-  "lost",
-];
+const abortReasons = Object.keys(abortRules) as AbortReason[];
 const callbackTarget: TargetSpec = { kind: "callback" };
 
 /** Encodes the message that starts an attempt. */

@@ -18,6 +18,7 @@
  */
 
 import { outlivesRuntime } from "../../core/apply/apply.ts";
+import { type AbortReason, abortError } from "../../core/model/abort-reasons.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
 import { Kind } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
@@ -42,10 +43,10 @@ import {
   startMessage,
   ToApp,
 } from "./app-protocol.ts";
-import { abortError, nameOf, type RunAttemptSpec } from "./attempt.ts";
+import { nameOf, type RunAttemptSpec } from "./attempt.ts";
 import { type CallbackGroup, CallbackGroups } from "./callback-groups.ts";
 import { attemptAgeMs, type Lease, LeaseTable } from "./lease-table.ts";
-import type { AbortReason, ResultRecorder } from "./result-recorder.ts";
+import type { ResultRecorder } from "./result-recorder.ts";
 
 const checkIntervalMs = 1_000;
 /** After this many checks without a message, a ping has gone unanswered for a second, and the app stops getting new runs. */

@@ -5,6 +5,7 @@
  * otherwise. The exception is a timed-out handler that would overlap with its timer's next run, which Kron keeps waiting for.
  */
 
+import { type AbortReason, abortError, abortRules, isCancellation } from "../../core/model/abort-reasons.ts";
 import {
   isHandlerTarget,
   type NotificationFormat,
@@ -22,16 +23,14 @@ import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpan, AttemptSpec, Clock, Logger, Runner } from "../../ports.ts";
-import { KronError } from "../../primitives/errors.ts";
+import type { KronError } from "../../primitives/errors.ts";
 import { StallAllowance } from "../../primitives/event-loop-stall.ts";
-import type { AbortReason, ResultReport } from "./result-recorder.ts";
+import type { ResultReport } from "./result-recorder.ts";
 import { startAttemptSpan } from "./tracing.ts";
 
 /** How long a terminated attempt has to exit before it's abandoned. */
 export const killTimeoutMs = 5_000;
 
-/** A timeout error only mentions time spent queued for a thread or process if it was at least this long. */
-const minReportedWaitMs = 1_000;
 /** The minimum deadline extension. Anything smaller could be lost to rounding. */
 const minExtensionMs = 0.001;
 
@@ -182,7 +181,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
   /** Aborts an attempt. Its result is reported once it stops or its grace period expires. */
   abort(attempt: Attempt<Spec>, reason: AbortReason): void {
     // An overdue attempt has already had its signal and grace period, so cancelling or replacing its run abandons it.
-    const shouldAbandon = attempt.phase === "overdue" && reason !== "shutdown" && reason !== "lost";
+    const shouldAbandon = attempt.phase === "overdue" && isCancellation(reason);
     if (hasFinished(attempt) || (attempt.abortReason !== undefined && !shouldAbandon)) return;
     attempt.abortReason = reason;
     attempt.abortError = abortError(attempt.spec, reason, attempt.waitedMs);
@@ -221,7 +220,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
   /** Call when something else has finished the run. Aborts the target and ignores its result. */
   drop(attempt: Attempt<Spec>, reason: AbortReason): void {
     const { phase, handle, spec } = attempt;
-    if (!hasFinished(attempt)) spec.span?.end(reason === "lost" ? "LOST" : "CANCELLED");
+    if (!hasFinished(attempt)) spec.span?.end(abortRules[reason].outcome);
     this.#setPhase(attempt, "finished");
     if (handle?.terminate !== undefined && phase === "executing") {
       this.#setDeadline(attempt, this.#clock.monotonicMs() + spec.graceMs);
@@ -336,30 +335,7 @@ function outcomeOf(report: ResultReport): AttemptOutcome {
   if (report.kind === "succeeded") return "SUCCEEDED";
   const { kind, abortReason } = report;
   if (abortReason === undefined) return kind === "lost" ? "LOST" : "FAILED";
-  if (abortReason === "timeout") return "TIMED_OUT";
-  return abortReason === "shutdown" || abortReason === "lost" ? "LOST" : "CANCELLED";
-}
-
-/** Creates an attempt's abort reason. `waitedMs` is how long it was queued before it started executing. */
-export function abortError(
-  { attempt, runId, timeoutMs }: Pick<AttemptSpec, "attempt" | "runId" | "timeoutMs">,
-  reason: AbortReason,
-  waitedMs = 0,
-): KronError {
-  switch (reason) {
-    case "timeout": {
-      const message = `Attempt ${attempt} of ${runId} timed out after ${timeoutMs} ms`;
-      if (waitedMs < minReportedWaitMs) return new KronError("KRON_RUN_TIMEOUT", message);
-      const details = { waitedMs };
-      return new KronError("KRON_RUN_TIMEOUT", `${message} (not counting ${waitedMs} ms spent queued)`, { details });
-    }
-    case "shutdown":
-      return new KronError("KRON_STOPPED", `Kron shut down during attempt ${attempt} of ${runId}`);
-    case "lost":
-      return new KronError("KRON_RUNNER_LOST", `Attempt ${attempt} of ${runId} was recorded as lost`);
-    default:
-      return new KronError("KRON_CONFLICT", `Run ${runId} was cancelled: ${reason}`);
-  }
+  return abortRules[abortReason].outcome;
 }
 
 /** The spec for a run's current attempt. Most properties are lazy getters, since few runners need them. */

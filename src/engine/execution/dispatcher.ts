@@ -5,6 +5,7 @@
  * attempt isn't over until that record commits. See `attempt.ts` for how attempts are stopped.
  */
 
+import type { AbortReason } from "../../core/model/abort-reasons.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
 import type { Run } from "../../core/model/run.ts";
 import type { Clock, Logger, Runner } from "../../ports.ts";
@@ -14,7 +15,7 @@ import { canPrefetch, PrefetchBuffer } from "../scheduling/prefetch.ts";
 import type { Slots } from "../scheduling/slots.ts";
 import type { AbandonedHandler } from "../scheduling/task-router.ts";
 import { type Attempt, AttemptTimeouts, hasFinished, RunAttemptSpec } from "./attempt.ts";
-import type { AbortReason, ResultRecorder, ResultReport } from "./result-recorder.ts";
+import type { ResultRecorder, ResultReport } from "./result-recorder.ts";
 
 /** The dependencies of `Dispatcher`. */
 export interface DispatcherDeps {

@@ -12,6 +12,7 @@
  * keeps or loses all of its leases together.
  */
 
+import type { AbortReason } from "../../core/model/abort-reasons.ts";
 import { toLoggedError } from "../../core/model/logged-error.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
 import type { Termination } from "../../core/model/outcome.ts";
@@ -23,7 +24,7 @@ import type { Clock } from "../../ports.ts";
 import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 import type { LogWriter } from "../log-writer.ts";
 import { RunAttemptSpec } from "./attempt.ts";
-import type { AbortReason, LostKind, ResultRecorder, ResultReport } from "./result-recorder.ts";
+import type { LostKind, ResultRecorder, ResultReport } from "./result-recorder.ts";
 
 /** A holder's right to execute one attempt. Times are monotonic. */
 export interface Lease<Holder, Reason extends AbortReason = AbortReason> {

@@ -1,6 +1,7 @@
 /** Builds the records for attempt results, including when to retry, the next due time, and the return value or error for the history. */
 
 import { errorPattern } from "../../core/apply/error-pattern.ts";
+import { type AbortReason, isCancellation } from "../../core/model/abort-reasons.ts";
 import { maxDetailsBytes } from "../../core/model/logged-error.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import type { StoredResult } from "../../core/model/payload.ts";
@@ -27,9 +28,6 @@ import type { State } from "../../core/state/state.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import type { BackPressure } from "../commands/back-pressure.ts";
 import type { RunOutput } from "./run-output.ts";
-
-/** Why an attempt was aborted. `lost` means that its app was disconnected from the engine, or that the engine gave up on it. */
-export type AbortReason = "timeout" | CancelReason | "shutdown" | "lost";
 
 /** An attempt's result, from any process. `lost` means that its executor died, or that it was abandoned. */
 export type ResultReport =
@@ -85,7 +83,7 @@ export class ResultRecorder {
   ): { record: LogRecord; estimatedBytes: number } {
     if (report.kind === "succeeded") return this.#success(run, token, report.durationUs, report);
     const { durationUs, error, termination, abortReason, isFinal } = report;
-    if (abortReason === "replaced" || abortReason === "requested" || abortReason === "timer-cancelled") {
+    if (isCancellation(abortReason)) {
       return { record: this.#cancellation(run, abortReason, termination), estimatedBytes: 64 };
     }
     const isLost = report.kind === "lost" || abortReason !== undefined;

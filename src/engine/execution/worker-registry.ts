@@ -6,6 +6,7 @@
  * and once the grace period has passed, we record the result without it.
  */
 
+import { type AbortReason, abortError } from "../../core/model/abort-reasons.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
 import { Kind, type LogRecord } from "../../core/model/record.ts";
@@ -18,9 +19,8 @@ import { KronError } from "../../primitives/errors.ts";
 import { StallAllowance } from "../../primitives/event-loop-stall.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { WorkerSignals } from "../scheduling/task-router.ts";
-import { abortError } from "./attempt.ts";
 import { attemptAgeMs, type Lease, LeaseTable } from "./lease-table.ts";
-import type { AbortReason, ResultRecorder } from "./result-recorder.ts";
+import type { ResultRecorder } from "./result-recorder.ts";
 
 /** Why a worker must stop an attempt. */
 export type StopReason = Exclude<AbortReason, "shutdown" | "lost">;

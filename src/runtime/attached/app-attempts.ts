@@ -5,6 +5,7 @@
  */
 
 import { forwardOutput } from "../../api/workers/app-requests.ts";
+import type { AbortReason } from "../../core/model/abort-reasons.ts";
 import { formatProcess } from "../../core/model/run-details.ts";
 import { appLeaseMs } from "../../core/state/worker-table.ts";
 import {
@@ -21,7 +22,7 @@ import {
 } from "../../engine/execution/app-protocol.ts";
 import type { Apps } from "../../engine/execution/apps.ts";
 import { type Attempt, AttemptTimeouts, nameOf, type StoppableSpec } from "../../engine/execution/attempt.ts";
-import type { AbortReason, ResultReport } from "../../engine/execution/result-recorder.ts";
+import type { ResultReport } from "../../engine/execution/result-recorder.ts";
 import type { CancelWait, Clock, Link, Logger, Runner } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";

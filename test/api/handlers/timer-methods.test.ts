@@ -82,7 +82,7 @@ test("cancel with abort signals the active run to stop", async () => {
   });
   await service.rig.clock.advance("61s");
   await service.call("timer.cancel", { id: "a", abort: true });
-  ok(isKronError(aborted, "KRON_CONFLICT"));
+  ok(isKronError(aborted, "KRON_CANCELLED"));
 });
 
 test("trigger can override the payload", async () => {

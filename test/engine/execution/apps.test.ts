@@ -301,7 +301,7 @@ for (const isRemote of [false, true]) {
     match(rig.history("t")[0]?.failures[0]?.error.message ?? "", "The app (pid 7) was unresponsive for 10 s");
     await app.wake();
     await app.connect();
-    ok(isKronError(work.contexts[0]?.signal.reason, "KRON_RUNNER_LOST"));
+    ok(isKronError(work.contexts[0]?.signal.reason, "KRON_LEASE_LOST"));
     equal([suspended.startedAt, app.attempts.tokens], [[], []]);
   });
 

@@ -35,7 +35,7 @@ async function checkBusyVersusSuspended(kron: Kron, options: KronOptions, start:
   kron.task("wait", () => "here");
   is((await job.finished()).result, "here");
   app.child.kill("SIGCONT");
-  await app.line(/^KRON_RUNNER_LOST$/);
+  await app.line(/^KRON_LEASE_LOST$/);
   await app.kill();
   await kron.shutdown();
 }
