@@ -74,6 +74,21 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.equal((await job.finished()).outcome, "CANCELLED");
   },
 
+  async "a handler that outlives its timeout holds up its queue until its job is cancelled"({ kron }) {
+    const signals: AbortSignal[] = [];
+    kron.task("deaf", { concurrency: 1, retry: false }, async ({ payload, signal }) => {
+      signals.push(signal);
+      if (payload === "hang") await new Promise(() => undefined);
+    });
+    const hung = await kron.enqueue("deaf", "hang", { timeout: 20, grace: 0 });
+    await until(() => signals[0]?.aborted, "the attempt has timed out");
+    const next = await kron.enqueue("deaf");
+    assert.deepEqual([(await kron.status(hung.id))?.state, signals.length], ["running", 1]);
+
+    await kron.cancel(hung.id);
+    assert.deepEqual([(await hung.finished()).outcome, (await next.finished()).outcome], ["CANCELLED", "SUCCEEDED"]);
+  },
+
   async "a task's concurrency limit holds for a batch"({ kron }) {
     let [running, peak] = [0, 0];
     kron.task("few", { concurrency: 2 }, async () => {

@@ -11,7 +11,7 @@ import { maxFormat } from "../core/model/format.ts";
 import type { HistorySource } from "../core/model/history.ts";
 import type { NotificationContext } from "../core/model/notification.ts";
 import { type Entry, Kind, type LoggedError, type LogRecord, type RunFailed } from "../core/model/record.ts";
-import { formatRunId, type Run } from "../core/model/run.ts";
+import { type Cancellation, formatRunId, type Run } from "../core/model/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
 import { AdmissionQueue } from "../primitives/admission-queue.ts";
@@ -185,6 +185,7 @@ export class Engine implements LogWriterListener {
       clock: options.clock,
       onCallbacksChanged: (timerIndexes) => this.onRunnersChanged(timerIndexes),
       slots: () => this.scheduler.slots,
+      onOverdue: (run) => this.#onOverdue(run),
       onTasksChanged: () => this.onTasksChanged(),
       onCapacityAvailable: () => this.wakeSoon(),
     });
@@ -201,7 +202,7 @@ export class Engine implements LogWriterListener {
       notificationContext: this.notificationContext,
       slots: () => this.scheduler.slots,
       mayPrefetch: () => this.#state === "running",
-      onAbandonedChanged: () => this.onTasksChanged(),
+      onOverdue: (run) => this.#onOverdue(run),
     });
     this.#workerRegistry = new WorkerRegistry(
       this.logWriter,
@@ -209,6 +210,7 @@ export class Engine implements LogWriterListener {
       this.results,
       this.signals,
       this.notificationContext,
+      (run) => this.#onOverdue(run),
     );
     this.#scheduler = this.#createScheduler();
     this.#stallWarnings = new StallWarnings({
@@ -229,10 +231,6 @@ export class Engine implements LogWriterListener {
       defaults: this.taskDefaults,
       backPressure: this.backPressure,
       canRun: (timerIndex) => this.canRun(timerIndex),
-      abandonedHandlers: () => [
-        ...Array.from(this.dispatcher.abandonedHandlers, (handler) => [handler, 0] as const),
-        ...this.apps.abandonedHandlers(),
-      ],
       prefetch: this.dispatcher.prefetch,
       orphanDeadlines: this.orphanDeadlines,
       isClockInSync: () => this.clockMonitor.isInSync,
@@ -366,6 +364,7 @@ export class Engine implements LogWriterListener {
       this.results,
       this.signals,
       this.notificationContext,
+      (run) => this.#onOverdue(run),
     );
     this.dispatcher.open();
     this.logWriter.propose(this.#startedRecord());
@@ -442,10 +441,21 @@ export class Engine implements LogWriterListener {
     // A coalesced job keeps its place in line, so the jobs prefetched after it must be released too.
     if (isPrefetched && cancellation?.coalescedBy !== undefined) this.scheduler.recallPrefetched();
     else if (isPrefetched) this.dispatcher.prefetch.release(run);
-    else if (cancellation?.abort !== true) return;
+    else if (cancellation === undefined || !this.#shouldAbort(run, cancellation)) return;
     else if (this.apps.has(run)) this.apps.abort(run, cancellation.reason);
     else if (run.worker === 0) this.dispatcher.abort(run, cancellation.reason);
     else this.workerRegistry.stop(run, cancellation.reason);
+  }
+
+  /** There's no point in letting an overdue attempt finish, unless a newer run would overlap it. */
+  #shouldAbort(run: Run, { abort, reason }: Cancellation): boolean {
+    return abort || (reason !== "replaced" && this.scheduler.slots.of(run)?.isOverdue === true);
+  }
+
+  #onOverdue(run: Run): void {
+    this.scheduler.slots.of(run)?.markOverdue();
+    // The run may have been cancelled already.
+    this.#stop(run);
   }
 
   /** Whether this process or an attached app can execute the timer's target. */

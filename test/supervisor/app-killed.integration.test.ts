@@ -109,9 +109,9 @@ test("kills an app that's stuck in an infinite loop, and records a timeout", asy
 test("abandons a callback that ignores its signal, and leaves the app running", async () => {
   const supervised = await Supervised.ready();
   const attached = await supervised.kron();
-  const timedOut = nextEvent(attached, "RUN_TIMED_OUT", "short");
-  await supervised.startRun("ignore", "short");
-  await timedOut;
+  const cancelled = nextEvent(attached, "RUN_CANCELLED", "short");
+  await attached.cancelRun(await supervised.startRun("ignore", "short"));
+  assert.is((await cancelled).termination, "abandoned");
   const succeeded = nextEvent(attached, "RUN_SUCCEEDED");
   await attached.trigger("job");
   assert.is((await succeeded).result, supervised.appPids[0]);

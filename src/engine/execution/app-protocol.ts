@@ -12,9 +12,9 @@
  *
  * app → engine   [SUCCEEDED, run, token, durationUs, null?, note?, result?]
  *                [FAILED, run, token, durationUs, error, reason, isLost, termination]     reason: why it was aborted, or null
- *                [OVERDUE, run, token]                     still running after its timeout, and no longer needs a slot
+ *                [OVERDUE, run, token]                     still running after its timeout, and no longer needs a shared slot
  *                [AWAITING, run, token, id]                waiting in `finished()` for this timer or run; null once it no longer is
- *                [ABANDONED, token, isExecuting, timerId, task, group]     an abandoned handler is still running, or has returned
+ *                [ABANDONED, token, isExecuting]           an abandoned handler is still running, or has returned
  *                [LINE, run, token, atMs, level, text, fields]
  *                [PROGRESS, run, token, atMs, progress]
  *                [PONG]
@@ -82,7 +82,8 @@ export function startMessage(spec: StoppableSpec): Message {
     spec.missedCount,
     spec.timeoutMs,
     spec.graceMs,
-    spec.wouldOverlap,
+    // Tells an app on 0.1 not to abandon a handler that times out.
+    true,
     spec.payload ?? null,
     spec.traceparent ?? null,
     spec.priority ?? 0,
@@ -115,7 +116,6 @@ export class ReceivedAttemptSpec implements StoppableSpec {
   readonly missedCount: number;
   readonly timeoutMs: number;
   readonly graceMs: number;
-  readonly wouldOverlap: boolean;
   readonly payload: EncodedValue | undefined;
   readonly traceparent: string | undefined;
   readonly priority: number;
@@ -139,7 +139,6 @@ export class ReceivedAttemptSpec implements StoppableSpec {
     this.missedCount = parseIntegerField(message[11]);
     this.timeoutMs = parseIntegerField(message[12]);
     this.graceMs = parseIntegerField(message[13]);
-    this.wouldOverlap = message[14] === true;
     this.payload = parsePayloadField(message[15]);
     this.traceparent = parseTraceparent(message[16]);
     this.priority = Number(message[17]) | 0;

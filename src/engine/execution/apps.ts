@@ -30,7 +30,6 @@ import { KronError } from "../../primitives/errors.ts";
 import { stallAllowanceMs } from "../../primitives/event-loop-stall.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { Slots } from "../scheduling/slots.ts";
-import type { AbandonedHandler } from "../scheduling/task-router.ts";
 import {
   FromApp,
   type Message,
@@ -39,7 +38,6 @@ import {
   parseIntegerField,
   parseOptionalStringField,
   parseResultMessage,
-  parseStringField,
   startMessage,
   ToApp,
 } from "./app-protocol.ts";
@@ -82,7 +80,9 @@ export interface AppsDeps extends ProcessProbe {
   readonly onCallbacksChanged: (timerIndexes: Iterable<number>) => void;
   /** Returns the current scheduler's slots. */
   readonly slots: () => Slots;
-  /** Called when the apps' tasks, limits, or abandoned handlers change. */
+  /** Called when a run's handler has outlived its timeout and grace period. */
+  readonly onOverdue: (run: Run) => void;
+  /** Called when the apps' tasks or limits change. */
   readonly onTasksChanged: () => void;
   /** Called when an app may have capacity again for a reason that no record reports. */
   readonly onCapacityAvailable: () => void;
@@ -113,8 +113,8 @@ interface Session {
   readonly pings: (() => void)[];
   readonly finishedTokens: number[];
   readonly freedIds: string[];
-  /** The abandoned handlers that haven't returned yet, by fencing token. The value is undefined for a callback. */
-  readonly abandoned: Map<number, AbandonedHandler | undefined>;
+  /** The fencing tokens of the abandoned handlers that haven't returned yet. */
+  readonly abandoned: Set<number>;
 }
 
 /** An attached app. Only `Apps` mutates it. */
@@ -248,15 +248,6 @@ export class Apps {
     return [...this.#byId.values()].reduce((sum, { session }) => sum + (session?.abandoned.size ?? 0), 0);
   }
 
-  /** Yields the abandoned task handlers, each with its app's worker number. */
-  *abandonedHandlers(): Generator<readonly [handler: AbandonedHandler, worker: number]> {
-    for (const { id, session } of this.#byId.values()) {
-      const worker = this.#state.workers.withId(id)?.number;
-      if (worker === undefined || session === undefined) continue;
-      for (const handler of session.abandoned.values()) if (handler !== undefined) yield [handler, worker];
-    }
-  }
-
   /** The callback groups' routes that this process can also take work from. */
   get sharedRoutes(): readonly string[] {
     return this.#sharedRoutes;
@@ -343,7 +334,7 @@ export class Apps {
     this.#disconnect(app)?.close(undefined, false);
     const { link } = connection;
     const sender = new MessageSender(link, this.#deps.realClock);
-    const session: Session = { connection, sender, pings: [], finishedTokens: [], freedIds: [], abandoned: new Map() };
+    const session: Session = { connection, sender, pings: [], finishedTokens: [], freedIds: [], abandoned: new Set() };
     app.session = session;
     app.state = "starting";
     app.missedChecks = 0;
@@ -551,7 +542,7 @@ export class Apps {
         const lease = this.#findLease(app, message);
         if (lease?.phase !== "executing") break;
         lease.phase = "overdue";
-        this.#deps.slots().of(lease.spec.run)?.markOverdue();
+        this.#deps.onOverdue(lease.spec.run);
         app.busyCount -= 1;
         this.#deps.onCapacityAvailable();
         break;
@@ -563,11 +554,9 @@ export class Apps {
         break;
       }
       case FromApp.ABANDONED: {
-        const [, token, isExecuting, timerId, task, group] = message;
-        if (isExecuting === true)
-          session.abandoned.set(parseIntegerField(token), parseAbandonedHandler(timerId, task, group));
+        const [, token, isExecuting] = message;
+        if (isExecuting === true) session.abandoned.add(parseIntegerField(token));
         else session.abandoned.delete(parseIntegerField(token));
-        this.#deps.onTasksChanged();
         break;
       }
       case FromApp.LINE:
@@ -781,11 +770,4 @@ function isLeaseExpired({ missedChecks, session }: App, condition: ProcessCondit
 function ping({ pings, sender }: Session, listener: () => void): void {
   pings.push(listener);
   sender.send([ToApp.PING]);
-}
-
-function parseAbandonedHandler(timerId: unknown, rawTask: unknown, group: unknown): AbandonedHandler | undefined {
-  const task = parseOptionalStringField(rawTask);
-  return task === undefined
-    ? undefined
-    : { task, timerId: parseStringField(timerId), group: parseOptionalStringField(group) };
 }

@@ -2,7 +2,7 @@
  * Supervises the attempts that this process executes, whether for its own engine or a remote one: timeouts, grace periods, and results.
  *
  * To stop an attempt, Kron aborts its signal. After the grace period, it terminates the attempt if the runner can, and abandons it
- * otherwise. The exception is a timed-out handler that would overlap with its timer's next run, which Kron keeps waiting for.
+ * otherwise. The exception is a timed-out handler, which is **overdue**: it counts as running until it returns or its run is cancelled.
  */
 
 import { type AbortReason, abortError, abortRules, isCancellation } from "../../core/model/abort-reasons.ts";
@@ -47,8 +47,6 @@ export interface StoppableSpec extends AttemptSpec {
   /** See `keyRunOf`. */
   readonly keyRun: number;
   readonly graceMs: number;
-  /** Whether the timer's next run or attempt has to wait for this one to finish. */
-  readonly wouldOverlap: boolean;
 }
 
 /** An attempt's phases. It only moves down this list, and may skip some. */
@@ -100,10 +98,10 @@ export interface AttemptTimeoutsDeps<Spec extends StoppableSpec> {
   readonly logger: Logger;
   /** Called exactly once for each attempt, unless it's dropped. */
   readonly onResult: (attempt: Attempt<Spec>, report: ResultReport) => void;
-  /** Called when an attempt becomes overdue, which frees its slot. */
+  /** Called when an attempt becomes overdue, which frees its shared slot. */
   readonly onOverdue?: (attempt: Attempt<Spec>) => void;
   /** Called when the target of an abandoned or dropped attempt finally finishes. */
-  readonly onLateResult: (attempt: Attempt<Spec>) => void;
+  readonly onLateResult?: (attempt: Attempt<Spec>) => void;
 }
 
 /** Enforces attempts' deadlines and reports their results. The owner stores the attempts, and must call `expire` at `nextDeadlineMs`. */
@@ -235,7 +233,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
       attempt.deadline = -1;
       if (hasFinished(attempt)) attempt.handle?.terminate?.();
       else if (attempt.abortReason === undefined) this.#timeOut(attempt);
-      else if (!this.terminate(attempt)) this.#abandonUnlessOverlap(attempt);
+      else if (!this.terminate(attempt)) this.#onGraceExpired(attempt);
       attempt = this.#deadlines.takeDue(untilMs);
     }
   }
@@ -247,7 +245,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
       return;
     }
     this.#setPhase(attempt, "finished");
-    this.#deps.onLateResult(attempt);
+    this.#deps.onLateResult?.(attempt);
   }
 
   /** Handles a timeout, which counts from when the attempt started executing. If it was or still is queued, the deadline is extended. */
@@ -266,17 +264,17 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
     this.abort(attempt, "timeout");
   }
 
-  /** Abandons an attempt that can't be terminated, unless that would let its timer's next run overlap it. */
-  #abandonUnlessOverlap(attempt: Attempt<Spec>): void {
-    const { timerId, runId, timeoutMs, wouldOverlap } = attempt.spec;
-    if (attempt.abortReason !== "timeout" || !wouldOverlap) {
+  /** Abandons an attempt that can't be terminated, unless it's a handler that timed out. */
+  #onGraceExpired(attempt: Attempt<Spec>): void {
+    const { timerId, runId, timeoutMs, target } = attempt.spec;
+    if (attempt.abortReason !== "timeout" || !isHandlerTarget(target)) {
       this.abandon(attempt);
       return;
     }
     this.#setPhase(attempt, "overdue");
     this.#deps.logger.warn(
       { timerId, runId, timeoutMs },
-      "A handler is still running after its timeout, and is blocking its timer. Pass context.signal to whatever it awaits, or cancel the run",
+      "A handler is still running after its timeout, and may be blocking its timer or queue. Pass context.signal to whatever it awaits, or cancel the run",
     );
     this.#deps.onOverdue?.(attempt);
   }
@@ -422,12 +420,6 @@ export class RunAttemptSpec implements StoppableSpec {
 
   get graceMs(): number {
     return this.definition.graceMs;
-  }
-
-  get wouldOverlap(): boolean {
-    const { definition } = this;
-    if (!isHandlerTarget(definition.target) || definition.overlap === "allow") return false;
-    return !isOneShot(definition) || this.attempt < this.maxAttempts;
   }
 
   get payload(): EncodedValue | undefined {

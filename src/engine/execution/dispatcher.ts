@@ -13,7 +13,6 @@ import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
 import type { LogWriter } from "../log-writer.ts";
 import { canPrefetch, PrefetchBuffer } from "../scheduling/prefetch.ts";
 import type { Slots } from "../scheduling/slots.ts";
-import type { AbandonedHandler } from "../scheduling/task-router.ts";
 import { type Attempt, AttemptTimeouts, hasFinished, RunAttemptSpec } from "./attempt.ts";
 import type { ResultRecorder, ResultReport } from "./result-recorder.ts";
 
@@ -29,8 +28,8 @@ export interface DispatcherDeps {
   readonly slots: () => Slots;
   /** Whether jobs may currently be prefetched. See `PrefetchBuffer`. */
   readonly mayPrefetch: () => boolean;
-  /** Called when `abandonedHandlers` changes, which no record reports. */
-  readonly onAbandonedChanged: () => void;
+  /** Called when a run's handler has outlived its timeout and grace period. */
+  readonly onOverdue: (run: Run) => void;
 }
 
 /** Executes the running runs that aren't leased to another process. */
@@ -44,7 +43,6 @@ export class Dispatcher {
   #finishingCount = 0;
   /** The runs executing here for timers with their own `concurrency`, keyed by timer index. */
   readonly #runsByLimitedTimer = new ChurnMap<number, Set<Run>>();
-  readonly #abandoned = new Map<Attempt, AbandonedHandler>();
   /** Closed until the engine is leader, because a follower applies the same start records. */
   #isOpen = false;
 
@@ -53,10 +51,7 @@ export class Dispatcher {
     this.#timeouts = new AttemptTimeouts<RunAttemptSpec>({
       ...deps,
       onResult: (attempt, report) => this.#recordResult(attempt, report),
-      onOverdue: ({ spec }) => deps.slots().of(spec.run)?.markOverdue(),
-      onLateResult: (attempt) => {
-        if (this.#abandoned.delete(attempt)) deps.onAbandonedChanged();
-      },
+      onOverdue: ({ spec }) => deps.onOverdue(spec.run),
     });
     this.prefetch = new PrefetchBuffer({
       ...deps,
@@ -96,11 +91,6 @@ export class Dispatcher {
   /** The number of attempts that have finished and are waiting for their result to commit. */
   get finishingCount(): number {
     return this.#finishingCount;
-  }
-
-  /** The task handlers that are still executing although their attempts are over. */
-  get abandonedHandlers(): Iterable<AbandonedHandler> {
-    return this.#abandoned.values();
   }
 
   get abandonedCount(): number {
@@ -208,7 +198,6 @@ export class Dispatcher {
     this.#finishingCount += 1;
     this.#markNotExecuting(spec.run);
     slots.free(slot);
-    if (attempt.phase === "abandoned") this.#trackAbandoned(attempt);
     if (canPrefetch(spec.definition)) {
       const durationMs = Math.max(report.durationUs, 1) / 1_000;
       this.prefetch.recordDuration(slot?.own, durationMs);
@@ -223,17 +212,6 @@ export class Dispatcher {
     this.#attempts.delete(attempt.spec.runNumber);
     this.#markNotExecuting(attempt.spec.run);
     if (hasFinished(attempt)) this.#finishingCount -= 1;
-    else {
-      // Track it first, because the abort may make the handler return.
-      this.#trackAbandoned(attempt);
-      this.#timeouts.drop(attempt, "requested");
-    }
-  }
-
-  #trackAbandoned(attempt: Attempt): void {
-    const { target, timerId, group } = attempt.spec;
-    if (target.kind !== "task") return;
-    this.#abandoned.set(attempt, { task: target.task, timerId, group });
-    this.#deps.onAbandonedChanged();
+    else this.#timeouts.drop(attempt, "requested");
   }
 }

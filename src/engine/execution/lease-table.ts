@@ -33,6 +33,8 @@ export interface Lease<Holder, Reason extends AbortReason = AbortReason> {
   readonly spec: RunAttemptSpec;
   readonly startedMs: number;
   renewedMs: number;
+  /** Whether a heartbeat has listed the run, which shows that its holder keeps track of what it's executing. */
+  isListed: boolean;
   /** `overdue`: it outlived its grace period and gave up its shared slot. `finishing`: its result is proposed but not yet committed. */
   phase: "executing" | "overdue" | "finishing";
   /** Why the attempt was first asked to stop. */
@@ -122,6 +124,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
       spec: new RunAttemptSpec(this.#deps.logWriter.state, run, run.startedAtMs, this.#deps.notificationContext),
       startedMs: nowMs - ageMs,
       renewedMs: nowMs,
+      isListed: false,
       phase: "executing",
       stopReason: undefined,
       stopByMs: Number.POSITIVE_INFINITY,
@@ -138,7 +141,9 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
   renew(holder: Holder, runNumbers?: ReadonlySet<number>): void {
     const nowMs = this.#deps.clock.monotonicMs();
     for (const lease of this.heldBy(holder)) {
-      if (runNumbers === undefined || runNumbers.has(lease.spec.runNumber)) lease.renewedMs = nowMs;
+      if (runNumbers?.has(lease.spec.runNumber) === false) continue;
+      lease.renewedMs = nowMs;
+      lease.isListed ||= runNumbers !== undefined;
     }
   }
 

@@ -3,7 +3,8 @@
  * never have received a claim. Only this process's monotonic clock counts, so every lease starts afresh after a restart or failover.
  *
  * Unlike attached apps, workers aren't trusted to enforce timeouts. A worker learns from its next heartbeat that it must stop an attempt,
- * and once the grace period has passed, we record the result without it.
+ * and once the grace period has passed, we record the result without it. As in `attempt.ts`, a timed-out handler is overdue instead, for as
+ * long as the worker's heartbeats list its run.
  */
 
 import { type AbortReason, abortError } from "../../core/model/abort-reasons.ts";
@@ -35,6 +36,7 @@ export class WorkerRegistry {
   readonly #state: State;
   readonly #clock: Clock;
   readonly #signals: WorkerSignals;
+  readonly #onOverdue: (run: Run) => void;
   readonly #stallAllowance = new StallAllowance();
 
   constructor(
@@ -43,7 +45,9 @@ export class WorkerRegistry {
     results: ResultRecorder,
     signals: WorkerSignals,
     notificationContext: NotificationContext,
+    onOverdue: (run: Run) => void,
   ) {
+    this.#onOverdue = onOverdue;
     this.#state = logWriter.state;
     this.#clock = clock;
     this.#signals = signals;
@@ -86,6 +90,13 @@ export class WorkerRegistry {
   /** Asks a worker to stop an attempt. It has one lease duration to pick up the request, plus the grace period. */
   stop(run: Run, reason: StopReason): void {
     const lease = this.leases.get(run.id);
+    if (lease?.phase === "overdue") {
+      // It has already had its signal and its grace period.
+      lease.stopReason = reason;
+      this.#revoke(lease, "abandoned");
+      return;
+    }
+
     if (lease === undefined || lease.stopReason !== undefined) return;
     this.leases.stop(lease, reason, this.#leaseMs(lease) + lease.spec.graceMs);
     this.#arm(lease);
@@ -116,10 +127,21 @@ export class WorkerRegistry {
       else if (lease.renewedMs + this.#leaseMs(lease) <= untilMs) {
         this.#revoke(lease);
         this.#signals.onUnresponsive(lease.holder);
-      } else if (lease.stopReason !== undefined) this.#revoke(lease, "abandoned");
+      } else if (lease.stopReason !== undefined) this.#onGraceExpired(lease);
       else this.stop(lease.spec.run, "timeout");
     }
     this.monitor.expire(untilMs);
+  }
+
+  #onGraceExpired(lease: WorkerLease): void {
+    if (lease.stopReason !== "timeout" || !lease.isListed) {
+      this.#revoke(lease, "abandoned");
+      return;
+    }
+
+    lease.phase = "overdue";
+    this.#arm(lease);
+    this.#onOverdue(lease.spec.run);
   }
 
   #dueMs(): number {
@@ -142,6 +164,7 @@ export class WorkerRegistry {
   /** When the lease expires, the attempt times out, or its stop deadline passes, whichever comes first. */
   #deadlineMs(lease: WorkerLease): number {
     const expiresMs = lease.renewedMs + this.#leaseMs(lease);
+    if (lease.phase === "overdue") return expiresMs;
     if (lease.stopReason !== undefined) return Math.min(expiresMs, lease.stopByMs);
     const { timeoutMs } = lease.spec;
     return timeoutMs === 0 ? expiresMs : Math.min(expiresMs, lease.startedMs + timeoutMs);

@@ -178,7 +178,7 @@ export class Scheduler implements SchedulerParts {
     }
   }
 
-  /** Call when a queue's settings, a process's tasks, or the set of abandoned handlers may have changed. */
+  /** Call when a queue's settings or a process's tasks may have changed. */
   onQueuesChanged(): void {
     this.slots.invalidate();
     this.recallPrefetched();

@@ -1,7 +1,7 @@
 /**
  * Counts attempts against every limit, and tells the scheduler which limit keeps an executor from starting another.
  *
- * An attempt holds a **slot** from when its start is proposed until its handler returns. The slot counts in its group, in its queue, and in
+ * An attempt holds a **slot** from when its start is proposed until it has a result. The slot counts in its group, in its queue, and in
  * two **pools** of its process: the queue's own, and the one that all queues share. A queue with a `concurrency` stays out of the shared
  * pool, unless the process was given a `concurrency` too, which makes that a ceiling.
  *
@@ -19,7 +19,7 @@ import type { Apps } from "../execution/apps.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
 import type { PrefetchBuffer } from "./prefetch.ts";
 import { type ConfirmStart, RateWindow, unconfirmedMs } from "./rate-window.ts";
-import { type AbandonedHandler, type LaneAddress, slotlessRoute, type TaskRouter } from "./task-router.ts";
+import { type LaneAddress, slotlessRoute, type TaskRouter } from "./task-router.ts";
 
 /** A limit that closes a whole queue to an executor. `payloads` is the size of its running jobs, and `slots` is its shared pool. */
 export type Gate = "globalConcurrency" | "rate" | "payloads" | "concurrency" | "slots";
@@ -65,7 +65,7 @@ export interface Pools {
 /** One attempt's share of the limits. */
 export class Slot {
   readonly address: LaneAddress;
-  /** -1 if there's no timer: it's being created, or the handler was abandoned. */
+  /** -1 if the timer is still being created. */
   readonly timerIndex: number;
   readonly payloadBytes: number;
   worker: number;
@@ -76,7 +76,7 @@ export class Slot {
   own: Pool | undefined;
   shared: Pool | undefined;
   isPrefetched = false;
-  /** Whether the handler is still executing after its timeout and grace period, or the attempt is over and it was abandoned. */
+  /** Whether the handler is still executing after its timeout and grace period. */
   isOverdue = false;
   /** The timer or run that the handler is waiting for in `finished()`. */
   awaitedId: string | undefined;
@@ -152,8 +152,6 @@ export interface SlotsDeps {
   readonly concurrency: number;
   /** Whether queues with a `concurrency` count toward that pool as well. */
   readonly isConcurrencyCeiling?: boolean | undefined;
-  /** Yields the task handlers that are still executing although their attempts are over, with their worker numbers. */
-  readonly abandonedHandlers: () => Iterable<readonly [handler: AbandonedHandler, worker: number]>;
 }
 
 /** The slots of all processes. */
@@ -165,7 +163,6 @@ export class Slots {
   /** Keyed by the record that starts the attempt. */
   readonly #proposed = new ChurnMap<LogRecord, Slot>();
   readonly #byRunId = new SortedIntMap<Slot>();
-  #abandoned: Slot[] = [];
   readonly #awaiting = new ChurnSet<Slot>();
   readonly #proposedByTimer = wordColumn();
   #localProposedCount = 0;
@@ -362,14 +359,6 @@ export class Slots {
       if (own !== undefined && queue.groups.size > 0) this.#createPools(queue, 0, own);
     }
     for (const slot of [...this.values()]) this.#place(slot, false);
-    const abandoned = this.#abandoned;
-    this.#abandoned = Array.from(this.#deps.abandonedHandlers(), ([handler, worker]) => {
-      const slot = new Slot(this.#deps.router.addressOfHandler(handler), -1, worker);
-      slot.isOverdue = true;
-      this.#place(slot, false);
-      return slot;
-    });
-    for (const slot of abandoned) this.free(slot);
   }
 
   /** Counts a slot in its group and pools, instead of the ones that it was in before. */

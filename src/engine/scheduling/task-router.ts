@@ -6,7 +6,7 @@
  */
 
 import { bypassesConcurrencyLimit } from "../../core/model/definition.ts";
-import { type Tenant, tenantOf } from "../../core/model/ids.ts";
+import type { Tenant } from "../../core/model/ids.ts";
 import type { Queue } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";
@@ -43,13 +43,6 @@ export interface LaneAddress {
   readonly group: string | undefined;
   /** `pauseAll` doesn't apply to notifications. */
   readonly isNotification: boolean;
-}
-
-/** A task handler that's still executing although its attempt is over. It counts against its queue's limits until it returns. */
-export interface AbandonedHandler {
-  readonly task: string;
-  readonly timerId: string;
-  readonly group: string | undefined;
 }
 
 /** Which tenants an executor serves: all (undefined), only timers with no tenant (null), or one. */
@@ -106,10 +99,6 @@ export class TaskRouter {
       group: timers.groups.get(timerIndex),
       isNotification: this.#state.definitionOf(timerIndex).notification !== undefined,
     };
-  }
-
-  addressOfHandler({ task, timerId, group }: AbandonedHandler): LaneAddress {
-    return { route: task, tenant: tenantOf(timerId), group, isNotification: false };
   }
 
   routeOf(timerIndex: number): string {

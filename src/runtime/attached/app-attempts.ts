@@ -86,7 +86,7 @@ export class AppAttempts {
   readonly #executing = new ChurnMap<number, Attempt>();
   /** Results that aren't in the log yet, keyed by fencing token. */
   readonly #results = new ChurnMap<number, Message>();
-  /** Abandoned attempts that are still running. They count toward their tasks' limits. */
+  /** Abandoned attempts that are still running. */
   readonly #abandoned = new Set<Attempt>();
   /** The ID that each handler blocked in `finished()` is waiting for. Resent on every new connection. */
   readonly #awaitedIds = new Map<StoppableSpec, string>();
@@ -323,9 +323,8 @@ export class AppAttempts {
     this.#engineLink?.sender.send([FromApp.OVERDUE, spec.runNumber, spec.fencingToken]);
   }
 
-  #reportAbandoned({ spec: { fencingToken, timerId, target, group } }: Attempt, isExecuting: boolean): void {
-    const task = target.kind === "task" ? target.task : null;
-    this.#engineLink?.sender.send([FromApp.ABANDONED, fencingToken, isExecuting, timerId, task, group ?? null]);
+  #reportAbandoned({ spec }: Attempt, isExecuting: boolean): void {
+    this.#engineLink?.sender.send([FromApp.ABANDONED, spec.fencingToken, isExecuting]);
   }
 
   #checkWaiters(): void {

@@ -238,7 +238,9 @@ test("timer history shows that an attempt was abandoned after ignoring its timeo
   await runtime.schedule("deaf", { after: "1s", timeout: "1s", grace: "1s", retry: false }, ignoreAbort);
   await runtime.start();
   await clock.advance("10s");
-  await runtime.shutdown();
+  const stopped = runtime.shutdown({ drain: 0 }).catch((error) => error.code);
+  await clock.advance("10s");
+  assert.is(await stopped, "KRON_SHUTDOWN_TIMEOUT");
   const { stdout } = kron(["timer", "history", "deaf", "--data-dir", dataDir]);
   assert.match(stdout, / DEAD .* TIMED_OUT: KronError: Attempt 1 of run_\w+ timed out after 1000 ms, abandoned\n$/);
   const { entries } = kronJson(["timer", "history", "deaf", "--data-dir", dataDir]);

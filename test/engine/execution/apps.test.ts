@@ -126,7 +126,7 @@ test("supervised apps share the supervisor's slots evenly, and take turns with i
   equal([workloads.map(({ peakExecuting }) => peakExecuting), localWork.startedAt], [[2, 2], [1]]);
 });
 
-test("a task's concurrency limit in an app includes abandoned handlers", async () => {
+test("a task's concurrency limit in an app includes overdue handlers", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
   const startTimes: number[] = [];
@@ -138,7 +138,7 @@ test("a task's concurrency limit in an app includes abandoned handlers", async (
   app.task("mail", ignoreAbort, { concurrency: 1 });
   for (const id of ["a", "b"]) await rig.add(id, { task: "mail", after: 0, timeout: "1s", grace: "1s", retry: false });
   await rig.clock.advance("10s");
-  equal([lastEvent(rig, "a"), rig.engine.apps.abandonedCount], ["RUN_DEAD 1", 1]);
+  equal([lastEvent(rig, "a"), rig.engine.apps.abandonedCount], ["RUN_STARTED 1", 0]);
   app.cut();
   await app.connect();
   await rig.clock.advance("1m");
@@ -307,7 +307,7 @@ for (const isRemote of [false, true]) {
 
   test(`a briefly suspended process on ${where} machine keeps its runs, even if one times out meanwhile`, async () => {
     const { rig, app } = await startBusyApp(1_000, { isRemote });
-    await app.add("short", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
+    await app.add("short", { after: 0, timeout: 10, grace: 10, retry: false }, () => rig.sleep(8_500));
     app.halt("stopped");
     await rig.clock.advance("8s");
     await app.wake();

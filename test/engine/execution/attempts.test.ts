@@ -25,7 +25,7 @@ test("timeout: aborts the signal and records the attempt as TIMED_OUT", async ()
   assert.is(rig.view("t").state, "dead");
 });
 
-test("timeout: abandons an attempt after its grace period and ignores its late result", async () => {
+test("timeout: waits for a handler beyond its grace period, and ignores its late result", async () => {
   const rig = new EngineRig();
   let release = (): void => undefined;
   await rig.add(
@@ -36,11 +36,8 @@ test("timeout: abandons an attempt after its grace period and ignores its late r
         release = resolve;
       }),
   );
-  await rig.clock.advance("5900ms");
+  await rig.clock.advance("1h");
   assert.is(rig.view("t").state, "running");
-  await rig.clock.advance("200ms");
-  assert.is(rig.view("t").state, "dead");
-  assert.is(rig.engine.dispatcher.abandonedCount, 1);
   assert.is(rig.warnings.length, 1);
   release();
   await rig.clock.settle();

@@ -94,14 +94,15 @@ test("abandons an attempt that survives termination, and stops counting it once 
   assert.is(rig.history("t").length, 1);
 });
 
-test("an in-process handler can't be terminated, so it's abandoned right after its grace period", async () => {
+test("a cancelled handler can't be terminated, so it's abandoned right after its grace period", async () => {
   const rig = new EngineRig();
-  await rig.add("t", { after: 0, retry: false, timeout: "1s", grace: "1s" }, () => new Promise(() => undefined));
+  await rig.add("t", { after: 0, grace: "2s" }, () => new Promise(() => undefined));
   await rig.clock.advance(0);
+  await rig.settle(rig.commands.cancel("t", true));
   await rig.clock.advance("1999ms");
   assert.is(rig.view("t").state, "running");
   await rig.clock.advance("1ms");
-  assert.is(rig.view("t").state, "dead");
+  assert.is(rig.view("t").state, "cancelled");
 });
 
 test("cancel() with abort terminates the attempt after its grace period", async () => {

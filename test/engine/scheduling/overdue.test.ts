@@ -4,6 +4,7 @@ import { Kind } from "../../../src/core/model/record.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
+import { WorkerRig } from "../../support/worker-rig.ts";
 
 const test = suite("handlers that outlive their timeout");
 
@@ -66,6 +67,48 @@ test("an overdue handler in an app doesn't block that app's other timers", async
   assert.is(seen.executing, 1);
   await rig.clock.advance("6m");
   assert.is(app.app.freeCount, 0, "the next run reuses the finished handler's slot");
+});
+
+/** Starts a job that times out after 10 seconds and never returns. Resolves to a function that advances the clock. */
+async function startHungJob(rig: EngineRig, executor: "engine" | "app" | "worker") {
+  const work = new WorkerRig(rig);
+  const hang = () => new Promise(() => undefined);
+  if (executor !== "worker") (executor === "app" ? await RigApp.start(rig) : rig).task("mail", hang);
+  await rig.add("hung", { task: "mail", after: 0, timeout: "10s", grace: "10s", retry: false });
+  const claim = executor === "worker" ? await work.claimOne("w") : undefined;
+
+  return async (seconds: number): Promise<void> => {
+    for (let second = 0; second < seconds; second++) {
+      await rig.clock.advance("1s");
+      if (claim !== undefined) await work.api.heartbeat("w", null, [], [claim.runId]);
+    }
+  };
+}
+
+for (const executor of ["engine", "app", "worker"] as const) {
+  test(`${executor}: a hung job keeps its slot until it's cancelled, before, during, or after its grace period`, async () => {
+    for (const seconds of [5, 15, 90]) {
+      for (const abort of [true, false]) {
+        const rig = new EngineRig();
+        const observe = () => [rig.view("hung").state, [...rig.engine.scheduler.slots.values()].length];
+        const advance = await startHungJob(rig, executor);
+        await advance(seconds);
+        assert.equal(observe(), ["running", 1]);
+
+        await rig.settle(rig.commands.cancel("hung", abort));
+        await advance(20);
+        assert.equal(observe(), ["cancelled", 0], `cancelled after ${seconds} s, abort: ${abort}`);
+      }
+    }
+  });
+}
+
+test("an overdue attempt times out once its worker stops sending heartbeats", async () => {
+  const rig = new EngineRig();
+  const advance = await startHungJob(rig, "worker");
+  await advance(90);
+  await rig.clock.advance("1m");
+  assert.is(rig.history("hung")[0]?.failures[0]?.outcome, "TIMED_OUT");
 });
 
 test.run();

@@ -40,7 +40,7 @@ test("a handler that outlives its timeout counts against the limit until it retu
   await rig.add("a", { task: "encode", after: 0, timeout: "1s", grace: "1s", retry: false });
   await rig.add("b", { task: "encode", after: 0 });
   await rig.clock.advance("1h");
-  assert.equal([rig.view("a").state, resolvers.length], ["dead", 1]);
+  assert.equal([rig.view("a").state, resolvers.length], ["running", 1]);
   resolvers[0]?.();
   await rig.clock.advance("1ms");
   assert.is(resolvers.length, 2);
