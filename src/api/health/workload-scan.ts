@@ -11,7 +11,7 @@ import { thresholds } from "../../core/health/thresholds.ts";
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { outcomeOf, Status } from "../../core/model/outcome.ts";
 import type { LoggedError } from "../../core/model/record.ts";
-import { formatRunId, type Run } from "../../core/model/run.ts";
+import { formatRunId, limitsOf, type Run } from "../../core/model/run.ts";
 import { parseProcess } from "../../core/model/run-details.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
@@ -244,9 +244,12 @@ export class WorkloadScan {
     draft.workload.longAttempts.push(attempt);
   }
 
-  #longAttemptOf({ id, timerIndex, startedAtMs, process, worker }: Run): LongAttempt | undefined {
+  #longAttemptOf(run: Run): LongAttempt | undefined {
+    const { id, timerIndex, startedAtMs, process, worker } = run;
     const state = this.#state;
-    const { expectMs, timeoutMs, graceMs } = state.definitionOf(timerIndex);
+    const definition = state.definitionOf(timerIndex);
+    const { expectMs } = definition;
+    const { timeoutMs, graceMs } = limitsOf(run, definition);
     const limitMs = Math.min(expectMs ?? Number.POSITIVE_INFINITY, timeoutMs || Number.POSITIVE_INFINITY);
     if (this.nowMs - startedAtMs <= (Number.isFinite(limitMs) ? limitMs : thresholds.hungMarginMs)) return undefined;
     const workerId = state.workers.displayIdOf(worker);

@@ -8,7 +8,7 @@ import { splitScopedId } from "../../core/model/ids.ts";
 import { payloadToSend } from "../../core/model/notification.ts";
 import { payloadOfRun } from "../../core/model/payload.ts";
 import { Kind } from "../../core/model/record.ts";
-import { attemptLimitOf, formatRunId, idempotencyKeyOf, keyRunOf, type Run } from "../../core/model/run.ts";
+import { attemptLimitOf, formatRunId, idempotencyKeyOf, keyRunOf, limitsOf, type Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import { decodeValue } from "../../core/values/encoded-value.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -254,7 +254,8 @@ class ClaimBatch {
 function createClaim({ data: state, notificationContext }: Engine, run: Run): Claim {
   const { timers, workers } = state;
   const definition = state.definitionOf(run.timerIndex);
-  const { retry, target, timeoutMs } = definition;
+  const { retry, target } = definition;
+  const { timeoutMs } = limitsOf(run, definition);
   const id = timers.idOf(run.timerIndex) ?? "";
   const { name, tenant } = splitScopedId(id);
   const { isManual, scheduledAtMs } = run;

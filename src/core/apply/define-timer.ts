@@ -8,11 +8,25 @@ import { fromStoredField } from "../values/format-1.ts";
 export function setDefinition(state: State, timerIndex: number, definition: TimerDefinition): void {
   const { timers, definitions } = state;
   const before = timers.definition.get(timerIndex);
+  if (before !== 0 && state.format >= 2) pinLimits(state, timerIndex, definition);
+
   // Retain before releasing: both may be the same definition, with this timer as its last user.
   timers.definition.set(timerIndex, definitions.retain(definition));
   if (before !== 0) definitions.release(before);
   timers.revision.set(timerIndex, state.recordCount);
   if (definition.expectMs === undefined) timers.expectedMs.set(timerIndex, 0);
+}
+
+/** Stores the timer's limits on its running attempts if they're about to change, so that the next leader enforces the same ones. */
+function pinLimits(state: State, timerIndex: number, next: TimerDefinition): void {
+  const { timeoutMs, graceMs } = state.definitionOf(timerIndex);
+  if (timeoutMs === next.timeoutMs && graceMs === next.graceMs) return;
+
+  for (const run of state.runs.ofTimer(timerIndex)) {
+    if (run.state !== "running") continue;
+    state.changes.touch(timerIndex, run);
+    run.metadata = { limits: { timeoutMs, graceMs }, ...run.metadata };
+  }
 }
 
 /** Replaces the timer's payload with a record's. */

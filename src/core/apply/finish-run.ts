@@ -23,7 +23,6 @@ export interface RunCompletion {
 export function finishRun(state: State, atMs: number, run: Run, end: RunCompletion, applied: Applied): Run {
   const { timers } = state;
   const { outcome, durationUs } = end;
-  const detail = run.metadata === undefined ? end.detail : { ...end.detail, ...run.metadata };
   const { timerIndex } = run;
   const worker = state.workers.displayIdOf(run.worker);
   if (run.state === "running") endAttempt(state, run);
@@ -41,6 +40,7 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   const isSuperseded = run.payload !== null && state.isJob(timerIndex);
   if (!state.isJob(timerIndex) && outcome !== "DEAD") setReopenable(state, timerIndex, 0, 0);
   else if (outcome !== "SUCCEEDED" && !isSuperseded) setReopenable(state, timerIndex, run.scheduledAtMs, keyRunOf(run));
+  const detail = run.metadata === undefined ? end.detail : { ...end.detail, ...run.metadata };
   const row: HistoryRow = {
     outcome,
     run: run.id,
@@ -147,6 +147,11 @@ export function adjustRunningCount(state: State, timerIndex: number, delta: 1 | 
 
 /** Removes the run's current attempt from the running and leased counts. */
 export function endAttempt(state: State, run: Run): void {
+  if (run.metadata?.limits !== undefined) {
+    const { limits, ...rest } = run.metadata;
+    run.metadata = Object.keys(rest).length === 0 ? undefined : rest;
+  }
+
   adjustRunningCount(state, run.timerIndex, -1);
   if (run.worker === 0) return;
   state.leasedCount -= 1;

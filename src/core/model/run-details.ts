@@ -64,6 +64,12 @@ export interface StoredLog {
   readonly droppedCount: number;
 }
 
+/** How long an attempt may run, and how long it has to stop. */
+export interface AttemptLimits {
+  readonly timeoutMs: number;
+  readonly graceMs: number;
+}
+
 /** Optional run metadata. Omit fields rather than setting them to undefined. */
 export interface RunMetadata {
   /** Who triggered the run manually. */
@@ -76,6 +82,8 @@ export interface RunMetadata {
   readonly snoozeCount?: number;
   /** See `keyRunOf`. Set on a reopened run, which inherits it, and on a job whose due time an earlier run may have used. */
   readonly keyRun?: number;
+  /** The limits that the running attempt started with. Only stored if the timer's have changed since. */
+  readonly limits?: AttemptLimits;
   readonly log?: StoredLog;
   /** The most recently reported progress. */
   readonly progress?: unknown;

@@ -6,7 +6,7 @@ import type { Failures } from "./failures.ts";
 import type { AttemptOutcome, RunOutcome, Termination } from "./outcome.ts";
 import { type CancelReason, Kind, type LoggedError, type LogRecord } from "./record.ts";
 import type { RetryPolicy } from "./retry.ts";
-import type { RunMetadata } from "./run-details.ts";
+import type { AttemptLimits, RunMetadata } from "./run-details.ts";
 
 /**
  * A run is `waiting` for its first attempt, `running` an attempt, `retrying` (waiting until `retryAtMs`), or `finished`. A run that was
@@ -96,6 +96,11 @@ export function isBackingOff({ state, attempt, isSnoozed }: Run): boolean {
 /** Whether a handler may have seen the run's idempotency key. */
 export function hasStarted({ attempt, isManual, metadata }: Run): boolean {
   return attempt > 0 || metadata?.snoozeCount !== undefined || (isManual && metadata?.keyRun !== undefined);
+}
+
+/** Returns the timeout and grace period that the running attempt started with, given its timer's current definition. */
+export function limitsOf({ metadata }: Run, definition: AttemptLimits): AttemptLimits {
+  return metadata?.limits ?? definition;
 }
 
 /** Returns the run's outcome if `record` is what finished it. */

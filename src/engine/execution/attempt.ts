@@ -17,7 +17,7 @@ import { toLoggedError, withDetailsOf } from "../../core/model/logged-error.ts";
 import { type NotificationContext, payloadToSend } from "../../core/model/notification.ts";
 import type { AttemptOutcome, Termination } from "../../core/model/outcome.ts";
 import { payloadOfRun } from "../../core/model/payload.ts";
-import { attemptLimitOf, formatRunId, idempotencyKeyOf, keyRunOf, type Run } from "../../core/model/run.ts";
+import { attemptLimitOf, formatRunId, idempotencyKeyOf, keyRunOf, limitsOf, type Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
@@ -345,6 +345,8 @@ export class RunAttemptSpec implements StoppableSpec {
   readonly startedAtMs: number;
   readonly group: string | undefined;
   readonly snoozeCount: number;
+  readonly timeoutMs: number;
+  readonly graceMs: number;
   readonly run: Run;
   readonly definition: TimerDefinition;
   span: AttemptSpan | undefined;
@@ -361,6 +363,8 @@ export class RunAttemptSpec implements StoppableSpec {
     this.snoozeCount = run.metadata?.snoozeCount ?? 0;
     this.fencingToken = run.token;
     this.maxAttempts = attemptLimitOf(run, this.definition.retry);
+    this.timeoutMs = limitsOf(run, this.definition).timeoutMs;
+    this.graceMs = limitsOf(run, this.definition).graceMs;
     this.startedAtMs = startedAtMs;
     this.group = state.timers.groups.get(run.timerIndex);
     this.#payload = payloadOfRun(state, run);
@@ -412,14 +416,6 @@ export class RunAttemptSpec implements StoppableSpec {
 
   get priority(): number | undefined {
     return this.definition.priority;
-  }
-
-  get timeoutMs(): number {
-    return this.definition.timeoutMs;
-  }
-
-  get graceMs(): number {
-    return this.definition.graceMs;
   }
 
   get payload(): EncodedValue | undefined {

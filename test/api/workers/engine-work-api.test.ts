@@ -444,6 +444,23 @@ test("resent log lines are stored once", async () => {
   );
 });
 
+test("an attempt keeps its timeout through updates and a restart, and the next attempt gets the new one", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await rig.add("t", { every: "1d", task: "mail", timeout: "1h" });
+  await rig.settle(rig.commands.trigger("t", undefined));
+  const claim = await work.claimOne("w");
+  for (const timeout of ["2s", "1s"]) await rig.add("t", { every: "1d", task: "mail", timeout });
+
+  work.restart();
+  await rig.clock.advance("20s");
+  assert.equal((await work.api.heartbeat("w", null)).stop, []);
+
+  await work.fail("w", claim);
+  await rig.clock.advance("1m");
+  assert.is((await work.claimOne("w")).timeoutMs, 1_000);
+});
+
 test.run();
 
 function codeOf(error: unknown): unknown {
