@@ -728,7 +728,7 @@ export class Engine implements LogWriterListener {
     const expiryMs = Math.min(
       this.workerRegistry.nextDeadlineMs(),
       this.clockMonitor.nextDeadlineMs,
-      this.scheduler.nextRateLimitMs(),
+      this.scheduler.nextGateOpensAtMs(),
     );
     const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, this.orphanDeadlines.nextDeadlineMs());
     const deadlineInMs = deadlineMs - this.clock.monotonicMs();

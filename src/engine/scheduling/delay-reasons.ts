@@ -26,6 +26,10 @@ export function describeDelay(gates: Gates, pauseAll: Pause | undefined, lane: L
     const name = lane.group ?? lane.tenant ?? "(default)";
     if (isGroupFull(group))
       reasons.push(`group ${name}: ${group.runningCount} of ${group.queue.config.groupConcurrency}`);
+
+    const workers = gates.tasks.workersFor(lane);
+    if (workers.length > 0 && workers.every((worker) => gates.slots.suspects.blocks(lane, worker)))
+      reasons.push("jobs interrupted by repeated crashes are running one at a time");
   }
   return reasons.length === 0 ? undefined : reasons.join("; ");
 }

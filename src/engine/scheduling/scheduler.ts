@@ -63,7 +63,7 @@ export class Scheduler implements SchedulerParts {
   readonly #deps: SchedulerDeps;
   readonly #state: State;
   #isOpen = false;
-  #rateOpensAtMs = Number.POSITIVE_INFINITY;
+  #gateOpensAtMs = Number.POSITIVE_INFINITY;
   /** Whether an `ALL_RESUMED` record is in flight. */
   #isResuming = false;
 
@@ -102,6 +102,7 @@ export class Scheduler implements SchedulerParts {
     this.waitReasons.setTime(nowMs);
     if (this.#nextResumeAtMs() <= nowMs) this.#resume();
     const monotonicMs = this.#deps.clock.monotonicMs();
+    this.slots.suspects.expire(monotonicMs);
     for (let steps = 0; this.timeline.nextDueMs <= nowMs; steps++) {
       // Nothing starts until the timeline has caught up, because the most urgent job may be the last one on it.
       if (steps === maxStepsPerPump) return;
@@ -111,13 +112,13 @@ export class Scheduler implements SchedulerParts {
     if (!this.timeline.hasNewWork) this.#deferRemaining(nowMs, monotonicMs);
   }
 
-  /** Offers the jobs that are still waiting to the workers, and works out when a rate limit next allows a start. */
+  /** Offers the jobs that are still waiting to the workers, and works out when a rate limit or a probation next allows a start. */
   #deferRemaining(nowMs: number, monotonicMs: number): void {
-    this.#rateOpensAtMs = Number.POSITIVE_INFINITY;
+    this.#gateOpensAtMs = this.slots.suspects.nextDeadlineMs();
     for (const lanes of this.lanes.routes()) {
       lanes.deferredAtMs = nowMs;
       const opensAtMs = this.slots.rateOpensAtMs(lanes.queue);
-      if (opensAtMs > monotonicMs) this.#rateOpensAtMs = Math.min(this.#rateOpensAtMs, opensAtMs);
+      if (opensAtMs > monotonicMs) this.#gateOpensAtMs = Math.min(this.#gateOpensAtMs, opensAtMs);
       else if (isTaskRoute(lanes.route)) this.#deps.signals.onJobsWaiting(lanes.route);
     }
   }
@@ -228,9 +229,9 @@ export class Scheduler implements SchedulerParts {
     return this.timeline.hasNewWork ? 0 : Math.min(this.timeline.nextDueMs, this.#nextResumeAtMs());
   }
 
-  /** Returns the monotonic time at which a rate limit next lets a job start, or Infinity if none is waiting for that. */
-  nextRateLimitMs(): number {
-    return this.#canStart() ? this.#rateOpensAtMs : Number.POSITIVE_INFINITY;
+  /** Returns the monotonic time at which a rate limit or a probation next lets a job start, or Infinity if none is waiting for that. */
+  nextGateOpensAtMs(): number {
+    return this.#canStart() ? this.#gateOpensAtMs : Number.POSITIVE_INFINITY;
   }
 
   /** Describes every closed gate between the timer's due work and its processes. Undefined if there's none, or no such work. */

@@ -16,6 +16,7 @@ import type { Clock } from "../../ports.ts";
 import { ChurnMap, ChurnSet, SortedIntMap } from "../../primitives/churn-map.ts";
 import type { BackPressure } from "../commands/back-pressure.ts";
 import type { Apps } from "../execution/apps.ts";
+import { CrashSuspects } from "./crash-suspects.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
 import type { PrefetchBuffer } from "./prefetch.ts";
 import { type ConfirmStart, RateWindow, unconfirmedMs } from "./rate-window.ts";
@@ -158,6 +159,7 @@ export interface SlotsDeps {
 export class Slots {
   /** This process's shared pool. */
   readonly shared: Pool;
+  readonly suspects: CrashSuspects;
   readonly #deps: SlotsDeps;
   readonly #lanes: Lanes;
   /** Keyed by the record that starts the attempt. */
@@ -177,6 +179,7 @@ export class Slots {
     this.#deps = deps;
     this.#lanes = lanes;
     this.shared = new Pool(deps.concurrency);
+    this.suspects = new CrashSuspects(deps.state, deps.clock, lanes);
   }
 
   /** The number of starts for this process that the log hasn't settled yet. */
@@ -303,6 +306,7 @@ export class Slots {
       slot.worker = run.worker;
       this.#byRunId.set(run.id, slot);
       this.#place(slot, false);
+      this.suspects.onStart(run, slot);
     }
   }
 

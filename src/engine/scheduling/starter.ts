@@ -80,8 +80,9 @@ export class Starter {
     return this.#parts.lanes.next(executor, this.#isOpenTo);
   }
 
-  readonly #isOpenTo = ({ groupState }: Lane, { worker }: Executor): boolean =>
-    this.#parts.slots.closedGate(groupState.queue, worker) === undefined;
+  readonly #isOpenTo = (lane: Lane, { worker }: Executor): boolean =>
+    this.#parts.slots.closedGate(lane.groupState.queue, worker) === undefined &&
+    !this.#parts.slots.suspects.blocks(lane, worker);
 
   /** Starts the best job that this process or an app has room for. Returns false if there's none. */
   #startNext(nowMs: number): boolean {
@@ -93,7 +94,7 @@ export class Starter {
       if (lane !== undefined && this.#parts.lanes.isAhead(lane, best) && apps.isResponsive(app)) best = lane;
     }
     if (best === undefined) return false;
-    const executor = apps.isActive ? this.#leastBusy(best.route, best.groupState.queue) : local;
+    const executor = apps.isActive ? this.#leastBusy(best.route, best.groupState.queue, best) : local;
     assert(executor !== undefined, "the executor that chose the lane can start its job");
 
     const hasJobsAhead = this.#deps.prefetch.hasJobsAhead(this.#parts.slots.poolsOf(best.groupState.queue, 0));
@@ -102,12 +103,14 @@ export class Starter {
   }
 
   /** Of the processes that can start a job on this route, returns the one with the most free slots, preferring this one in a tie. */
-  #leastBusy(route: string, queue: QueueState): Executor | undefined {
+  #leastBusy(route: string, queue: QueueState, lane?: Lane): Executor | undefined {
     const { apps } = this.#deps;
-    const freeCountOf = ({ routes, worker }: Executor): number =>
-      routes.includes(route) && this.#parts.slots.closedGate(queue, worker) === undefined
-        ? this.#parts.slots.freeCountOf(queue, worker)
-        : 0;
+    const { slots } = this.#parts;
+    const freeCountOf = ({ routes, worker }: Executor): number => {
+      if (!routes.includes(route) || slots.closedGate(queue, worker) !== undefined) return 0;
+      return lane !== undefined && slots.suspects.blocks(lane, worker) ? 0 : slots.freeCountOf(queue, worker);
+    };
+
     let best: App | undefined;
     let mostFree = freeCountOf(this.#parts.tasks.local);
     for (const app of apps.ready) {
@@ -140,6 +143,8 @@ export class Starter {
     const hasRate = lane.groupState.queue.config.rate !== undefined;
     if (hasRate || !this.#parts.tasks.isLocalOnly(lane.route)) return false;
     const { timerIndex, run } = this.#parts.lanes.peek(lane);
+    const { suspects } = this.#parts.slots;
+    if (suspects.has(run) || suspects.isRunningIn(0)) return false;
     return canPrefetchJob(this.#deps.defaults.of(timerIndex).definition, run);
   }
 
@@ -193,6 +198,7 @@ export class Starter {
     const { timerIndex, run } = job;
     const payloadBytes = this.#state.payloadBytesOf(timerIndex, run);
     const slot = this.#parts.slots.reserve(record, lane, timerIndex, executor.worker, payloadBytes);
+    this.#parts.slots.suspects.onStart(run, slot);
     if (isPrefetched) slot.prefetch(this.#parts.tasks.priorityOf(timerIndex));
     this.#deps.logWriter.propose(record, executor.settle);
   }
@@ -219,7 +225,8 @@ export class Starter {
     const { target, jitterMs } = definition;
     const { 1: id, 4: dueMs, 7: group } = created;
     const isOnTime = jitterMs === 0 && dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
-    const areOthersWaiting = this.#lastWaitingJob !== undefined || this.#timeline.isMemoryFull;
+    const areOthersWaiting =
+      this.#lastWaitingJob !== undefined || this.#timeline.isMemoryFull || this.#parts.slots.suspects.isRunningIn(0);
     const isFirst = mayStart && !areOthersWaiting && this.#canStart() && this.#timeline.nextDueMs > nowMs;
     if (isOnTime && isFirst && target.kind === "task" && this.next(this.#parts.tasks.local) === undefined) {
       const address = { route: target.task, tenant: tenantOf(id), group: group || undefined, isNotification: false };
