@@ -105,8 +105,6 @@ class Checker {
           for (const timer of Object.values(timers)) {
             timer.finished = undefined;
             if (interruption !== undefined) timer.end(interruption);
-            else if (this.#deployment.hasLeaderTimeouts)
-              timer.active &&= { ...timer.active, timesOut: timer.settings?.timesOut === true };
           }
         });
       }

@@ -17,8 +17,6 @@ export type Interruption = "stop" | "crash" | undefined;
 export interface Deployment {
   /** When the first tick starts. Always a whole minute. */
   readonly zeroMs: number;
-  /** Whether the leader enforces timeouts, as it does for workers. A new leader only knows each timer's current `timeout`. */
-  readonly hasLeaderTimeouts?: boolean;
   /** Whether a handler can ignore its signal for as long as its `grace` option allows. */
   readonly canHang: boolean;
   readonly api: Api;

@@ -157,7 +157,6 @@ interface Server {
 export class Servers extends Distributed implements Deployment {
   /** A worker's grace period is fixed. */
   readonly canHang = false;
-  readonly hasLeaderTimeouts = true;
   readonly #count: number;
   readonly #servers: Server[] = [];
   #ledger: Ledger | undefined;

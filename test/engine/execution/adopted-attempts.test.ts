@@ -10,7 +10,15 @@ import { suite } from "../../support/suite.ts";
 const test = suite("adopted attempts");
 
 const noop = (): void => undefined;
-const spec = { timerId: "t", runId: "r", runNumber: 1, fencingToken: 1, timeoutMs: 0, graceMs: 0 } as StoppableSpec;
+const spec = {
+  timerId: "t",
+  runId: "r",
+  runNumber: 1,
+  fencingToken: 1,
+  target: { kind: "module" },
+  timeoutMs: 0,
+  graceMs: 0,
+} as StoppableSpec;
 
 test("an attempt that's adopted while it's being terminated is abandoned if it never exits", async () => {
   const { clock } = new EngineRig();

@@ -171,7 +171,7 @@ test("doesn't prefetch jobs that can't afford an interruption", async () => {
   assert.is(startedCount(rig), 22);
   rig.restart();
   await warmUpAndStart(rig, 60_000, () => void rig.schedule("print", { task: "print", after: 0 }));
-  assert.is(startedCount(rig), 2, "another interruption would kill these jobs");
+  assert.is(startedCount(rig), 1, "another interruption would kill these jobs, so they run one at a time");
 });
 
 test("waiting jobs pick up new task options, even if the previous job used the old ones", async () => {
