@@ -75,8 +75,6 @@ type Execute = (claim: Claim, done: (attemptResult: AttemptResult) => void) => A
 export interface TaskWorkerDeps extends WorkerRegistrationInfo {
   /** The maximum number of concurrent runs. */
   readonly concurrency: number;
-  /** How long an aborted run may keep its slot before the slot is given to another run. */
-  readonly graceMs: number;
   readonly transport: WorkerTransport;
   readonly execute: Execute;
   readonly clock: Clock;
@@ -180,7 +178,7 @@ export class TaskWorker {
   }
 
   async #sendRegistration(): Promise<void> {
-    const { concurrency, graceMs, transport, execute, clock, random, logger, ...registration } = this.#deps;
+    const { concurrency, transport, execute, clock, random, logger, ...registration } = this.#deps;
     await transport.register(registration);
     this.#onResponse();
   }
@@ -359,8 +357,8 @@ export class TaskWorker {
 
   /** Aborts the run's signal, at most once, and starts its grace period. */
   #abort(run: TaskRun, reason: AbortReason): void {
-    const { clock, graceMs, logger } = this.#deps;
-    const { runId, task, fencingToken } = run.claim;
+    const { clock, logger } = this.#deps;
+    const { runId, task, fencingToken, graceMs } = run.claim;
     if (run.abortReason !== undefined || !this.#runs.has(fencingToken) || this.#stopped.signal.aborted) return;
     run.abortReason = abortError(run.claim, reason);
     run.cancelWait?.();

@@ -75,7 +75,6 @@ const optionNames: ReadonlySet<string> = new Set([
 const maxIdChars = 200;
 const maxTasks = 1_000;
 const maxConcurrency = 10_000;
-const graceMs = 5_000;
 const maxWaitMs = 60_000;
 
 /**
@@ -290,7 +289,6 @@ export class Worker implements AsyncDisposable {
       tasks: [...this.#tasks.keys()],
       concurrency: this.#concurrency,
       leaseMs: this.#leaseMs,
-      graceMs,
       transport,
       clock: this.#clock,
       random: systemRandom(),

@@ -139,6 +139,7 @@ export function claimOf(task: string, fencingToken: number, overrides: Partial<C
     missedCount: 0,
     leaseMs: 30_000,
     timeoutMs: 0,
+    graceMs: 5_000,
     ...overrides,
   };
 }

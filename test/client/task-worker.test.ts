@@ -33,7 +33,6 @@ function rig(overrides: Partial<TaskWorkerDeps> = {}, finishesImmediately = fals
     tasks: ["mail"],
     concurrency: 4,
     leaseMs: 30_000,
-    graceMs: 5_000,
     transport: server,
     clock,
     random: systemRandom(),
@@ -327,12 +326,12 @@ test("a heartbeat response cancels the run with the matching fencing token", asy
 test("aborts a run at its timeout, and frees its slot after the grace period if it keeps going", async () => {
   const { clock, server, started, worker } = rig({ concurrency: 1 });
   worker.work();
-  server.offer("mail", 2, { timeoutMs: 1_000 });
+  server.offer("mail", 2, { timeoutMs: 1_000, graceMs: 8_000 });
   await clock.advance(999);
   assert.is(started[0]?.aborted, undefined);
   await clock.advance(1);
   assert.is(codeOf(started[0]?.aborted), "KRON_RUN_TIMEOUT");
-  await clock.advance(4_999);
+  await clock.advance(7_999);
   assert.is(started.length, 1);
   await clock.advance(1);
   assert.is(started.length, 2);

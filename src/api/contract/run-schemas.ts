@@ -124,6 +124,7 @@ export const claim = object({
   group: optional(string()),
   leaseMs: integer("The attempt is lost if the worker sends no heartbeat for this long"),
   timeoutMs: integer("After this long, the server tells the worker to stop. 0 means no timeout"),
+  graceMs: integer("How long the attempt has to stop, once it's been told to"),
 });
 
 /** The response to a poll without `max`. */

@@ -255,7 +255,7 @@ function createClaim({ data: state, notificationContext }: Engine, run: Run): Cl
   const { timers, workers } = state;
   const definition = state.definitionOf(run.timerIndex);
   const { retry, target } = definition;
-  const { timeoutMs } = limitsOf(run, definition);
+  const { timeoutMs, graceMs } = limitsOf(run, definition);
   const id = timers.idOf(run.timerIndex) ?? "";
   const { name, tenant } = splitScopedId(id);
   const { isManual, scheduledAtMs } = run;
@@ -283,6 +283,7 @@ function createClaim({ data: state, notificationContext }: Engine, run: Run): Cl
     group: timers.groups.get(run.timerIndex),
     leaseMs: workers.get(run.worker)?.leaseMs ?? 0,
     timeoutMs,
+    graceMs,
   };
 }
 
