@@ -32,6 +32,7 @@ import { workload as jobs } from "./workloads/jobs.ts";
 import { workload as latency } from "./workloads/latency.ts";
 import { workload as payloads2Kb } from "./workloads/payloads-2kb.ts";
 import { workload as payloads10Kb } from "./workloads/payloads-10kb.ts";
+import { workload as pool } from "./workloads/pool.ts";
 import { workload as queues } from "./workloads/queues.ts";
 import { workload as replicas } from "./workloads/replicas.ts";
 import { workload as startup } from "./workloads/startup.ts";
@@ -46,6 +47,7 @@ const workloads = [
   failover,
   replicas,
   queues,
+  pool,
   backlog,
   jobs,
   idleCluster,

@@ -58,7 +58,7 @@ export type {
 } from "./core/health/health.ts";
 export type { StandardSchema } from "./core/model/payload-schema.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
-export type { JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
+export type { JobOptions, TaskModuleOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { AttemptOptions, ScheduleOptions, TimerOptions } from "./core/options/options.ts";
 export type { QueueChanges, QueueLimitOptions } from "./core/options/queue-options.ts";
 export type { QueuePause } from "./core/policy/queue.ts";

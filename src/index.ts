@@ -60,7 +60,7 @@ export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/m
 export type { AttemptOutcome, RunOutcome, Termination } from "./core/model/outcome.ts";
 export type { StandardSchema } from "./core/model/payload-schema.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
-export type { JobOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
+export type { JobOptions, TaskModuleOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { NotifyOptions } from "./core/options/notify-options.ts";
 export type { SizeInput } from "./core/options/option-parser.ts";
 export type {

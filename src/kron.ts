@@ -66,6 +66,7 @@ import {
   extractSchema,
   hasOnlyGeneratedIds,
   type JobOptions,
+  type TaskModuleOptions,
   type TaskOptions,
 } from "./core/options/job-options.ts";
 import { optionError, type RawOptions, rejectOptions, validateOptions } from "./core/options/option-parser.ts";
@@ -318,6 +319,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * `onDead`, and `priority` become the defaults for the task's jobs and timers, including existing ones. See [Background
    * jobs](docs/guide/background-jobs.md).
    *
+   * Pass `module` instead of a handler to [run the task in a thread or process](docs/guide/background-jobs.md#isolate-a-task) that Kron can
+   * terminate. A missing file throws `KRON_MODULE_UNUSABLE`. If the module doesn't load, `start()` rejects with that code, or Kron logs the
+   * error if it has already started.
+   *
    * @example
    * ```ts
    * const remind = kron.task("remind", { timeout: "30s" }, async ({ payload, signal }: RunContext<{ to: string }>) => {
@@ -341,6 +346,18 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     options: Omit<TaskOptions, "schema"> & { readonly schema: Schema },
     callback: Callback<SchemaOutput<Schema>, Result>,
   ): Task<SchemaInput<Schema>, Received<Awaited<Result>>>;
+  task<Payload, Declared>(
+    definition: TaskDefinition<Payload, Declared>,
+    options: Omit<TaskOptions, "schema"> & TaskModuleOptions,
+  ): Task<Payload, Received<Declared>>;
+  task<Schema extends StandardSchema, Result = unknown>(
+    name: string,
+    options: Omit<TaskOptions, "schema"> & TaskModuleOptions & { readonly schema: Schema },
+  ): Task<SchemaInput<Schema>, Received<Result>>;
+  task<Payload = unknown, Result = unknown>(
+    name: string,
+    options: TaskOptions & TaskModuleOptions,
+  ): Task<Payload, Received<Result>>;
   task<Payload = unknown, Result = unknown>(
     name: string,
     options: TaskOptions,

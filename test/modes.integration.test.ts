@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { kronAsync } from "./bin/kron-process.ts";
+import { module } from "./runners/module/task-handlers.ts";
 import { until } from "./support/deadline.ts";
 import { type Deployment, deploy, type Mode, modes, skipReasonOf } from "./support/modes.ts";
 import { codeOf, freshDirectory } from "./support/runtimes.ts";
@@ -126,6 +127,15 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     if (mode === "cluster follower") return;
     const { stdout, stderr } = await kronAsync(["timer", "logs", "command", ...cliFlags]);
     assert.match(stdout, /soil is dry/, stderr);
+  },
+
+  async "a task's module is terminated on a timeout, and a crash costs one attempt"({ kron }) {
+    const spin = kron.task("isolated-spin", { module, export: "spin", timeout: 50, grace: 10, retry: false });
+    const crash = kron.task("isolated-crash", { module, export: "exitOnce", retry: { maxAttempts: 2, base: 1 } });
+
+    const { outcome, error } = await (await spin.enqueue()).finished();
+    assert.deepEqual([outcome, error?.code], ["DEAD", "KRON_RUN_TIMEOUT"]);
+    assert.equal(await (await crash.enqueue()).result(), 2);
   },
 
   async "tenants have separate IDs"({ kron }) {

@@ -14,8 +14,8 @@ type Goal = readonly [
 export function renderGoals(results: Results | undefined): string {
   const medianOf = (workload: string, row: string, column: string): number =>
     summarize(results, workload, row, column)?.median ?? Number.NaN;
-  const percentOf = (row: string, base: string): number =>
-    (100 * medianOf("queues", row, "rate")) / medianOf("queues", base, "rate");
+  const percentOf = (row: string, base: string, workload = "queues"): number =>
+    (100 * medianOf(workload, row, "rate")) / medianOf(workload, base, "rate");
   const serverQueues = ["bullmq", "bullmq-everysec", "graphile-worker", "pg-boss"];
   const speedupOf = (workload: string, column: string, others = ["bullmq", "graphile-worker"]): number =>
     medianOf(workload, "kron", column) / Math.max(...others.map((peer) => medianOf(workload, peer, column)));
@@ -40,6 +40,14 @@ export function renderGoals(results: Results | undefined): string {
     ["Memory with 1 GB of waiting payloads", "at most", 200, " MB", medianOf("backlog", "gigabyte", "memory")],
     ["Draining with priorities and groups, relative to plain jobs", "at least", 70, "%", percentOf("mixed", "plain")],
     ["10 ms jobs in a limited queue, relative to bare timers", "at least", 90, "%", percentOf("limited", "bare")],
+    [
+      "CPU-bound jobs in threads, relative to bare piscina",
+      "at least",
+      90,
+      "%",
+      percentOf("thread", "piscina", "pool"),
+    ],
+    ["Event loop delay during CPU-bound jobs, p99", "at most", 20, " ms", medianOf("pool", "thread", "delay")],
     ["Round trip behind a saturated group, relative to an empty queue", "at most", 1, "×", slowdown],
     ["`counts()` with a million waiting jobs", "at most", 1, " ms", medianOf("backlog", "million", "counts")],
     ["`clear()` of 100,000 jobs", "at most", 1_000, " ms", medianOf("backlog", "group", "clear")],

@@ -257,6 +257,8 @@ export class TaskWorker {
       this.#abortAll("shutdown");
       isDone = await resolvesWithin(clock, done, abortTimeoutMs);
     }
+    if (!isDone && this.#terminateAll()) isDone = await resolvesWithin(clock, done, abortTimeoutMs);
+
     const abandoned = [...this.#runs.values()];
     const unsent = this.#unacknowledgedCount;
     this.#stopped.abort();
@@ -270,6 +272,13 @@ export class TaskWorker {
       hint: "Pass context.signal to whatever your handlers await, or increase `drain`",
       details: { runs: abandoned.slice(0, 20).map(({ claim }) => claim.runId), unsent },
     });
+  }
+
+  /** Terminates the runs that are in a thread or process. Returns whether there were any. */
+  #terminateAll(): boolean {
+    const isolated = [...this.#runs.values()].filter(({ handle }) => handle?.terminate !== undefined);
+    for (const { handle } of isolated) handle?.terminate?.();
+    return isolated.length > 0;
   }
 
   #whenDone(): Promise<void> {
@@ -363,9 +372,11 @@ export class TaskWorker {
     run.abortReason = abortError(run.claim, reason);
     run.cancelWait?.();
     run.cancelWait = clock.wakeAfter(graceMs, () => {
-      logger.warn({ runId, task }, "Run is still executing after being aborted; freeing its slot");
+      const action = run.handle?.terminate === undefined ? "freeing its slot" : "terminating it";
+      logger.warn({ runId, task }, `Run is still executing after being aborted; ${action}`);
       run.isOverdue = true;
       this.#overdueCount += 1;
+      run.handle?.terminate?.();
       this.#fillSlots();
     });
     run.handle?.abort(run.abortReason);

@@ -4,12 +4,18 @@ import { hostname } from "node:os";
 import type { DefinedCallback, TaskDefinition } from "../api/contract/define-task.ts";
 import type { Claim } from "../api/contract/work-api.ts";
 import { logFieldsOf } from "../core/model/attempt-info.ts";
+import type { ModuleTarget } from "../core/model/definition.ts";
 import { lookupId } from "../core/model/ids.ts";
 import { toLoggedError } from "../core/model/logged-error.ts";
 import type { SchemaOutput, StandardSchema } from "../core/model/payload-schema.ts";
 import { toStoredLine } from "../core/model/run-details.ts";
 import { parseTags, type TaskTags } from "../core/model/tags.ts";
-import { parseTaskArguments, parseTaskOptions, type WorkerTaskOptions } from "../core/options/job-options.ts";
+import {
+  parseTaskArguments,
+  parseTaskOptions,
+  type TaskModuleOptions,
+  type WorkerTaskOptions,
+} from "../core/options/job-options.ts";
 import {
   isPlainObject,
   optionError,
@@ -34,6 +40,8 @@ import { isKronError, KronError } from "../primitives/errors.ts";
 import { executeCallback, withSchema } from "../runners/callback.ts";
 import { type Callback, CallbackContext, type ContextSpec, type OutputSink } from "../runners/callback-context.ts";
 import { type Middleware, parseMiddleware, withMiddleware } from "../runners/middleware.ts";
+import { defaultThreads } from "../runners/module/module-protocol.ts";
+import { TaskModules } from "../runners/module/task-modules.ts";
 import type { Received } from "../runners/received.ts";
 import { extractRetryWhen } from "../runners/retry-when.ts";
 import { withCallerStack, withCallerStacks } from "../system/caller-stack.ts";
@@ -100,6 +108,9 @@ export class Worker implements AsyncDisposable {
   readonly #middleware: readonly Middleware[];
   readonly #logger: Logger;
   readonly #tasks = new Map<string, Callback>();
+  readonly #modules: TaskModules;
+  /** The modules that have yet to load, by task. */
+  readonly #unloaded = new Map<string, ModuleTarget>();
   readonly #queues = new QueueDefinitions();
   readonly #tags: TaskTags[] = [];
   #worker: TaskWorker | undefined;
@@ -121,6 +132,7 @@ export class Worker implements AsyncDisposable {
       this.#middleware = parseMiddleware(raw.middleware);
       this.#logger = parseLogger(raw.logger);
       this.#clock = options.clock ?? systemClock();
+      this.#modules = new TaskModules({ baseDir: process.cwd(), clock: this.#clock, logger: this.#logger });
     } catch (error) {
       throw withCallerStack(error, Worker);
     }
@@ -144,7 +156,12 @@ export class Worker implements AsyncDisposable {
     return this;
   }
 
-  /** Registers the handler for a task, given its name or definition. Call this before `run()`. */
+  /**
+   * Registers the handler for a task, given its name or definition. Call this before `run()`.
+   *
+   * Pass `module` instead of a handler to run the task in a thread or process. A missing file throws `KRON_MODULE_UNUSABLE`, and `run()`
+   * rejects with that code if the module doesn't load.
+   */
   task<Declared, Parsed>(
     definition: TaskDefinition<unknown, Declared, Parsed>,
     callback: DefinedCallback<Parsed, Declared>,
@@ -159,6 +176,7 @@ export class Worker implements AsyncDisposable {
     options: Omit<WorkerTaskOptions, "schema"> & { readonly schema: Schema },
     callback: Callback<SchemaOutput<Schema>>,
   ): this;
+  task(name: string | TaskDefinition, options: WorkerTaskOptions & TaskModuleOptions): this;
   task<Payload = unknown>(name: string, options: WorkerTaskOptions, callback: Callback<Received<Payload>>): this;
   task<Payload = unknown>(name: string, callback: Callback<Received<Payload>>): this;
   task(name: unknown, ...args: readonly unknown[]): this {
@@ -167,8 +185,9 @@ export class Worker implements AsyncDisposable {
       throw new KronError("KRON_ALREADY_STARTED", `Cannot add task "${task}" after the worker has started`);
     }
     if (this.#tasks.size === maxTasks) throw optionError("task", `Too many tasks (limit: ${maxTasks})`);
-    const { schema, placement, attempts } = parseTaskOptions(options, true);
-    const handler = withMiddleware(this.#middleware, callback as Callback);
+    const { schema, module, placement, attempts } = parseTaskOptions(options, true);
+    const inner = module === undefined ? (callback as Callback) : this.#modules.createHandler(task, module);
+    const handler = withMiddleware(this.#middleware, inner);
     const { options: remainingOptions, callback: handlerWithRetryWhen } = extractRetryWhen(attempts, handler);
     if (
       remainingOptions.retry !== undefined &&
@@ -179,7 +198,8 @@ export class Worker implements AsyncDisposable {
       throw optionError("retry", `Task "${task}" can only set retry.when on a worker`, hint);
     }
     const tags = parseTags(remainingOptions.tags);
-    this.#queues.addTask(task, placement);
+    this.#queues.addTask(task, placement, module && Math.min(defaultThreads(), this.#concurrency));
+    if (module !== undefined) this.#unloaded.set(task, module);
     if (tags.length > 0) this.#tags.push([task, ...tags]);
     this.#tasks.set(task, withSchema(schema, task, handlerWithRetryWhen));
     return this;
@@ -246,6 +266,7 @@ export class Worker implements AsyncDisposable {
       const worker = await this.#opening;
       await worker?.stop(drainMs);
     } finally {
+      await this.#modules.close();
       this.#isStopped = true;
       this.#onStopped();
     }
@@ -253,12 +274,25 @@ export class Worker implements AsyncDisposable {
 
   /** Registers the worker once. If that fails, the next call tries again. */
   async #register(worker: TaskWorker): Promise<void> {
-    this.#registering ??= worker.register();
+    this.#registering ??= this.#loadModules().then(() => worker.register());
     try {
       await this.#registering;
     } catch (error) {
       this.#registering = undefined;
       throw error;
+    }
+  }
+
+  async #loadModules(): Promise<void> {
+    try {
+      for (const [task, module] of this.#unloaded) {
+        if (this.#stopping !== undefined) return;
+        await this.#modules.load(task, module);
+        this.#unloaded.delete(task);
+      }
+    } catch (error) {
+      await this.#modules.close();
+      if (this.#stopping === undefined) throw error;
     }
   }
 

@@ -1,6 +1,5 @@
 /** The `Kron` constructor's options, and their validation. */
 
-import { availableParallelism } from "node:os";
 import { resolve } from "node:path";
 import { defaultRetention, type Retention } from "../core/model/history.ts";
 import type { LogLevel } from "../core/model/run-details.ts";
@@ -28,6 +27,7 @@ import type { DeclaredRules } from "../engine/maintenance/alert-scheduler.ts";
 import type { CheckpointTriggers, Clock, Disk, Durability, Logger, OutputLimits, Random } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
 import { type Middleware, parseMiddleware } from "../runners/middleware.ts";
+import { defaultThreads, maxThreads } from "../runners/module/module-protocol.ts";
 import { parseLogger } from "../system/logger.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";
@@ -98,7 +98,10 @@ export interface KronOptions {
   readonly history?: HistoryOptions | undefined;
   /** How much module and command output to retain. */
   readonly output?: OutputOptions | undefined;
-  /** The number of worker threads for running modules, from 1 to 256. Default: the number of cores, up to 4. */
+  /**
+   * The number of worker threads for timers' modules, and the default `concurrency` of a queue with a module task. From 1 to 256. Default:
+   * the number of cores, up to 4.
+   */
   readonly threads?: number | undefined;
   /** `"process"` keeps all modules out of this process, so that a crashing module can't take it down. Default: `"thread"`. */
   readonly isolate?: "thread" | "process" | undefined;
@@ -224,8 +227,6 @@ const clockMethods = ["nowMs", "monotonicMs", "wakeAfter"] as const;
 const maxGroupCommitMs = 60_000;
 const maxConcurrency = 60_000;
 const maxWaitingLimit = 1_000_000_000;
-const maxThreads = 256;
-const maxDefaultThreads = 4;
 const minOutputBytes = 4_096;
 const minJournalBytes = 64 * 1024;
 const maxSegmentBytes = 1024 * bytesPerMiB;
@@ -256,7 +257,7 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
     retention: { ...defaultRetention, ...(raw.history !== undefined && parseRetention(raw.history)) },
     outputLimits: parseOutput(raw.output ?? {}),
     hostModules: parseChoice(raw.isolate ?? "thread", "isolate", ["thread", "process"]) === "process",
-    threads: parseInteger(raw.threads ?? Math.min(maxDefaultThreads, availableParallelism()), "threads", 1, maxThreads),
+    threads: parseInteger(raw.threads ?? defaultThreads(), "threads", 1, maxThreads),
     baseDir: resolve(raw.baseDir === undefined ? "." : parseNonEmptyString(raw.baseDir, "baseDir")),
     timezone: parseZone(raw.timezone),
     snapshot: parseChoice(raw.snapshot ?? "auto", "snapshot", ["auto", "lmdb", "file"]),

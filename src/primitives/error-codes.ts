@@ -248,10 +248,11 @@ export const ERROR_CODES = {
   KRON_LISTEN_FAILED: "the server can't listen on its address, or needs a certificate for it",
   /**
    * - **When**: A `module` attempt fails because the file doesn't exist, throws while loading, or doesn't have the export, or because Kron
-   *   was bundled into the app. `kron worker start` also reports this if it can't load its tasks.
+   *   was bundled into the app. `kron worker start` also reports this if it can't load its tasks. For a task's module, the error
+   *   comes from `task()`, `start()`, or `Worker.run()`, and the jobs keep waiting.
    * - **What to do**: Check `baseDir` (relative paths are resolved against it), `export`, and the cause in the history.
    */
-  KRON_MODULE_UNUSABLE: "a timer's module can't be loaded, or doesn't export a function with that name",
+  KRON_MODULE_UNUSABLE: "a task's or timer's module can't be loaded, or doesn't export a function with that name",
   /**
    * - **When**: The node was offline for a long time. While it loads the full state, requests get this error with status 503.
    * - **What to do**: Nothing. The node recovers automatically, and you can use another node in the meantime.

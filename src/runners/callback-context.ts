@@ -7,7 +7,7 @@ import { wellFormed } from "../core/model/logged-error.ts";
 import { toStoredProgress } from "../core/model/run-details.ts";
 import { isPlainObject, optionError } from "../core/options/option-parser.ts";
 import { copyValue, decodeValue } from "../core/values/encoded-value.ts";
-import type { AttemptHandle, AttemptSpec, Clock, ToDate } from "../ports.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpec, Clock, ToDate } from "../ports.ts";
 import { describe, truncateText } from "../primitives/describe.ts";
 import { runInRootContext } from "../system/async-context.ts";
 
@@ -79,6 +79,9 @@ const unread = Symbol("unread");
 /** Allows for rounding error when a handler adds up fractions. */
 const maxProgressFraction = 1.01;
 
+/** The key that leads from a handler's context to the `CallbackContext` behind it. */
+const unwrapped = Symbol("unwrapped");
+
 const inspectSymbol = Symbol.for("nodejs.util.inspect.custom");
 
 /** One attempt's context. Handlers receive it through `asRunContext`. */
@@ -95,6 +98,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
   #progress: RunContext["progress"] | undefined;
   #payload: unknown = unread;
   #awaitCount = 0;
+  #delegatedResult: AttemptResult | undefined;
 
   constructor(spec: ContextSpec, clock: Clock, output: OutputSink) {
     this.timerId = splitScopedId(spec.timerId).name;
@@ -227,6 +231,44 @@ export class CallbackContext implements RunContext, AttemptHandle {
     } finally {
       if (--context.#awaitCount === 0) context.#output.awaiting?.(context.#spec, undefined);
     }
+  }
+
+  /** Passes the attempt to another runner. Until that finishes, the context has the runner's `terminate` and `executingMs`. */
+  static async delegate(
+    runContext: RunContext,
+    start: (done: (result: AttemptResult) => void) => AttemptHandle,
+  ): Promise<AttemptResult> {
+    const { signal, [unwrapped]: context } = runContext as CallbackContext;
+    let handle: AttemptHandle;
+    const finished = new Promise<AttemptResult>((resolve) => {
+      handle = start(resolve);
+    });
+
+    const abort = (): void => handle.abort(signal.reason);
+    signal.addEventListener("abort", abort);
+    Object.defineProperties(context, {
+      terminate: { value: () => handle.terminate?.(), configurable: true },
+      executingMs: { value: () => handle.executingMs?.(), configurable: true },
+    });
+
+    try {
+      context.#delegatedResult = await finished;
+      return context.#delegatedResult;
+    } finally {
+      signal.removeEventListener("abort", abort);
+      for (const name of ["terminate", "executingMs"]) Reflect.deleteProperty(context, name);
+    }
+  }
+
+  /** Adds what only the runner of a delegated attempt knows: how it was terminated, or why its result couldn't be stored. */
+  static completeResult(context: CallbackContext, result: AttemptResult): AttemptResult {
+    const delegated = context.#delegatedResult;
+    if (delegated?.kind !== result.kind) return result;
+    return result.kind === "succeeded" && result.result !== undefined ? result : { ...delegated, ...result };
+  }
+
+  get [unwrapped](): CallbackContext {
+    return this;
   }
 
   /** Makes `console.log(context)` show every property, including the lazy ones. */

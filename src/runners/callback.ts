@@ -82,6 +82,8 @@ export class CallbackRunner implements Runner {
 
   /** Under a virtual clock, whether this attempt's handler is waiting for something that takes real time. */
   hasRealWork(handle: AttemptHandle | undefined): boolean {
+    // Only an attempt that's in another thread or process can be terminated.
+    if (handle?.terminate !== undefined) return true;
     return handle !== undefined && this.#watched.get(handle)?.() === true;
   }
 
@@ -117,8 +119,8 @@ export function executeCallback(
   const outcome = call(span && callback ? (context) => span.around(() => callback(context)) : callback, context);
   if (outcome instanceof Promise) {
     outcome.then(
-      (result) => done({ kind: "succeeded", ...encodeResult(result) }),
-      (error: unknown) => done({ kind: "failed", error }),
+      (result) => done(CallbackContext.completeResult(context, { kind: "succeeded", ...encodeResult(result) })),
+      (error: unknown) => done(CallbackContext.completeResult(context, { kind: "failed", error })),
     );
   } else {
     done(outcome);

@@ -56,7 +56,7 @@ export function createTargetRunners(deps: TargetDeps, resources: TargetResources
   const { clock } = deps;
   return {
     module: new ModuleTargets(
-      new LazyRunner(() => loadThreads(deps, resources), clock),
+      new LazyRunner(async () => loadThreads(await moduleDeps(deps, resources)), clock),
       new LazyRunner(() => loadHosts(deps, resources), clock),
       { alwaysUseHosts: deps.hostModules, isVirtual: clock.onIdle !== undefined },
     ),
@@ -77,12 +77,12 @@ async function loadHttp(): Promise<TargetRunner> {
   return new HttpRunner({ environment: () => process.env });
 }
 
-async function loadThreads(targetDeps: TargetDeps, resources: TargetResources): Promise<TargetRunner> {
+/** Creates a runner for modules whose threads are in this process. */
+export async function loadThreads(deps: RunnerDeps): Promise<TargetRunner> {
   const [{ ModulePool }, { ModuleRunner }] = await Promise.all([
     import("./module/module-pool.ts"),
     import("./module/module-runner.ts"),
   ]);
-  const deps = await moduleDeps(targetDeps, resources);
   const pool = new ModulePool(deps, (message, acknowledge) => {
     acknowledge?.();
     runner.receive(message);

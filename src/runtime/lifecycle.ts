@@ -361,6 +361,7 @@ export class Lifecycle {
         }
       }
     } catch (error) {
+      await this.#deps.tasks.closeModules();
       this.#step("startFailed");
       throw toDirectoryError(error, startSettings.dataDir);
     }
@@ -370,6 +371,7 @@ export class Lifecycle {
     const { tasks, outbox } = this.#deps;
     const { store, cluster, metrics } = this.#settings;
     this.#dataDir = dataDir;
+    if (tasks.hasUnloadedModules) await tasks.loadModules();
     if (store !== undefined) this.#runtime = await this.#joinStore(store);
     else if (cluster !== undefined) this.#runtime = await this.#joinCluster(dataDir, cluster, shouldAttach);
     else this.#runtime = shouldAttach ? await this.#joinDirectory(dataDir) : await this.#openLocal(dataDir);
@@ -512,6 +514,7 @@ export class Lifecycle {
       this.#step("drained");
       await this.requireRuntime().close(remainingMs);
     } finally {
+      await this.#deps.tasks.closeModules();
       this.#stopMetrics?.();
       this.#node = undefined;
       this.#step("closed");

@@ -12,6 +12,7 @@ import type { EnqueuedJob, FinishedOptions, RunResult } from "../api/contract/fi
 import type { Jobs } from "../api/contract/job-handle.ts";
 import type { Queue } from "../api/contract/queue-handle.ts";
 import type { KronSettings } from "../config/kron-options.ts";
+import type { ModuleTarget } from "../core/model/definition.ts";
 import { parsePayload, type StandardSchema } from "../core/model/payload-schema.ts";
 import {
   type EnqueueCall,
@@ -33,9 +34,11 @@ import { isKronError, KronError } from "../primitives/errors.ts";
 import { withSchema } from "../runners/callback.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { withMiddleware } from "../runners/middleware.ts";
+import { TaskModules } from "../runners/module/task-modules.ts";
 import type { Received } from "../runners/received.ts";
 import { extractRetryWhen } from "../runners/retry-when.ts";
 import { type StandaloneTask, standaloneTasks } from "../runners/run-task.ts";
+import { systemClock } from "../system/system.ts";
 import { isThenable } from "../system/waiting.ts";
 import type { Transaction, WithinTransaction } from "./modes/outbox.ts";
 import type { Runtime, TaskHandler } from "./runtime.ts";
@@ -89,23 +92,86 @@ interface AddedTask {
 
 type TaskRuntime = Pick<Runtime, "queue" | "task">;
 
+type TasksSettings = Pick<KronSettings, "clock" | "random" | "middleware" | "logger" | "baseDir" | "threads">;
+
+/** A task whose module has yet to load. Until it does, this process doesn't take its jobs. */
+interface UnloadedTask {
+  readonly module: ModuleTarget;
+  /** Resolves once the first load after the start has succeeded or failed. */
+  firstLoad?: Promise<void> | undefined;
+  hasFailed?: boolean;
+}
+
+/** How often a broken module is checked. The runner only loads it again after a backoff, or if the file has changed. */
+const reloadIntervalMs = 1_000;
+
 /** An app's queues and tasks. */
 export class Tasks {
   readonly queues = new QueueDefinitions();
   readonly #tasks = new Map<string, TaskHandler & TaskSettings>();
   readonly #standalone = new Map<string, StandaloneTask>();
-  readonly #settings: Pick<KronSettings, "clock" | "random" | "middleware">;
+  readonly #unloaded = new Map<string, UnloadedTask>();
+  readonly #modules: TaskModules;
+  readonly #settings: TasksSettings;
   readonly #recurrences: Recurrences;
 
-  constructor(settings: Pick<KronSettings, "clock" | "random" | "middleware">, recurrences: Recurrences) {
+  constructor(settings: TasksSettings, recurrences: Recurrences) {
     this.#settings = settings;
+    this.#modules = new TaskModules(settings);
     this.#recurrences = recurrences;
   }
 
   /** Registers all queues and tasks with a runtime. */
   registerWith(runtime: TaskRuntime): void {
     for (const declaration of this.queues.declarations) runtime.queue(declaration);
-    for (const [name, task] of this.#tasks) runtime.task(name, task);
+    for (const [name, task] of this.#tasks) this.#register(name, task, runtime);
+  }
+
+  /** Whether any task's module has yet to load. */
+  get hasUnloadedModules(): boolean {
+    return this.#unloaded.size > 0;
+  }
+
+  /** Call before the start. Loads the modules one at a time, so that they can share a thread. Rejects with `KRON_MODULE_UNUSABLE`. */
+  async loadModules(): Promise<void> {
+    for (const [name, { module }] of this.#unloaded) {
+      await this.#modules.load(name, module);
+      this.#unloaded.delete(name);
+    }
+  }
+
+  /** Stops the modules' threads and processes. Call it when the runtime has closed or failed to open. */
+  closeModules(): Promise<void> {
+    // Replacing an entry cancels its pending registration.
+    for (const [name, { module }] of this.#unloaded) this.#unloaded.set(name, { module });
+    return this.#modules.close();
+  }
+
+  #register(name: string, task: TaskHandler, runtime: TaskRuntime): void {
+    const unloaded = this.#unloaded.get(name);
+    if (unloaded === undefined) runtime.task(name, task);
+    else unloaded.firstLoad = this.#keepLoading(name, unloaded, () => runtime.task(name, task));
+  }
+
+  /** Tries to load a module, and keeps trying in the background if that fails. */
+  async #keepLoading(name: string, unloaded: UnloadedTask, onLoaded: () => void): Promise<void> {
+    const isWanted = (): boolean => this.#unloaded.get(name) === unloaded;
+    if (!isWanted()) return;
+
+    try {
+      await this.#modules.load(name, unloaded.module);
+    } catch (err) {
+      if (!isWanted()) return;
+      if (!unloaded.hasFailed)
+        this.#settings.logger.error({ err, task: name }, "A task's module failed to load, so its jobs are waiting");
+      unloaded.hasFailed = true;
+      systemClock().wakeAfter(reloadIntervalMs, () => void this.#keepLoading(name, unloaded, onLoaded), false);
+      return;
+    }
+
+    if (!isWanted()) return;
+    this.#unloaded.delete(name);
+    onLoaded();
   }
 
   /**
@@ -127,7 +193,7 @@ export class Tasks {
   }
 
   /**
-   * Adds a task from `[callback]` or `[options, callback]`, and registers it with `runtime` if there is one. Throws
+   * Adds a task from `[callback]`, `[options, callback]`, or `[options]`, and registers it with `runtime` if there is one. Throws
    * `KRON_OPTION_INVALID`, or any error that a timer's options can cause.
    */
   add(name: unknown, args: readonly unknown[], runtime: TaskRuntime | undefined): AddedTask {
@@ -142,12 +208,15 @@ export class Tasks {
     const { task, options, callback } = parseTaskArguments(name, args, this.#tasks);
     const settings = parseTaskOptions(options);
     const withDefaults = this.queues.withDefaults(task, settings.placement, settings.attempts);
-    const handler = withMiddleware(this.#settings.middleware, callback as Callback);
+    const { module } = settings;
+    const inner = module === undefined ? (callback as Callback) : this.#modules.createHandler(task, module);
+    const handler = withMiddleware(this.#settings.middleware, inner);
     const { options: defaults, callback: withRetry } = extractRetryWhen(withDefaults, handler);
     // Validate them as timer options now, so that errors point at this call.
     const { definition } = parseScheduleOptions("task", { ...defaults, task, after: 0 }, () => undefined);
     const entry = { ...settings, defaults, callback: withSchema(settings.schema, task, withRetry) };
-    const declaration = this.queues.addTask(task, settings.placement);
+    const declaration = this.queues.addTask(task, settings.placement, module && this.#settings.threads);
+    if (module !== undefined) this.#unloaded.set(task, { module });
     this.#tasks.set(task, entry);
     this.#standalone.set(task, {
       task,
@@ -156,7 +225,7 @@ export class Tasks {
       maxAttempts: definition.retry.maxAttempts,
     });
     if (declaration !== undefined) runtime?.queue(declaration);
-    runtime?.task(task, entry);
+    if (runtime !== undefined) this.#register(task, entry, runtime);
     return { task, schema: settings.schema, queue: settings.placement.queue ?? task };
   }
 
@@ -182,7 +251,7 @@ export class Tasks {
   }
 
   /**
-   * Validates a payload against its task's schema, returning a promise only if the schema is async. Throws or rejects with
+   * Validates a payload against its task's schema, returning a promise only if it has to wait. Throws or rejects with
    * `KRON_PAYLOAD_INVALID`. The parsed value may not be plain data, so it's discarded, and each run parses the payload again.
    * `definedSchema` comes from a `TaskDefinition`, for a task that may have no handler in this process.
    */
@@ -190,10 +259,15 @@ export class Tasks {
     { definition: { target }, payload }: Pick<Registration, "definition" | "payload">,
     definedSchema?: StandardSchema,
   ): Promise<unknown> | undefined {
-    const schema = target.kind === "task" ? (this.#tasks.get(target.task)?.schema ?? definedSchema) : undefined;
-    if (target.kind !== "task" || schema === undefined) return undefined;
+    if (target.kind !== "task") return undefined;
+
+    // As with any other task, a job that's enqueued after the definition finds the task registered.
+    const loading = this.#unloaded.get(target.task)?.firstLoad;
+    const schema = this.#tasks.get(target.task)?.schema ?? definedSchema;
+    if (schema === undefined) return loading;
+
     const parsed = parsePayload(schema, decodeValue(payload), target.task);
-    return isThenable(parsed) ? withValidationTimeout(Promise.resolve(parsed)) : undefined;
+    return isThenable(parsed) ? withValidationTimeout(Promise.resolve(parsed).then(() => loading)) : loading;
   }
 
   /** Calls `check` for each job in turn, starting at index `from`. */

@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
-import { Worker } from "../../../src/client.ts";
+import { type TaskModuleOptions, Worker } from "../../../src/client.ts";
 import { toLoggedError } from "../../../src/core/model/logged-error.ts";
 import { snoozeMsOf } from "../../../src/core/model/retry.ts";
 import { logLevels } from "../../../src/core/model/run-details.ts";
@@ -19,6 +19,7 @@ import type { Clock, Logger } from "../../../src/ports.ts";
 import { describe } from "../../../src/primitives/describe.ts";
 import { isKronError, KronError, messageOf } from "../../../src/primitives/errors.ts";
 import type { Callback } from "../../../src/runners/callback-context.ts";
+import type { Middleware } from "../../../src/runners/middleware.ts";
 import { clusterTokenName, httpFileName } from "../../../src/runtime/storage/service-files.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
 import { systemClock } from "../../../src/system/system.ts";
@@ -52,9 +53,14 @@ export async function workerStart(
     lease,
     tls: readTlsFiles(options),
     concurrency,
+    middleware: [logOutcomes(logger)],
   });
   const tasks = await loadTasks(path);
-  for (const [name, task] of tasks) worker.task(name, withLogging(task, logger));
+  for (const [name, task] of tasks) {
+    // Each branch calls a different overload.
+    if (typeof task === "function") worker.task(name, task);
+    else worker.task(name, task);
+  }
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
   let stopped: Promise<void> = Promise.resolve();
   const removeSignalHandlers = listenToCommandSignals({
@@ -84,13 +90,13 @@ export async function workerStart(
   }
 }
 
-/** Wraps a handler to log each attempt's outcome locally. The run history itself is on the server. */
-function withLogging(handler: Callback, logger: Logger): Callback {
-  return async (context) => {
+/** Logs each attempt's outcome locally. The run history itself is on the server. */
+function logOutcomes(logger: Logger): Middleware {
+  return async (context, next) => {
     const { jobId, task, queue, runId, attempt } = context;
     const fields = { jobId, task, queue, runId, attempt };
     try {
-      const result = await handler(context);
+      const result = await next();
       logger.debug({ type: "RUN_SUCCEEDED", ...fields }, `${jobId}: attempt ${attempt} succeeded`);
       return result;
     } catch (error) {
@@ -173,10 +179,13 @@ function flagOrVariable(
   return text === undefined ? [process.env[variable] || fallback, variable] : [text, flag];
 }
 
+/** A handler, or the options of a task that runs a module. */
+type ExportedTask = Callback | TaskModuleOptions;
+
 const hint = 'For example: export default { "send-mail": async ({ payload, signal }) => { … } }';
 
 /** Loads the module at `path` and returns its tasks. Rejects with `KRON_MODULE_UNUSABLE`. */
-export async function loadTasks(path: string): Promise<ReadonlyMap<string, Callback>> {
+export async function loadTasks(path: string): Promise<ReadonlyMap<string, ExportedTask>> {
   try {
     return collectTasks((await import(pathToFileURL(resolve(path)).href)) as object, path);
   } catch (cause) {
@@ -188,19 +197,19 @@ export async function loadTasks(path: string): Promise<ReadonlyMap<string, Callb
 
 /**
  * Collects a module's tasks: the properties of its default export, plus its named function exports. Throws `KRON_MODULE_UNUSABLE` if there
- * are none, or if the default export isn't an object of functions.
+ * are none, or if the default export isn't an object of tasks.
  */
-export function collectTasks(exports: object, path: string): ReadonlyMap<string, Callback> {
+export function collectTasks(exports: object, path: string): ReadonlyMap<string, ExportedTask> {
   const { default: main, ...named } = exports as Readonly<Record<string, unknown>>;
-  const tasks = new Map<string, Callback>();
+  const tasks = new Map<string, ExportedTask>();
   // A CommonJS module's `module.exports` arrives as the default export.
   if (main !== undefined && !isPlainObject(main)) {
     throw unusableModuleError(path, `its default export is ${describe(main)}, not an object of functions`);
   }
   for (const [name, task] of Object.entries(main ?? {})) {
-    if (typeof task !== "function")
+    if (typeof task !== "function" && !(isPlainObject(task) && task.module !== undefined))
       throw unusableModuleError(path, `its task "${name}" is ${describe(task)}, not a function`);
-    tasks.set(name, task as Callback);
+    tasks.set(name, task as ExportedTask);
   }
   for (const [name, task] of Object.entries(named)) {
     // Ignore named exports that aren't functions.

@@ -1,6 +1,7 @@
 /** Parses the arguments of `enqueue` and `task`, for runtimes, clients, the socket, and the CLI. */
 
 import { describe } from "../../primitives/describe.ts";
+import type { ModuleTarget } from "../model/definition.ts";
 import { reservedPrefix, tenantSeparator } from "../model/ids.ts";
 import { parseSchemaOption, type StandardSchema } from "../model/payload-schema.ts";
 
@@ -10,7 +11,7 @@ import { inheritedPolicies, jobOptions, uniqueModes } from "./option-table.ts";
 import type { AttemptOptions, InstantInput, RetryOptions, TimerOptions } from "./options.ts";
 import { parseQueueLimits, parseQueueName, type TaskPlacement } from "./queue-options.ts";
 
-import { parseTaskName } from "./target-options.ts";
+import { parseTarget, parseTaskName, type TargetOptions } from "./target-options.ts";
 
 /** A task's options. They apply to all of its runs, unless a timer or job overrides them. */
 export interface TaskOptions extends AttemptOptions {
@@ -38,6 +39,16 @@ export interface TaskOptions extends AttemptOptions {
 export type WorkerTaskOptions = Pick<TaskOptions, "schema" | "tags" | "queue" | "concurrency" | "rate"> & {
   readonly retry?: Pick<RetryOptions, "when"> | undefined;
 };
+
+/**
+ * Runs a task in a worker thread or child process, in place of a handler. Each running job gets its own, so the `concurrency` of the task's
+ * queue defaults to the number of cores, up to 4, or to Kron's `threads` option. See [Isolate a task](docs/guide/background-jobs.md#isolate-a-task).
+ */
+export interface TaskModuleOptions
+  extends Pick<TargetOptions, "export" | "isolate" | "maxHeap" | "maxRunsPerThread" | "maxMemory"> {
+  /** The module that exports the handler: a `file:` URL, or a path relative to `baseDir` (on a `Worker`, the working directory). */
+  readonly module: string | { readonly href: string };
+}
 
 /** The options for `enqueue`. */
 export interface JobOptions extends AttemptOptions {
@@ -81,7 +92,16 @@ interface RandomBytes {
   bytes(count: number): Uint8Array;
 }
 
-const workerTaskNames: ReadonlySet<string> = new Set(["schema", "tags", "queue", "concurrency", "rate", "retry"]);
+const moduleNames: readonly string[] = ["module", "export", "isolate", "maxHeap", "maxRunsPerThread", "maxMemory"];
+const workerTaskNames: ReadonlySet<string> = new Set([
+  "schema",
+  "tags",
+  "queue",
+  "concurrency",
+  "rate",
+  "retry",
+  ...moduleNames,
+]);
 const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, ...inheritedPolicies.map(({ name }) => name)]);
 const jobNames: ReadonlySet<string> = new Set(["task", "id", ...Object.keys(jobOptions)]);
 /** For a single job, the task and payload are separate arguments. */
@@ -104,6 +124,7 @@ const idCharacters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345
 /** A task's parsed options. `attempts` holds the options for its runs, whose values haven't been validated yet. */
 export interface TaskSettings {
   readonly schema: StandardSchema | undefined;
+  readonly module: ModuleTarget | undefined;
   readonly placement: TaskPlacement;
   readonly attempts: RawOptions;
 }
@@ -112,8 +133,11 @@ export interface TaskSettings {
 export function parseTaskOptions(options: unknown, isForWorker = false): TaskSettings {
   const names = isForWorker ? workerTaskNames : taskNames;
   const raw = validateOptions(options, "the task options", "", names);
-  const { schema, queue, concurrency, rate, ...attempts } = raw;
+  const { schema, queue, concurrency, rate, ...rest } = raw;
+  const attempts = Object.fromEntries(Object.entries(rest).filter(([name]) => !moduleNames.includes(name)));
+  const target = parseTarget(raw);
   return {
+    module: target.kind === "module" ? target : undefined,
     schema: schema === undefined ? undefined : parseSchemaOption(schema),
     placement: {
       queue: queue === undefined ? undefined : parseQueueName(queue, "queue"),
@@ -134,17 +158,21 @@ export function parseJob(task: unknown, payload: unknown, options: unknown, rand
 }
 
 /**
- * Parses the arguments of `task`: a name or definition that isn't already in `registered`, an optional options object, and a handler. Throws
- * `KRON_OPTION_INVALID`.
+ * Parses the arguments of `task`: a name or definition that isn't already in `registered`, an optional options object, and a handler
+ * unless the options have a `module`. Throws `KRON_OPTION_INVALID`.
  */
 export function parseTaskArguments(
   name: unknown,
   args: readonly unknown[],
   registered: ReadonlyMap<string, unknown>,
 ): { readonly task: string; readonly options: unknown; readonly callback: unknown } {
-  const [options, callback] = args.length > 1 ? args : [{}, args[0]];
+  const [options, callback] = args.length > 1 || isPlainObject(args[0]) ? args : [{}, args[0]];
   const task = parseTaskName(nameOf(name), "the task name");
-  if (typeof callback !== "function") {
+  const hasModule = isPlainObject(options) && options.module !== undefined;
+  if (hasModule && callback !== undefined) {
+    throw optionError("module", `Task "${task}" has both a module and a handler`, "Remove one of them");
+  }
+  if (!hasModule && typeof callback !== "function") {
     throw optionError("task", `Expected the handler for task "${task}" to be a function, got ${describe(callback)}`);
   }
   if (registered.has(task)) throw optionError("task", `Task "${task}" already has a handler`);

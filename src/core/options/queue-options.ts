@@ -149,8 +149,11 @@ export class QueueDefinitions {
     return { ...defaults, ...own, retry: { ...inherited, ...omitUndefined(own.retry ?? {}) } };
   }
 
-  /** Adds a task to its queue, and returns the queue's declaration if it needs one. Throws `KRON_OPTION_INVALID`. */
-  addTask(task: string, { queue, limits }: TaskPlacement): QueueDeclaration | undefined {
+  /**
+   * Adds a task to its queue, and returns the queue's declaration if it needs one. The queue takes `defaultConcurrency` if it has no
+   * `concurrency` of its own. Throws `KRON_OPTION_INVALID`.
+   */
+  addTask(task: string, { queue, limits }: TaskPlacement, defaultConcurrency?: number): QueueDeclaration | undefined {
     const name = queue ?? task;
     if (name !== task && !this.#byName.has(name)) {
       const hint = `Define it first, as in queue(${quote(name)}, { concurrency: 4 })`;
@@ -166,7 +169,16 @@ export class QueueDefinitions {
     }
     this.ensureRegistered(name);
     this.#byName.get(name)?.tasks.push(task);
+    if (defaultConcurrency !== undefined) this.#setDefaultConcurrency(name, defaultConcurrency);
     return this.declarationOf(name);
+  }
+
+  #setDefaultConcurrency(name: string, defaultConcurrency: number): void {
+    const queue = this.#byName.get(name);
+    if (queue === undefined) return;
+
+    const [concurrency, ...others] = queue.settings?.limits ?? noLimits;
+    queue.settings = { defaults: {}, ...queue.settings, limits: [concurrency || defaultConcurrency, ...others] };
   }
 
   /** Returns undefined if the queue is unknown, or is just a task's own queue with no options. */

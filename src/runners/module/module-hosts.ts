@@ -21,6 +21,8 @@ import { ModuleRunner, type RunnerDeps } from "./module-runner.ts";
 /** Dependencies for creating hosts. `threads` applies to each host. */
 export interface HostDeps extends RunnerDeps {
   readonly reaper: Reaper;
+  /** Whether each host runs one attempt at a time, so that a crash affects no others. The caller then limits the number of hosts. */
+  readonly isExclusive?: boolean;
   /** A host reports every second, and is killed as unresponsive after this long without a report. Defaults to 30 seconds. */
   readonly unresponsiveTimeoutMs?: number;
 }
@@ -66,23 +68,32 @@ export class ModuleHosts implements TargetRunner {
   }
 
   start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
-    const { path, isolate, maxMemoryBytes } = spec.target as ModuleTarget;
-    const key = isolate === "process" ? `${maxMemoryBytes} ${path}` : String(maxMemoryBytes);
+    const target = spec.target as ModuleTarget;
+    const key = this.#keyFor(target);
     const latest = this.#latest.get(key);
     if (latest?.isAccepting === true) return latest.runner.start(spec, done);
     if (this.#latest.size >= maxHosts)
       for (const [old, { isAccepting }] of this.#latest) if (!isAccepting) this.#latest.delete(old);
-    if (this.#latest.size >= maxHosts) {
+    if (this.#latest.size >= maxHosts && !this.#deps.isExclusive) {
       const message = `Too many modules are running in their own processes (limit: ${maxHosts})`;
       const hint = 'Use isolate: "thread" for modules that can share a process';
       done({ kind: "failed", error: new KronError("KRON_RUNNER_LOST", message, { hint }) });
       return { abort: () => undefined };
     }
-    const host = new Host(this.#deps, maxMemoryBytes, latest?.crashCount ?? 0);
+    const host = new Host(this.#deps, target.maxMemoryBytes, latest?.crashCount ?? 0);
     this.#latest.set(key, host);
     this.#alive.add(host);
     void host.exited.then(() => this.#alive.delete(host));
     return host.runner.start(spec, done);
+  }
+
+  #keyFor({ path, isolate, maxMemoryBytes }: ModuleTarget): string {
+    const key = isolate === "process" ? `${maxMemoryBytes} ${path}` : String(maxMemoryBytes);
+    if (!this.#deps.isExclusive) return key;
+
+    let slot = 0;
+    while ((this.#latest.get(`${slot} ${key}`)?.runner.activeCount ?? 0) > 0) slot += 1;
+    return `${slot} ${key}`;
   }
 
   async close(): Promise<void> {
@@ -302,7 +313,9 @@ class Host implements ExecutionPool {
 
   #finish(error: KronError): void {
     const wasStable = this.#deps.clock.monotonicMs() - this.#readyAtMs >= stableMs;
-    this.crashCount = this.#isClosed ? 0 : (wasStable ? 0 : this.crashCount) + 1;
+    // An attempt that crashes its own host gets a retry backoff, and shouldn't delay the next one.
+    const isBlameless = this.#isClosed || (this.#deps.isExclusive && this.isReady);
+    this.crashCount = isBlameless ? 0 : (wasStable ? 0 : this.crashCount) + 1;
     this.#hasExited = true;
     this.isAccepting = false;
     this.#responseTimeout?.stop();

@@ -5,6 +5,7 @@
  * module's function, so an attempt whose thread died before `started` is safe to send again.
  */
 
+import { availableParallelism } from "node:os";
 import { toLoggedError } from "../../core/model/logged-error.ts";
 import type { StoredResult } from "../../core/model/payload.ts";
 import type { LoggedError } from "../../core/model/record.ts";
@@ -13,6 +14,15 @@ import { KronError } from "../../primitives/errors.ts";
 import { pathOf } from "../../system/file-path.ts";
 import { packageFile } from "../../system/process/package-files.ts";
 import type { ContextSpec, LogLevel } from "../callback-context.ts";
+
+/** The most threads that a pool can have. */
+export const maxThreads = 256;
+const maxDefaultThreads = 4;
+
+/** The default for the `threads` option. */
+export function defaultThreads(): number {
+  return Math.min(maxDefaultThreads, availableParallelism());
+}
 
 /** Runs executions. Never delivers a result synchronously from `send`. */
 export interface ExecutionPool {
@@ -36,6 +46,8 @@ export interface Execution {
   readonly maxHeapMb: number;
   /** The thread is replaced after this many attempts. */
   readonly maxRuns: number;
+  /** Whether to succeed as soon as the module has loaded, without calling it. */
+  readonly isLoadOnly?: boolean | undefined;
   readonly spec: ContextSpec;
   readonly outputFile: OutputFile | undefined;
 }

@@ -22,7 +22,7 @@ import { KronError } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
 import type { ContextSpec, OutputSink } from "../callback-context.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
-import type { ExecutionPool, ExecutionResult, PoolMessage } from "./module-protocol.ts";
+import type { Execution, ExecutionPool, ExecutionResult, PoolMessage } from "./module-protocol.ts";
 
 /** Dependencies for `ModuleRunner`. */
 export interface RunnerDeps {
@@ -38,10 +38,13 @@ export interface RunnerDeps {
   readonly outputOf: (spec: AttemptSpec) => OutputFile | undefined;
 }
 
+/** An attempt, or a check that its module loads. */
+export type ModuleSpec = AttemptSpec & Pick<Execution, "isLoadOnly">;
+
 const maxCachedFiles = 1_000;
 
 interface Attempt {
-  readonly spec: AttemptSpec;
+  readonly spec: ModuleSpec;
   readonly file: ModuleFile;
   /** Undefined once the attempt has finished. */
   done: ((result: AttemptResult) => void) | undefined;
@@ -86,7 +89,7 @@ export class ModuleRunner implements TargetRunner {
     this.#onIdle = onIdle;
   }
 
-  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
+  start(spec: ModuleSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const file = this.#fileOf(spec.target as ModuleTarget);
     const attempt: Attempt = { spec, file, done, execution: undefined, lostThreadCount: 0 };
     this.activeCount += 1;
@@ -196,6 +199,7 @@ export class ModuleRunner implements TargetRunner {
       version,
       maxHeapMb: target.maxHeapMb,
       maxRuns,
+      isLoadOnly: spec.isLoadOnly,
       spec: toPlainSpec(spec),
       outputFile: outputOf(spec),
     });
@@ -300,11 +304,23 @@ export class ModuleRunner implements TargetRunner {
 /** A spec's fields may be getters, which don't survive structured cloning. */
 function toPlainSpec(spec: AttemptSpec): ContextSpec {
   const { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey } = spec;
-  const { jobId, scheduledAtMs, dueAtMs, startedAtMs, priority, group, snoozeCount } = spec;
+  const { jobId, task, queue, scheduledAtMs, dueAtMs, startedAtMs, priority, group, snoozeCount } = spec;
   // Cloning a view would copy the whole buffer behind it.
   const payload = spec.payload && (new Uint8Array(spec.payload) as EncodedValue);
   const identity = { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey };
-  return { ...identity, jobId, scheduledAtMs, dueAtMs, startedAtMs, payload, priority, group, snoozeCount };
+  return {
+    ...identity,
+    jobId,
+    task,
+    queue,
+    scheduledAtMs,
+    dueAtMs,
+    startedAtMs,
+    payload,
+    priority,
+    group,
+    snoozeCount,
+  };
 }
 
 /** The error for attempts that are cut short by shutdown. */

@@ -118,6 +118,8 @@ async function load({ url, exportName, version }: Execution): Promise<Callback> 
 
 async function execute(execution: Execution, handler: Callback): Promise<ExecutionResult> {
   post({ kind: "started", atMs: clock.monotonicMs() });
+  if (execution.isLoadOnly) return { kind: "succeeded", result: undefined };
+
   const attempt = new ThreadAttempt(execution);
   current = attempt;
   runCount += 1;
@@ -212,7 +214,9 @@ function routeOutput(bytes: Uint8Array): void {
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, Math.min(bytes.length, maxStrayOutputChars)).toString(
     "utf8",
   );
-  postOutput({ kind: "stray-output", runId: source?.context.runId, text });
+  // A task has no output file, since it may run on any machine.
+  if (source !== undefined && source.context.task !== null) source.context.log.info(text.trimEnd());
+  else postOutput({ kind: "stray-output", runId: source?.context.runId, text });
 }
 
 function postOutput(output: Output): void {

@@ -211,6 +211,10 @@ export class AppAttempts {
     const aborted = [...this.#executing.values()];
     this.abortAll("shutdown");
     await resolvesWithin(this.#realClock, this.whenIdle(), abortGraceMs);
+
+    const terminated = [...this.#executing.values()].filter((attempt) => this.#timeouts.terminate(attempt));
+    if (terminated.length > 0) await resolvesWithin(this.#realClock, this.whenIdle(), abortGraceMs);
+
     for (const attempt of [...this.#executing.values()]) this.#timeouts.abandon(attempt);
     return aborted.filter(({ phase }) => phase === "abandoned").map(nameOf);
   }

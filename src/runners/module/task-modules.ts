@@ -1,0 +1,140 @@
+/**
+ * Runs the tasks that one app or worker defines with `module`.
+ *
+ * Such a task has an ordinary handler, which passes each attempt to the module runner. Schemas, middleware, and `retry.when` therefore wrap
+ * it like any other, in every executor.
+ *
+ * Every attempt gets a thread or process to itself, so a crash can only be its own, and counts as a failure. Its queue's `concurrency` is
+ * what bounds the pool. That way, jobs wait in the queue, where priorities and pauses apply and another process can take them.
+ */
+
+import type { ModuleTarget } from "../../core/model/definition.ts";
+import { lookupId } from "../../core/model/ids.ts";
+import { fromLoggedError, toLoggedError, withInstruction } from "../../core/model/logged-error.ts";
+import { encodePayload } from "../../core/model/payload.ts";
+import { decodeValue } from "../../core/values/encoded-value.ts";
+import type { AttemptResult, AttemptSpec, Clock, Logger, TargetRunner } from "../../ports.ts";
+import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
+import type { Reaper } from "../../system/process/reaper.ts";
+import { systemClock, systemRandom, toDate } from "../../system/system.ts";
+import { type Callback, CallbackContext, type ContextSpec, type RunContext } from "../callback-context.ts";
+import { LazyRunner, loadThreads, ModuleTargets } from "../target-runners.ts";
+import { ModuleFile, missingVersion } from "./module-file.ts";
+import { maxThreads } from "./module-protocol.ts";
+import type { ModuleSpec, RunnerDeps } from "./module-runner.ts";
+
+/** Dependencies for `TaskModules`. */
+export interface TaskModulesDeps {
+  /** The base for relative module paths. */
+  readonly baseDir: string;
+  /** The timers' clock, which may be virtual. */
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** How long a job snoozes if its module has stopped loading since the task was defined. */
+const unusableSnoozeMs = 5_000;
+
+/** The threads and processes for one app's or worker's tasks. They start on first use. */
+export class TaskModules {
+  readonly #deps: TaskModulesDeps;
+  readonly #contexts = new WeakMap<ContextSpec, RunContext>();
+  #runner: TargetRunner | undefined;
+  #reaper: Reaper | undefined;
+
+  constructor(deps: TaskModulesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns a handler that runs the module. Throws `KRON_MODULE_UNUSABLE` if its file is missing. */
+  createHandler(task: string, target: ModuleTarget): Callback {
+    const file = new ModuleFile(target, this.#deps.baseDir);
+    if (file.version(0) === missingVersion) throw unusableTaskError(task, file.missingError());
+    return (context) => this.#run(target, context);
+  }
+
+  /** Loads the module where it will run, without calling it. Rejects with `KRON_MODULE_UNUSABLE`. */
+  async load(task: string, target: ModuleTarget): Promise<void> {
+    // The other fields are only for the handler's context.
+    const spec = { target, isLoadOnly: true } as ModuleSpec;
+    const result = await new Promise<AttemptResult>((resolve) => this.#open().start(spec, resolve));
+    if (result.kind !== "succeeded") throw unusableTaskError(task, result.error);
+  }
+
+  /** Stops every thread and process. */
+  async close(): Promise<void> {
+    const runner = this.#runner;
+    this.#runner = undefined;
+    await runner?.close();
+    this.#reaper?.close();
+    this.#reaper = undefined;
+  }
+
+  async #run(target: ModuleTarget, context: RunContext): Promise<unknown> {
+    context.signal.throwIfAborted();
+    const spec = toSpec(target, context);
+    this.#contexts.set(spec, context);
+
+    const result = await CallbackContext.delegate(context, (done) => this.#open().start(spec, done));
+    if (result.kind === "succeeded") return decodeValue(result.result);
+    if (!isKronError(result.error, "KRON_MODULE_UNUSABLE")) throw result.error;
+
+    // The job never started, so it shouldn't use up an attempt.
+    context.log.warn(result.error.message);
+    throw fromLoggedError(withInstruction(toLoggedError(result.error), { snoozeMs: unusableSnoozeMs }));
+  }
+
+  #open(): TargetRunner {
+    if (this.#runner !== undefined) return this.#runner;
+
+    const { baseDir, clock, logger } = this.#deps;
+    const deps: RunnerDeps = {
+      baseDir,
+      logger,
+      clock: systemClock(),
+      threads: maxThreads,
+      outputOf: () => undefined,
+      output: {
+        toDate,
+        line: (spec, level, message, fields) => this.#contexts.get(spec)?.log[level](message, fields),
+        progress: (spec, progress) => this.#contexts.get(spec)?.progress(progress),
+      },
+    };
+    this.#runner = new ModuleTargets(
+      new LazyRunner(() => loadThreads(deps), clock),
+      new LazyRunner(() => this.#loadHosts(deps), clock),
+      { alwaysUseHosts: false, isVirtual: clock.onIdle !== undefined },
+    );
+    return this.#runner;
+  }
+
+  async #loadHosts(deps: RunnerDeps): Promise<TargetRunner> {
+    const [{ ModuleHosts }, { Reaper }] = await Promise.all([
+      import("./module-hosts.ts"),
+      import("../../system/process/reaper.ts"),
+    ]);
+    this.#reaper = new Reaper({ clock: deps.clock, logger: deps.logger, random: systemRandom() });
+    return new ModuleHosts({ ...deps, threads: 1, reaper: this.#reaper, isExclusive: true });
+  }
+}
+
+/** Starts from the handler's context, so that the module gets the payload as the schema and middleware left it. */
+function toSpec(target: ModuleTarget, context: RunContext): AttemptSpec {
+  return {
+    ...context,
+    target,
+    timerId: lookupId(context.tenant, context.timerId) ?? context.timerId,
+    task: context.task ?? undefined,
+    queue: context.queue ?? undefined,
+    payload: encodePayload(context.payload),
+    timerIndex: -1,
+    timeoutMs: 0,
+  };
+}
+
+function unusableTaskError(task: string, cause: unknown): KronError {
+  return new KronError("KRON_MODULE_UNUSABLE", `Task "${task}" can't run. ${messageOf(cause)}`, {
+    hint: "Fix the module. The task's jobs wait until a process can load it",
+    details: { task },
+  });
+}

@@ -1,0 +1,41 @@
+/** Handlers for the tests of tasks that have a module. */
+
+import { existsSync, writeFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { isMainThread } from "node:worker_threads";
+import { SnoozeError } from "../../../src/core/model/retry.ts";
+import type { RunContext } from "../../../src/runners/callback-context.ts";
+
+export const module = new URL(import.meta.url);
+
+export function report({ payload, task, queue, tenant, attempt, snoozeCount, log, progress }: RunContext): object {
+  if (snoozeCount === 0) throw new SnoozeError(1);
+  log.info("logged");
+  console.log("printed");
+  progress(0.5);
+  return { payload, task, queue, tenant, attempt, isMainThread };
+}
+
+export const echo = ({ payload }: RunContext): unknown => payload;
+
+export const unstorable = (): string => "x".repeat(2 ** 20);
+
+/** Creates the file named by the payload, if any, and never yields. */
+export function spin({ payload }: RunContext<string | undefined>): never {
+  if (payload) writeFileSync(payload, "");
+  for (;;);
+}
+
+export function exitOnce({ attempt }: RunContext): number {
+  return attempt === 1 ? process.exit(1) : attempt;
+}
+
+/** Crashes as the payload says, or else creates that file and runs until it's deleted. */
+export async function crashOrHold({ payload }: RunContext<string>): Promise<void> {
+  const leak: unknown[] = [];
+  while (payload === "leak") leak.push(new Array(1_000).fill(0));
+  if (payload === "kill") return void process.kill(process.pid, "SIGKILL");
+
+  writeFileSync(payload, "");
+  while (existsSync(payload)) await sleep(10);
+}

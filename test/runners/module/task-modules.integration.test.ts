@@ -1,0 +1,195 @@
+/** Tasks that run in a thread or process. `modes.integration.test.ts` has the scenario for every deployment mode. */
+
+import assert from "node:assert/strict";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { Worker } from "../../../src/client.ts";
+import { clusterTokenName, httpFileName } from "../../../src/runtime/storage/service-files.ts";
+import { createTestKron, runTask } from "../../../src/testing.ts";
+import { until } from "../../support/deadline.ts";
+import { deploy } from "../../support/modes.ts";
+import { quiet } from "../../support/quiet.ts";
+import { createKron, freshDirectory, noop, removeDirectories } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+import { module } from "./task-handlers.ts";
+
+const test = suite("tasks with a module");
+const unusable = { code: "KRON_MODULE_UNUSABLE" };
+const working = "export default ({ attempt }) => attempt;";
+
+test.after(removeDirectories);
+
+function writeModule(source: string): string {
+  const path = `${freshDirectory()}.mjs`;
+  writeFileSync(path, source);
+  return path;
+}
+
+const createMarkerPath = (): string => `${freshDirectory()}.started`;
+const untilStarted = (marker: string) => until(() => existsSync(marker), "the job has started");
+
+for (const isolate of ["thread", "thread-per-run", "process"] as const) {
+  test(`schemas, middleware, snoozing, logs, and progress work with isolate: ${isolate}`, async () => {
+    const kron = createKron({ middleware: [async (_, next) => [await next()]] });
+    const validate = (value: unknown) => ({ value: new Date(Number(value)) });
+    const schema = { "~standard": { version: 1, vendor: "test", validate } } as const;
+    const output: unknown[] = [];
+    kron.on("log", ({ message }) => output.push(message)).on("progress", ({ fraction }) => output.push(fraction));
+    kron.queue("media", {});
+    kron.task("report", { module, export: "report", isolate, schema, queue: "media" });
+    await kron.start();
+
+    assert.deepEqual(await (await kron.tenant("acme").enqueue("report", 7)).result(), [
+      { payload: new Date(7), task: "report", queue: "media", tenant: "acme", attempt: 1, isMainThread: false },
+    ]);
+    assert.deepEqual(output, ["logged", "printed", 0.5]);
+    await kron.shutdown();
+  });
+}
+
+for (const [isolate, crash] of [
+  ["thread", "leak"],
+  ["process", "kill"],
+] as const) {
+  test(`a job that crashes its ${isolate} doesn't affect one that's running beside it`, async () => {
+    const kron = createKron();
+    const task = kron.task("risky", {
+      module,
+      export: "crashOrHold",
+      isolate,
+      maxHeap: "64MB",
+      concurrency: 2,
+      retry: false,
+    });
+    await kron.start();
+    const marker = createMarkerPath();
+    const neighbor = await task.enqueue(marker);
+    await untilStarted(marker);
+
+    assert.equal((await (await task.enqueue(crash)).finished()).error?.code, "KRON_RUNNER_LOST");
+    rmSync(marker);
+    assert.equal((await neighbor.finished()).outcome, "SUCCEEDED");
+    await kron.shutdown();
+  });
+}
+
+test("a hung job leaves its backlog waiting, doesn't block other tasks, and can be cancelled", async () => {
+  const kron = createKron({ threads: 1 });
+  const spin = kron.task("spin", { module, export: "spin", grace: 10 });
+  const echo = kron.task("echo", { module, export: "echo" });
+  await kron.start();
+  const marker = createMarkerPath();
+  const [hung, next] = [await spin.enqueue(marker), await spin.enqueue()];
+  await untilStarted(marker);
+
+  assert.equal(await (await echo.enqueue(1)).result(), 1);
+  assert.equal((await kron.jobs.get(next.id))?.state, "waiting");
+
+  await kron.jobs.cancel(next.id);
+  await kron.jobs.cancel(hung.id, { abort: true });
+  assert.equal((await hung.finished()).outcome, "CANCELLED");
+  await kron.shutdown();
+});
+
+for (const mode of ["embedded", "attached"] as const) {
+  test(`shutting down terminates a hung job in ${mode} mode`, async () => {
+    const { kron, close } = await deploy(mode);
+    const marker = createMarkerPath();
+    await kron.task("spin", { module, export: "spin" }).enqueue(marker);
+    await untilStarted(marker);
+
+    await kron.shutdown({ drain: 0 });
+    await close();
+  });
+}
+
+test("a result that can't be stored is explained", async () => {
+  const kron = createKron();
+  await kron.start();
+  const job = await kron.task("large", { module, export: "unstorable" }).enqueue();
+  assert.equal(typeof (await job.finished()).resultOmittedReason, "string");
+  await kron.shutdown();
+});
+
+test("task() rejects a missing module and conflicting options", () => {
+  const kron = createKron();
+  const invalid = { code: "KRON_OPTION_INVALID" };
+  assert.throws(() => kron.task("a", { module: "no-such-file.js" }), unusable);
+  assert.throws(() => kron.task("a", { module } as never, noop), invalid);
+  assert.throws(() => kron.task("a", { isolate: "process" } as never, noop), invalid);
+  assert.throws(() => kron.task("a", { module, maxHeap: 1 }), invalid);
+});
+
+test("start() rejects until a broken module is fixed", async () => {
+  const kron = createKron();
+  const path = writeModule("export default (");
+  const task = kron.task("broken", { module: path });
+  await assert.rejects(kron.start(), unusable);
+
+  writeFileSync(path, working);
+  await kron.start();
+  assert.equal(await (await task.enqueue()).result(), 1);
+  await kron.shutdown();
+});
+
+test("after the start, jobs wait for a broken module without using attempts", async () => {
+  const errors: unknown[] = [];
+  const kron = createKron({ logger: { ...quiet, error: (fields) => void errors.push(Object(fields).err.code) } });
+  await kron.start();
+  const path = writeModule("throw new Error('broken');");
+  const task = kron.task("broken", { module: path, isolate: "thread-per-run", retry: false });
+  const job = await task.enqueue();
+  assert.deepEqual([errors, (await kron.jobs.get(job.id))?.state], [[unusable.code], "waiting"]);
+  writeFileSync(path, working);
+  assert.equal(await job.result(), 1);
+
+  rmSync(path);
+  const later = await task.enqueue();
+  await until(async () => (await kron.jobs.get(later.id))?.state === "scheduled", "the job has snoozed");
+  writeFileSync(path, working);
+  assert.equal(await later.result(), 1);
+  await kron.shutdown();
+});
+
+test("the testing helpers run the module", async () => {
+  const kron = await createTestKron();
+  const task = kron.task("echo", { module, export: "echo" });
+  const job = await task.enqueue(1, { after: "1d" });
+  await kron.drain({ delayed: true });
+
+  assert.equal((await kron.jobs.get(job.id))?.state, "completed");
+  assert.equal(await runTask(task, 2), 2);
+  await kron.shutdown();
+});
+
+test("a worker checks its modules, survives a crash, and terminates a hung job", async () => {
+  const {
+    kron,
+    cliFlags: [, dataDir = ""],
+    close,
+  } = await deploy("server");
+  const read = (name: string): string => readFileSync(join(dataDir, name), "utf8").trim();
+  await until(() => existsSync(join(dataDir, httpFileName)), "the server is listening");
+  const createWorker = () => new Worker(read(httpFileName), { token: read(clusterTokenName), logger: false });
+
+  const broken = createWorker().task("crash", { module, export: "missing" });
+  await assert.rejects(broken.run(), unusable);
+  await broken.shutdown();
+
+  const worker = createWorker()
+    .task("crash", { module, export: "exitOnce" })
+    .task("spin", { module, export: "spin", concurrency: 1 });
+  const running = worker.run();
+  assert.equal(await (await kron.enqueue("crash", null, { retry: { maxAttempts: 2, base: 1 } })).result(), 2);
+  const hung = await kron.enqueue("spin", null, { timeout: "1s", retry: false });
+  assert.equal((await hung.finished()).error?.code, "KRON_RUN_TIMEOUT");
+
+  const marker = createMarkerPath();
+  await kron.enqueue("spin", marker);
+  await untilStarted(marker);
+  await worker.shutdown({ drain: 0 });
+  await running;
+  await close();
+});
+
+test.run();
