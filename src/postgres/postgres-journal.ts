@@ -36,6 +36,8 @@ const snapshotSizeFraction = 1 / 16;
 /** A snapshot costs about as much as the jobs it covers, so we postpone it while at least `busyBytes` are written per `quietPeriodMs`. */
 const busyBytes = 64 << 10;
 const quietPeriodMs = 500;
+/** After a failover, other processes replay the events that they missed from the entries that a snapshot would delete. */
+const quietPeriodAfterFailoverMs = 20_000;
 /** Once a snapshot is overdue by this many bytes, we request a standby (see `standby.ts`). */
 const overdueBytes = 2 << 20;
 
@@ -70,6 +72,7 @@ export class PostgresJournal implements RuntimeJournal {
   #bytesAtSnapshot: number;
   /** Whether there has been a quiet period since a snapshot became due. */
   #isQuiet = false;
+  #nextQuietPeriodMs: number;
   #hasRequestedStandby = false;
   #cancelQuietCheck: CancelWait | undefined;
   #recheckSnapshot = (): void => undefined;
@@ -83,6 +86,7 @@ export class PostgresJournal implements RuntimeJournal {
     this.archive = new HistoryTable(opened.table, opened.lease.epoch);
     this.#snapshotSeq = opened.storedSnapshot?.seq ?? 0;
     this.#bytesAtSnapshot = -opened.bytes;
+    this.#nextQuietPeriodMs = opened.bytes < busyBytes ? quietPeriodMs : quietPeriodAfterFailoverMs;
   }
 
   /**
@@ -202,7 +206,8 @@ export class PostgresJournal implements RuntimeJournal {
       this.#isQuiet = this.writtenBytes - before < busyBytes && this.#excessBytes >= 0;
       this.#recheckSnapshot();
     };
-    this.#cancelQuietCheck = this.#opened.options.clock.wakeAfter(quietPeriodMs, check, false);
+    this.#cancelQuietCheck = this.#opened.options.clock.wakeAfter(this.#nextQuietPeriodMs, check, false);
+    this.#nextQuietPeriodMs = quietPeriodMs;
   }
 
   async startEngine({ engine, runtimeId, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {

@@ -6,7 +6,6 @@
  */
 
 import { spawn } from "node:child_process";
-import { setPriority } from "node:os";
 import { createInterface } from "node:readline";
 import type { JournalEvent, Replay } from "../../api/telemetry/event-feeds.ts";
 import { fromTaggedJson } from "../../core/values/json.ts";
@@ -14,7 +13,6 @@ import { typeOfEvent } from "../../engine/events/event-hub.ts";
 import { createPositionCounter, type EventPosition, isAfter } from "../../engine/events/event-position.ts";
 import type { EventType } from "../../engine/events/event-types.ts";
 import { type EventSink, emitEntry } from "../../engine/events/events.ts";
-import { ignoreErrors } from "../../journal/fs/files.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { inheritableEnvironment } from "../../runners/environment.ts";
 import { packageFile } from "../../system/process/package-files.ts";
@@ -96,7 +94,6 @@ export async function replayEvents<ReadResult extends DirectoryReadResult>(
 /** A log in a data directory, or in a schema of the database at `url`. */
 export type LogLocation = { readonly dataDir: string } | { readonly url: string; readonly schema: string };
 
-const childPriority = 10;
 /** Matches a line from `kron events --jsonl`. Code that NODE_OPTIONS preloads may print too. */
 const eventLinePattern = /^\{"version":\d+,(?:"index":\d+,)?"type":"/;
 
@@ -110,9 +107,6 @@ export function replayInChildProcess(log: LogLocation): Replay {
       stdio: ["ignore", "pipe", "ignore"],
       signal,
     });
-    // Jobs matter more than the replay.
-    const { pid } = child;
-    if (pid !== undefined) ignoreErrors(() => setPriority(pid, childPriority));
     const exited = new Promise<number | null>((resolve) => {
       child.once("error", () => resolve(null)).once("close", resolve);
     });
