@@ -124,7 +124,7 @@ test("a new log starts at the newest format", async () => {
 test("a record with an extra field is rejected as a newer format, not as corruption", async () => {
   const dataDir = scratchDirectory();
   const opened = open(nodeDisk, { directory: dataDir });
-  opened.journal.propose(rawEntry(1, [Kind.RUNTIME_STARTED, "boot", 0, "", "new"]));
+  opened.journal.propose(rawEntry(1, [Kind.RUNTIME_STARTED, "boot", 0, "", 0, "new"]));
   await opened.journal.drain();
   await opened.journal.close();
   await checkRejected(dataDir, ["doctor", "journal repair --accept-loss", "timer list"]);
