@@ -29,6 +29,7 @@ const run = {
   due_at: "2026-01-01T00:00:01.000Z",
   lease_ms: 30_000,
   timeout_ms: 0,
+  grace_ms: 5_000,
 };
 
 /** Starts a server that returns one of `runs` per poll, then leaves further polls hanging. */

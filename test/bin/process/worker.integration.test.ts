@@ -26,6 +26,7 @@ const run = {
   due_at: "2026-01-01T00:00:01.000Z",
   lease_ms: 30_000,
   timeout_ms: 0,
+  grace_ms: 5_000,
 };
 
 const module = `
