@@ -92,7 +92,10 @@ interface AddedTask {
 
 type TaskRuntime = Pick<Runtime, "queue" | "task">;
 
-type TasksSettings = Pick<KronSettings, "clock" | "random" | "middleware" | "logger" | "baseDir" | "threads">;
+type TasksSettings = Pick<
+  KronSettings,
+  "clock" | "random" | "middleware" | "logger" | "baseDir" | "threads" | "hostModules"
+>;
 
 /** A task whose module has yet to load. Until it does, this process doesn't take its jobs. */
 interface UnloadedTask {

@@ -30,6 +30,8 @@ export interface TaskModulesDeps {
   /** The timers' clock, which may be virtual. */
   readonly clock: Clock;
   readonly logger: Logger;
+  /** Whether to run every module in a child process, regardless of its `isolate` option. */
+  readonly hostModules?: boolean;
 }
 
 /** How long a job snoozes if its module has stopped loading since the task was defined. */
@@ -87,7 +89,7 @@ export class TaskModules {
   #open(): TargetRunner {
     if (this.#runner !== undefined) return this.#runner;
 
-    const { baseDir, clock, logger } = this.#deps;
+    const { baseDir, clock, logger, hostModules = false } = this.#deps;
     const deps: RunnerDeps = {
       baseDir,
       logger,
@@ -103,7 +105,7 @@ export class TaskModules {
     this.#runner = new ModuleTargets(
       new LazyRunner(() => loadThreads(deps), clock),
       new LazyRunner(() => this.#loadHosts(deps), clock),
-      { alwaysUseHosts: false, isVirtual: clock.onIdle !== undefined },
+      { alwaysUseHosts: hostModules, isVirtual: clock.onIdle !== undefined },
     );
     return this.#runner;
   }

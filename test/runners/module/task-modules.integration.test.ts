@@ -103,6 +103,14 @@ for (const mode of ["embedded", "attached"] as const) {
   });
 }
 
+test("Kron's isolate option keeps a task's module out of the app's process", async () => {
+  const kron = createKron({ isolate: "process" });
+  const task = kron.task("parent", { module: writeModule("export default () => process.ppid;") });
+  await kron.start();
+  assert.equal(await (await task.enqueue()).result(), process.pid);
+  await kron.shutdown();
+});
+
 test("a result that can't be stored is explained", async () => {
   const kron = createKron();
   await kron.start();
@@ -181,7 +189,7 @@ test("a worker checks its modules, survives a crash, and terminates a hung job",
     .task("spin", { module, export: "spin", concurrency: 1 });
   const running = worker.run();
   assert.equal(await (await kron.enqueue("crash", null, { retry: { maxAttempts: 2, base: 1 } })).result(), 2);
-  const hung = await kron.enqueue("spin", null, { timeout: "1s", retry: false });
+  const hung = await kron.enqueue("spin", null, { timeout: "1s", grace: 10, retry: false });
   assert.equal((await hung.finished()).error?.code, "KRON_RUN_TIMEOUT");
 
   const marker = createMarkerPath();
