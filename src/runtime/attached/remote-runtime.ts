@@ -341,9 +341,9 @@ export class RemoteRuntime implements Runtime {
 
     const recover = (error: unknown): Promise<void> => {
       if (isMissingResponse(error)) {
-        lostResponseError = kind === "change" ? outcomeUnknown(error) : error;
+        if (kind === "change") lostResponseError = outcomeUnknown(error);
         const canResend = this.#phase !== "starting" && sends < maxSends;
-        if (!canResend || error.code !== "KRON_DISCONNECTED") throw lostResponseError;
+        if (!canResend || error.code !== "KRON_DISCONNECTED") throw lostResponseError ?? error;
       } else if (error !== notConnected) {
         throw lostResponseError !== undefined && isKronError(error, "KRON_STOPPED") ? lostResponseError : error;
       }

@@ -194,4 +194,19 @@ test("an attached app's calls are rejected after 10 s without a leader", async (
   await attached.shutdown();
 });
 
+test("an update that never got past reading its timer reports that the leader is unreachable", async () => {
+  const dataDir = freshDirectory();
+  const pipe = freshDirectory();
+  execFileSync("mkfifo", [pipe]);
+  const leader = spawn(process.execPath, [leaderPath, JSON.stringify({ dataDir }), pipe, "0"]);
+  await once(leader.stdout, "data");
+  const attached = createKron({ dataDir });
+  await attached.start({ attach: true });
+  await attached.enqueue("mail", undefined, { id: "mail" });
+
+  leader.kill("SIGKILL");
+  is(await codeOf(() => attached.update("mail", { after: "1h" })), "KRON_UNREACHABLE");
+  await attached.shutdown();
+});
+
 test.run();
