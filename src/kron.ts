@@ -676,7 +676,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   /**
    * Pauses all timers and jobs. Once this resolves, no attempt starts in any process, even after a restart. Running attempts continue,
-   * while new jobs and triggered runs wait. Calling it again replaces the pause's end time. The result describes what will happen to
+   * while new jobs and triggered runs wait. Calling it again can only extend the pause. The result describes what will happen to
    * occurrences that fall due in the meantime.
    *
    * To pause a single tenant, call it on `tenant(name)`. See [Pausing everything](docs/operations/production.md#pausing-everything).

@@ -90,6 +90,20 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.deepEqual([(await hung.finished()).outcome, (await next.finished()).outcome], ["CANCELLED", "SUCCEEDED"]);
   },
 
+  async "asking for a pause never shortens one"({ kron }) {
+    const { queue } = kron.task("throttled", () => undefined);
+    const tenant = kron.tenant("throttled");
+    for (const pause of [(options: object) => queue.pause(options), (options: object) => tenant.pauseAll(options)]) {
+      const changes: boolean[] = [];
+      for (const length of ["2h", "1h", "3h", undefined, "4h"])
+        changes.push((await pause({ for: length, reason: length ?? "outage" })).changed);
+      assert.deepEqual(changes, [true, false, true, true, false]);
+    }
+
+    await queue.resume();
+    await tenant.resumeAll();
+  },
+
   async "a task's concurrency limit holds for a batch"({ kron }) {
     let [running, peak] = [0, 0];
     kron.task("few", { concurrency: 2 }, async () => {

@@ -32,7 +32,7 @@ export interface Queue {
   status(): Promise<QueueView>;
   /**
    * Stops the queue from starting attempts, even after a restart. Running attempts continue, while retries and new jobs wait. Calling it
-   * again replaces the pause's end time.
+   * again can extend the pause, but never shortens it.
    */
   pause(options?: QueuePauseOptions): Promise<QueueChangeResult>;
   resume(): Promise<QueueChangeResult>;

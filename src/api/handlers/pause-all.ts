@@ -10,7 +10,7 @@ import { Kind } from "../../core/model/record.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { firstToRunMs, occurrencesUntil } from "../../core/plan/misfire.ts";
 import { countOccurrences, jitterOf, type Recurrence } from "../../core/plan/recurrence.ts";
-import { isSamePause, type Pause, pauseOf } from "../../core/state/pauses.ts";
+import { isSamePause, outlasts, type Pause, pauseOf } from "../../core/state/pauses.ts";
 import { maxDurationMs, parseDuration } from "../../core/time/duration.ts";
 import { formatInstant, maxInstantMs, parseInstant } from "../../core/time/instant.ts";
 import type { Call } from "../../engine/commands/sessions.ts";
@@ -29,7 +29,7 @@ const maxListedTimers = 20;
 const indefinitePauseForecastMs = 3_600_000;
 const maxPauses = 1_000;
 
-/** Starts a pause, or updates its end time and reason. Throws on invalid input, or `KRON_QUEUE_FULL` if too many tenants are paused. */
+/** Starts a pause, or extends it. Throws on invalid input, or `KRON_QUEUE_FULL` if too many tenants are paused. */
 export async function pauseAll({ engine, call }: QueryContext, input: InputOf<"all.pause">): Promise<PauseResult> {
   const tenant = parseTenant(input.tenant);
   const { changed, pause, endMs } = await inCallOrder(engine, tenant, () => startPause(engine, tenant, input, call));
@@ -53,8 +53,7 @@ async function startPause(
   const { pauses } = engine.data;
   const nowMs = engine.clock.nowMs();
   const before = pauses.get(tenant);
-  const untilMs = parseUntilMs(input, nowMs);
-  const reason = parseNote(input.reason ?? before?.reason ?? "", "reason");
+  const { untilMs, reason } = planPause(before, input, nowMs);
   let pause = pauseOf(tenant ?? "", before?.sinceMs ?? nowMs, untilMs, reason);
   const endMs = untilMs || nowMs + indefinitePauseForecastMs;
   const changed = !isSamePause(before, pause);
@@ -120,11 +119,24 @@ function parseTenant(tenant: string | undefined): Tenant {
   return tenant === undefined ? null : parseName(tenant);
 }
 
-/** Returns when a pause ends, or 0 if it's indefinite. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
-export function parseUntilMs(
-  { for: length, until }: Pick<InputOf<"all.pause">, "for" | "until">,
+/**
+ * Returns the end time (0 for none) and reason that result from asking for a pause. If the current pause lasts longer, it stays as it is, so
+ * that a handler that backs off can't end an operator's pause. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`.
+ */
+export function planPause(
+  current: Pick<Pause, "untilMs" | "reason"> | undefined,
+  input: Pick<InputOf<"all.pause">, "for" | "until" | "reason">,
   nowMs: number,
-): number {
+): { readonly untilMs: number; readonly reason: string } {
+  const untilMs = parseUntilMs(input, nowMs);
+  const reason = parseNote(input.reason ?? current?.reason ?? "", "reason");
+
+  if (current === undefined || !outlasts(current, { untilMs })) return { untilMs, reason };
+  return { untilMs: current.untilMs ?? 0, reason: current.reason ?? "" };
+}
+
+/** Returns when a pause ends, or 0 if it's indefinite. */
+function parseUntilMs({ for: length, until }: Pick<InputOf<"all.pause">, "for" | "until">, nowMs: number): number {
   if (length !== undefined && until !== undefined) {
     throw optionError("until", "Pass either `for` or `until`, not both");
   }

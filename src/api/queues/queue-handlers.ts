@@ -10,7 +10,7 @@ import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { InputOf } from "../contract/operations.ts";
 import type { QueueChangeResult, QueueView } from "../contract/queue-schemas.ts";
-import { parseNote, parseUntilMs } from "../handlers/pause-all.ts";
+import { parseNote, planPause } from "../handlers/pause-all.ts";
 import type { QueryContext } from "../handlers/reads.ts";
 import { jobCountsOf, type TaskCounts } from "./job-counts.ts";
 
@@ -45,13 +45,12 @@ export async function getQueue(context: QueryContext, input: InputOf<"queue.get"
   throw new KronError("KRON_QUEUE_NOT_FOUND", `Queue ${quote(name)} doesn't exist`, { hint });
 }
 
-/** Pauses a queue, or replaces its pause's end time. The reason is kept unless there's a new one. */
+/** Pauses a queue, or extends its pause. The reason is kept unless there's a new one. */
 export function pauseQueue(context: QueryContext, input: InputOf<"queue.pause">): Promise<QueueChangeResult> {
   const { data, clock } = context.engine;
   return changeQueue(context, input, (key) => {
     const before = data.queues.pauseOf(key);
-    const untilMs = parseUntilMs(input, clock.nowMs());
-    const reason = parseNote(input.reason ?? before?.reason ?? "", "reason");
+    const { untilMs, reason } = planPause(before, input, clock.nowMs());
     if (before !== undefined && (before.untilMs ?? 0) === untilMs && (before.reason ?? "") === reason) return undefined;
     if (before === undefined) requireRoom(data.queues.pauses.size, "paused");
     return [Kind.QUEUE_PAUSED, key, untilMs, reason, parseNote(input.by ?? "", "by")];

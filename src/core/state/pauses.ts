@@ -81,3 +81,8 @@ export function formatPause(
 export function isSamePause(a: Pause | undefined, b: Pause): boolean {
   return a?.tenant === b.tenant && a.untilMs === b.untilMs && a.reason === b.reason;
 }
+
+/** Whether pause `a` ends after `b`. A pause whose end time is missing or 0 never ends. */
+export function outlasts(a: Pick<Pause, "untilMs">, b: Pick<Pause, "untilMs">): boolean {
+  return (a.untilMs || Number.POSITIVE_INFINITY) > (b.untilMs || Number.POSITIVE_INFINITY);
+}
