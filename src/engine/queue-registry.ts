@@ -5,11 +5,16 @@
  * the tasks and queues that no live process knows about. That's how followers and offline commands see queues, too.
  */
 
+import { hasAnythingToCarry } from "../core/apply/move-tasks.ts";
 import { type Tenant, tenantOf } from "../core/model/ids.ts";
 import { Kind, type LogRecord } from "../core/model/record.ts";
 import {
+  type DeclaredBy,
   DeclaredQueues,
+  linkedLimits,
   maxQueues,
+  noLimits,
+  placeTask,
   type Queue,
   type QueueDeclaration,
   queueKey,
@@ -72,23 +77,37 @@ export class QueueRegistry {
     const cacheKey = queueKey(tenant, task);
     let queue = this.#resolved.get(cacheKey);
     if (queue === undefined) {
-      queue = resolveQueue(this.#state.queues, (owner) => this.declared.get(owner), task, tenant);
+      queue = this.#resolve(task, tenant);
       if (this.#resolved.size >= maxCachedQueues) this.#resolved.clear();
       this.#resolved.set(cacheKey, queue);
     }
     return queue;
   }
 
+  #resolve(task: string, tenant: Tenant): Queue {
+    const { queues } = this.#state;
+    const queue = resolveQueue(queues, this.#declaredBy, task, tenant);
+
+    const from = placeTask(queues, queues.declaredBy, task, tenant);
+    const to = placeTask(queues, this.#declaredBy, task, tenant);
+    return hasAnythingToCarry(this.#state, { tenant, from, to }) ? { ...queue, isMoving: true } : queue;
+  }
+
+  readonly #declaredBy: DeclaredBy = (owner) => this.declared.get(owner);
+
   /** Returns how many slots a worker, an app, or this process (0) has for the queue, or 0 if the queue uses its shared slots. */
   concurrencyOf({ key, name }: Pick<Queue, "key" | "name">, worker: number): number {
-    const override = this.#state.queues.overrideOf(key)?.limits[0];
-    if (override) return override;
-    if (worker === 0) return this.#local.get(name)?.[2] ?? 0;
+    const ownLimitsOf = (each: string) => [this.#declarationOf(each, worker)?.[2] ?? 0, 0, 0, 0, 0] as const;
+    return linkedLimits(this.#state.queues, this.#declaredBy, tenantOf(key), name, ownLimitsOf)[0];
+  }
+
+  #declarationOf(name: string, worker: number): QueueDeclaration | undefined {
+    if (worker === 0) return this.#local.get(name);
+
     const { workers } = this.#state;
-    const declaration = workers.isApp(worker)
+    return workers.isApp(worker)
       ? this.#deps.apps.connected.find((app) => app.worker === worker)?.declarations.get(name)
       : workers.get(worker)?.queues?.find((queue) => queue[0] === name);
-    return declaration?.[2] ?? 0;
   }
 
   /** The declarations in effect, by the declaring tenant. The shared queues are under the null key. */
@@ -186,19 +205,34 @@ export class QueueRegistry {
     for (const [tenant, own] of processes) {
       const live = own.flatMap(({ queues }) => queues);
       if (live.length === 0 && !logged.has(tenant)) continue;
-      merged.set(tenant, new DeclaredQueues([...withoutSuperseded(logged.get(tenant) ?? [], own), ...live]));
+      const retained = withoutSuperseded(this.#state.queues.declaredBy(tenant), own);
+      merged.set(tenant, new DeclaredQueues([...retained, ...implicitQueues(own), ...live]));
     }
     return merged;
   }
 }
 
-/** Returns the parts of the logged declarations that no live process has superseded. */
-function withoutSuperseded(logged: readonly QueueDeclaration[], processes: readonly TaskProcess[]): QueueDeclaration[] {
-  const liveTasks = new Set(processes.flatMap(({ tasks }) => tasks));
+function declaredTasksOf({ queues }: TaskProcess): string[] {
+  return queues.flatMap(([, tasks]) => tasks);
+}
+
+/** Declares the default queue of each task that one process has left there, and another has put in a declared queue. */
+function implicitQueues(processes: readonly TaskProcess[]): QueueDeclaration[] {
+  const declaredByAny = new Set(processes.flatMap(declaredTasksOf));
+  const tasks = processes.flatMap((process) => {
+    const declared = new Set(declaredTasksOf(process));
+    return process.tasks.filter((task) => declaredByAny.has(task) && !declared.has(task));
+  });
+  return Array.from(new Set(tasks), (task) => [task, [task], ...noLimits]);
+}
+
+/** Returns the parts of the logged declarations that no live process has superseded. A task that none has only stays in its main queue. */
+function withoutSuperseded(logged: DeclaredQueues | undefined, processes: readonly TaskProcess[]): QueueDeclaration[] {
+  const liveTasks = new Set(processes.flatMap((process) => [...process.tasks, ...declaredTasksOf(process)]));
   const liveQueues = new Set(processes.flatMap(({ queues }) => queues.map(([name]) => name)));
   const retained: QueueDeclaration[] = [];
-  for (const [name, tasks, ...limits] of logged) {
-    const remaining = tasks.filter((task) => !liveTasks.has(task));
+  for (const [name, tasks, ...limits] of logged?.list() ?? []) {
+    const remaining = tasks.filter((task) => !liveTasks.has(task) && logged?.queuesOf(task)?.at(-1) === name);
     if (remaining.length === 0) continue;
     retained.push(liveQueues.has(name) ? [name, remaining, 0, 0, 0, 0, 0] : [name, remaining, ...limits]);
   }

@@ -1,6 +1,6 @@
 /** Handlers for the operations that inspect, pause, and update queues. Without a tenant, they apply to every tenant's jobs. */
 
-import { parseName, splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import { parseName, splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { Kind, type RecordsOf } from "../../core/model/record.ts";
 import { formatQueueLimits, parseQueueChanges, parseQueueName } from "../../core/options/queue-options.ts";
 import { asSeenBy, noLimits, pauseSeenBy, queueKey, withOverride } from "../../core/policy/queue.ts";
@@ -73,7 +73,7 @@ export async function updateQueue(context: QueryContext, input: InputOf<"queue.u
     if (changes.every((limit, at) => limit < 0 || limit === (before?.[at] ?? 0))) return undefined;
     // An import restores a tenant's override before the tenant's workers have declared the queue.
     const isKnown = tasks.length > 0 || engine.queues.declared.get(null)?.limitsOf(name) !== undefined;
-    if (before === undefined && isKnown && ownerOf(engine, name, tenant, tasks) !== tenant) {
+    if (before === undefined && isKnown && ownerOf(engine, tenant, tasks) !== tenant) {
       throw new KronError("KRON_FORBIDDEN", `Queue ${quote(name)} is shared, so a tenant can't change its limits`, {
         hint: "Update it without a tenant",
       });
@@ -167,15 +167,15 @@ async function findQueues(
 }
 
 /** Returns `tenant` if the queue belongs to it, or null if the queue is shared. */
-function ownerOf({ queues }: Engine, name: string, tenant: Tenant, tasks: readonly string[]): Tenant {
-  return tasks.some((task) => queues.of(task, tenant).key !== name) ? tenant : null;
+function ownerOf({ queues }: Engine, tenant: Tenant, tasks: readonly string[]): Tenant {
+  return tasks.some((task) => tenantOf(queues.of(task, tenant).key) !== null) ? tenant : null;
 }
 
 function viewQueue(engine: Engine, name: string, tenant: Tenant, contents: QueueContents | undefined): QueueView {
   const { data, queues, clock } = engine;
   const { counts = [], workers = new Set<number>() } = contents ?? {};
   const tasks = [...(contents?.tasks ?? [])].sort();
-  const owner = ownerOf(engine, name, tenant, tasks);
+  const owner = ownerOf(engine, tenant, tasks);
   const key = queueKey(owner, name);
   const declared = queues.declared.get(owner)?.limitsOf(name) ?? noLimits;
   const override = data.queues.overrideOf(key);

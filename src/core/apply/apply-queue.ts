@@ -3,16 +3,22 @@
 import { unreachable } from "../../primitives/assert.ts";
 import { Kind, type RecordsOf } from "../model/record.ts";
 import { mapLimits } from "../policy/queue.ts";
-import { type QueueTable, queuePauseOf } from "../state/queue-table.ts";
+import { queuePauseOf } from "../state/queue-table.ts";
+import type { State } from "../state/state.ts";
 import { type Accepted, type Rejection, rejected } from "./applied.ts";
+import { moveTasks } from "./move-tasks.ts";
 
 /** Applies one queue record. A rejected record leaves the state unchanged. */
-export function applyQueue(queues: QueueTable, atMs: number, record: RecordsOf<"QUEUE">): Accepted | Rejection {
+export function applyQueue(state: State, atMs: number, record: RecordsOf<"QUEUE">): Accepted | Rejection {
+  const { queues } = state;
   switch (record[0]) {
     case Kind.QUEUES_DECLARED: {
       const [, tenant, declarations] = record;
+      const previous = queues.declaredBy(tenant || null);
       if (declarations.length === 0) queues.declarations.delete(tenant || null);
       else queues.declarations.set(tenant || null, declarations);
+
+      if (state.format >= 2) moveTasks(state, tenant || null, previous);
       break;
     }
     case Kind.QUEUE_PAUSED: {

@@ -295,7 +295,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.QUEUE_PAUSED:
     case Kind.QUEUE_RESUMED:
     case Kind.QUEUE_UPDATED:
-      return applyQueue(state.queues, atMs, record);
+      return applyQueue(state, atMs, record);
     case Kind.RATE_START_DELAYED: {
       const [, queueKey, rateWindowMs, claimedAtMs] = record;
       state.queueStarts.move(queueKey, claimedAtMs, atMs, rateWindowMs);

@@ -489,7 +489,7 @@ export type CallRecorded = readonly [
   stage: CallStage,
   value: string,
 ];
-/** Replaces the logged copy of a tenant's queue declarations, or of the shared ones if `tenant` is empty. */
+/** Replaces the logged copy of a tenant's queue declarations, or of the shared ones if `tenant` is empty. See `moveTasks`. */
 export type QueuesDeclared = readonly [
   kind: typeof Kind.QUEUES_DECLARED,
   tenant: string,

@@ -1,8 +1,11 @@
 /**
- * A queue is a set of tasks that share limits and are operated together. Every task is in exactly one, by default a queue of its own name.
+ * A queue is a set of tasks that share limits and are operated together. Every task is in one, by default a queue of its own name.
  *
  * A queue's settings come from two places. Processes *declare* its tasks and limits in code. Operators pause it and *override* its limits,
  * and those changes are in the log. Jobs store only their task, so a deploy can move a task to another queue along with its waiting jobs.
+ *
+ * While two releases put a task in different queues, it's in all of them. Any of their pauses holds it, and the queues are *linked*: they
+ * count their attempts together, against the strictest of their limits. See `apply/move-tasks.ts` for what happens when it leaves one.
  *
  * Queues are shared between tenants, except for those that a tenant's worker declares, which belong to that tenant.
  */
@@ -59,7 +62,7 @@ export interface QueueControls {
 /** A queue, as it applies to one tenant's jobs. */
 export interface Queue {
   readonly name: string;
-  /** Identifies the queue for counting running attempts and starts. It includes the tenant if the queue belongs to one. */
+  /** What attempts and starts are counted under. It includes the tenant if the queue belongs to one. Linked queues share a key. */
   readonly key: string;
   /** The concurrency limit across all processes, or 0 for no limit. The limit per process depends on the process. */
   readonly globalConcurrency: number;
@@ -67,24 +70,61 @@ export interface Queue {
   readonly groupConcurrency: number;
   readonly rate: { readonly count: number; readonly withinMs: number } | undefined;
   readonly pause: QueuePause | undefined;
+  /** True while the task's jobs wait for the log to bring a pause, override, or rate window over from its previous queue. */
+  readonly isMoving?: boolean;
 }
+
+/** Where a tenant's jobs for one task are. */
+export interface Placement {
+  /** The tenant that declared the queues, or null if they're shared. */
+  readonly owner: Tenant;
+  /** Every queue that the task is in. */
+  readonly names: readonly string[];
+  /** The one that its jobs are listed under. */
+  readonly name: string;
+  /** See `Queue.key`. */
+  readonly key: string;
+}
+
+/** Returns a tenant's declarations, or the shared ones for null. */
+export type DeclaredBy = (tenant: Tenant) => DeclaredQueues | undefined;
 
 /** The declarations of one tenant's workers, or of all processes without a tenant, merged into one per queue. */
 export class DeclaredQueues {
   readonly #limits = new Map<string, QueueLimits>();
-  readonly #queueByTask = new Map<string, string>();
+  readonly #queuesByTask = new Map<string, readonly string[]>();
+  readonly #linked = new Map<string, readonly string[]>();
 
-  /** If processes disagree, as they may during a deploy, the strictest limit wins, and a task goes to the last queue that lists it. */
+  /** If processes disagree, as they may during a deploy, the strictest limit wins, and a task is in every queue that lists it. */
   constructor(declarations: Iterable<QueueDeclaration> = []) {
     for (const [name, tasks, ...limits] of declarations) {
       this.#limits.set(name, strictest(this.#limits.get(name) ?? noLimits, limits));
-      for (const task of tasks) this.#queueByTask.set(task, name);
+      for (const task of tasks) {
+        const others = this.#queuesByTask.get(task)?.filter((other) => other !== name) ?? [];
+        this.#queuesByTask.set(task, [...others, name]);
+      }
+    }
+
+    for (const names of this.#queuesByTask.values()) {
+      if (names.length === 1) continue;
+      const linked = [...new Set(names.flatMap((name) => this.linkedTo(name)))].sort();
+      for (const name of linked) this.#linked.set(name, linked);
     }
   }
 
-  /** Returns the name of the queue that lists `task`, if any. */
-  queueOf(task: string): string | undefined {
-    return this.#queueByTask.get(task);
+  /** Every task that a queue lists. */
+  get tasks(): Iterable<string> {
+    return this.#queuesByTask.keys();
+  }
+
+  /** Returns the names of the queues that list `task`, if any. The last one is its main queue. */
+  queuesOf(task: string): readonly string[] | undefined {
+    return this.#queuesByTask.get(task);
+  }
+
+  /** Returns the sorted names of a queue and those that are linked to it. */
+  linkedTo(name: string): readonly string[] {
+    return this.#linked.get(name) ?? [name];
   }
 
   /** Returns a queue's limits, or undefined if it isn't declared. */
@@ -92,34 +132,66 @@ export class DeclaredQueues {
     return this.#limits.get(name);
   }
 
-  /** Returns the merged declarations, in a canonical order. */
+  /** Returns the merged declarations, in a canonical order. A queue may appear twice, so that each task's main queue lists it last. */
   list(): QueueDeclaration[] {
-    const tasks = new Map([...this.#limits.keys()].sort().map((name) => [name, [] as string[]]));
-    for (const [task, name] of this.#queueByTask) tasks.get(name)?.push(task);
-    return Array.from(tasks, ([name, own]) => [name, own.sort(), ...(this.#limits.get(name) as QueueLimits)]);
+    const queues = new Map(
+      [...this.#limits.keys()].sort().map((name) => [name, { main: [] as string[], other: [] as string[] }]),
+    );
+    for (const [task, names] of this.#queuesByTask) {
+      for (const name of names) queues.get(name)?.[name === names.at(-1) ? "main" : "other"].push(task);
+    }
+
+    const first: QueueDeclaration[] = [];
+    const last: QueueDeclaration[] = [];
+    for (const [name, { main, other }] of queues) {
+      const limits = this.#limits.get(name) as QueueLimits;
+      if (other.length > 0) first.push([name, other.sort(), ...limits]);
+      if (main.length > 0 || other.length === 0) last.push([name, main.sort(), ...limits]);
+    }
+    return [...first, ...last];
   }
 }
 
-/** Returns the queue that a tenant's jobs for `task` wait in. `declaredBy(null)` has the shared queues. */
-export function resolveQueue(
-  controls: QueueControls,
-  declaredBy: (tenant: Tenant) => DeclaredQueues | undefined,
-  task: string,
-  tenant: Tenant,
-): Queue {
-  const sharedName = declaredBy(null)?.queueOf(task);
+/** Finds the queues that a tenant's jobs for `task` are in. */
+export function placeTask(controls: QueueControls, declaredBy: DeclaredBy, task: string, tenant: Tenant): Placement {
+  const sharedNames = declaredBy(null)?.queuesOf(task);
   // A tenant can't escape shared limits or an operator's pause by declaring the task itself.
-  const isShared = (sharedName ?? controls.pauseOf(task) ?? controls.overrideOf(task)) !== undefined;
-  const ownName = isShared ? undefined : declaredBy(tenant)?.queueOf(task);
-  const name = sharedName ?? ownName ?? task;
-  const owner = ownName === undefined ? null : tenant;
-  const key = queueKey(owner, name);
-  const [, globalConcurrency, groupConcurrency, count, withinMs] = withOverride(
-    declaredBy(owner)?.limitsOf(name) ?? noLimits,
-    controls.overrideOf(key),
+  const isShared = (sharedNames ?? controls.pauseOf(task) ?? controls.overrideOf(task)) !== undefined;
+  const ownNames = isShared ? undefined : declaredBy(tenant)?.queuesOf(task);
+  const owner = ownNames === undefined ? null : tenant;
+  const names = sharedNames ?? ownNames ?? [task];
+
+  // Jobs that are held back appear in the queue that has to be resumed.
+  const name = names.findLast((each) => pauseFor(controls, each, tenant) !== undefined) ?? (names.at(-1) as string);
+  return { owner, names, name, key: queueKey(owner, declaredBy(owner)?.linkedTo(name)[0] ?? name) };
+}
+
+/** Returns the queue that a tenant's jobs for `task` wait in. */
+export function resolveQueue(controls: QueueControls, declaredBy: DeclaredBy, task: string, tenant: Tenant): Queue {
+  const { owner, name, key } = placeTask(controls, declaredBy, task, tenant);
+  const [, globalConcurrency, groupConcurrency, count, withinMs] = linkedLimits(
+    controls,
+    declaredBy,
+    owner,
+    name,
+    (each) => declaredBy(owner)?.limitsOf(each),
   );
+
   const rate = count === 0 ? undefined : { count, withinMs };
   return { name, key, globalConcurrency, groupConcurrency, rate, pause: pauseFor(controls, name, tenant) };
+}
+
+/** Returns the strictest limits among a queue and those linked to it, after applying each one's override to `limitsOf` it. */
+export function linkedLimits(
+  controls: QueueControls,
+  declaredBy: DeclaredBy,
+  owner: Tenant,
+  name: string,
+  limitsOf: (name: string) => QueueLimits | undefined,
+): QueueLimits {
+  return (declaredBy(owner)?.linkedTo(name) ?? [name])
+    .map((each) => withOverride(limitsOf(each) ?? noLimits, controls.overrideOf(queueKey(owner, each))))
+    .reduce(strictest);
 }
 
 /** Returns the pause that covers a tenant's jobs in a queue. A pause for all tenants takes precedence. */
@@ -182,7 +254,8 @@ export function checkQueueConcurrency(
   return [{ concurrency, total }, message];
 }
 
-function strictest(a: QueueLimits, b: QueueLimits): QueueLimits {
+/** Returns the lower of each limit. If the rates are equally slow, it returns the one in `a`. */
+export function strictest(a: QueueLimits, b: QueueLimits): QueueLimits {
   const [perMsA, perMsB] = [a, b].map(({ 3: count, 4: withinMs }) => count / withinMs || Number.POSITIVE_INFINITY);
   const slower = (perMsB as number) < (perMsA as number) ? b : a;
   return mapLimits((at) => (at >= 3 ? slower[at] : Math.min(a[at] || b[at], b[at] || a[at])));

@@ -2,12 +2,13 @@
 
 import type { Tenant } from "../model/ids.ts";
 import {
+  type DeclaredBy,
   DeclaredQueues,
+  placeTask,
   type QueueControls,
   type QueueDeclaration,
   type QueueOverride,
   type QueuePause,
-  resolveQueue,
 } from "../policy/queue.ts";
 
 /** The table's contents, for snapshots and the digest. */
@@ -27,16 +28,16 @@ export class QueueTable implements QueueControls {
 
   /** Returns the name of a task's queue according to the log, which gives the same answer during a replay. */
   nameOf(task: string, tenant: Tenant): string {
-    return resolveQueue(this, (owner) => this.#declaredBy(owner), task, tenant).name;
+    return placeTask(this, this.declaredBy, task, tenant).name;
   }
 
-  #declaredBy(tenant: Tenant): DeclaredQueues | undefined {
+  readonly declaredBy: DeclaredBy = (tenant) => {
     const declarations = this.declarations.get(tenant);
     if (declarations === undefined) return undefined;
 
     if (!this.#indexed.has(declarations)) this.#indexed.set(declarations, new DeclaredQueues(declarations));
     return this.#indexed.get(declarations);
-  }
+  };
 
   pauseOf(key: string): QueuePause | undefined {
     return this.pauses.get(key);

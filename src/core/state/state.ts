@@ -350,6 +350,8 @@ export interface Starts {
 export class QueueStarts {
   /** Ordered from least to most recently started. */
   readonly #byQueue = new Map<string, Starts>();
+  /** Increases whenever `copy` adds starts. It isn't part of the replicated state. */
+  copyCount = 0;
 
   /** Returns the queue's start times that were still within the window as of its latest start. */
   of(queueKey: string): readonly number[] {
@@ -383,6 +385,26 @@ export class QueueStarts {
     if (at !== -1) timesMs.splice(at, 1);
 
     this.add(queueKey, toMs, withinMs);
+  }
+
+  /** Makes the starts of each pair's first queue count toward the second too, except for those that an earlier copy already gave it. */
+  copy(pairs: readonly (readonly [fromKey: string, toKey: string])[]): void {
+    for (const [source, toKey] of pairs.map(([from, to]) => [this.#byQueue.get(from), to] as const)) {
+      if (source === undefined) continue;
+      const target = this.#byQueue.get(toKey) ?? source;
+
+      let at = 0;
+      const missing = source.timesMs.filter((timeMs) => {
+        while ((target.timesMs[at] ?? timeMs) < timeMs) at += 1;
+        if (target.timesMs[at] !== timeMs) return true;
+        at += 1;
+        return false;
+      });
+
+      const timesMs = [...target.timesMs, ...missing].sort((a, b) => a - b).slice(-maxQueueLimit);
+      this.restore(toKey, { withinMs: Math.max(source.withinMs, target.withinMs), timesMs });
+      this.copyCount += 1;
+    }
   }
 
   /** Restores the result of `entries`, in the same order. */

@@ -43,8 +43,8 @@ export function describeTaskDelay(gates: Gates, task: string): string | undefine
 
 function queueDelays(gates: Gates, queue: QueueState, address: LaneAddress): string[] {
   const { tasks, slots } = gates;
-  const { name, globalConcurrency, rate } = queue.config;
-  const { pause } = tasks.queueOf(address.route, address.tenant);
+  const { globalConcurrency, rate } = queue.config;
+  const { name, pause } = tasks.queueOf(address.route, address.tenant);
   const workers = tasks.workersFor(address);
   const reasons: string[] = [];
   if (pause !== undefined) {

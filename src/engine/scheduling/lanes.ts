@@ -23,7 +23,7 @@ import type { Queue } from "../../core/policy/queue.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { Heap, type HeapItem } from "../../primitives/heap.ts";
 import { type Job, JobTable } from "./job-table.ts";
-import type { Executor, LaneAddress, TaskRouter, TenantScope } from "./task-router.ts";
+import { isHeld, type Executor, type LaneAddress, type TaskRouter, type TenantScope } from "./task-router.ts";
 
 /** A job table with more rows than this is replaced once it's empty, to free its memory. */
 const maxRetainedRows = 2 ** 16;
@@ -368,9 +368,9 @@ export class Lanes {
     else tenant.parent.open.set(tenant);
   }
 
-  #isPaused(tenant: TenantLanes, { isNotification }: LaneAddress): boolean {
+  #isPaused({ isPaused }: TenantLanes, { route, tenant, isNotification }: LaneAddress): boolean {
     // Notifications ignore `pauseAll`, but not a pause of their own queue.
-    return tenant.isPaused && (!isNotification || tenant.parent.queue.config.pause !== undefined);
+    return isPaused && (!isNotification || isHeld(this.#router.queueOf(route, tenant)));
   }
 
   #laneFor(address: LaneAddress, dueMs: number): Lane {

@@ -35,6 +35,11 @@ export class RateWindow {
     return (this.#startsMs.at(-count) ?? Number.NEGATIVE_INFINITY) + withinMs;
   }
 
+  /** Replaces the confirmed starts with `startsMs`, which must be in ascending order. */
+  reload(startsMs: readonly number[], nowMs: number): void {
+    this.#startsMs.splice(0, this.#startsMs.findLastIndex((startMs) => startMs <= nowMs) + 1, ...startsMs);
+  }
+
   /** Forgets a start that came from the log. Converting between clocks isn't exact, so `atMs` only has to be close. */
   remove(atMs: number): void {
     const at = this.#startsMs.findIndex((startMs) => Math.abs(startMs - atMs) <= maxUnloggedDelayMs);

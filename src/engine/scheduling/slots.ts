@@ -174,10 +174,13 @@ export class Slots {
   readonly #sharedByApp = new Map<number, Pool>();
   /** By queue key. */
   readonly #rateWindows = new Map<string, RateWindow>();
+  /** `QueueStarts.copyCount` when the windows were last loaded. */
+  #copyCount: number;
 
   constructor(deps: SlotsDeps, lanes: Lanes) {
     this.#deps = deps;
     this.#lanes = lanes;
+    this.#copyCount = deps.state.queueStarts.copyCount;
     this.shared = new Pool(deps.concurrency);
     this.suspects = new CrashSuspects(deps.state, deps.clock, lanes);
   }
@@ -354,6 +357,7 @@ export class Slots {
     if (!this.#isStale && !this.#lanes.needsSweep) return;
     this.#isStale = false;
     this.#lanes.refresh();
+    this.#reloadRateWindows();
     const previous = this.#pools;
     this.#pools = new Map();
     this.#sharedByApp.clear();
@@ -403,11 +407,24 @@ export class Slots {
   #rateWindowOf(key: string): RateWindow {
     let window = this.#rateWindows.get(key);
     if (window === undefined) {
-      const { state, clock } = this.#deps;
-      const toMonotonicMs = (atMs: number): number => clock.monotonicMs() - Math.max(0, clock.nowMs() - atMs);
-      window = new RateWindow(state.queueStarts.of(key).map(toMonotonicMs));
+      window = new RateWindow(this.#loggedStartsOf(key));
       this.#rateWindows.set(key, window);
     }
     return window;
+  }
+
+  /** Picks up the starts that tasks have brought along from other queues. */
+  #reloadRateWindows(): void {
+    const { state, clock } = this.#deps;
+    if (this.#copyCount === state.queueStarts.copyCount) return;
+
+    this.#copyCount = state.queueStarts.copyCount;
+    for (const [key, window] of this.#rateWindows) window.reload(this.#loggedStartsOf(key), clock.monotonicMs());
+  }
+
+  /** Returns monotonic times. */
+  #loggedStartsOf(key: string): number[] {
+    const { state, clock } = this.#deps;
+    return state.queueStarts.of(key).map((atMs) => clock.monotonicMs() - Math.max(0, clock.nowMs() - atMs));
   }
 }

@@ -35,6 +35,11 @@ export function isTaskRoute(route: string): boolean {
   return route.charCodeAt(0) !== 0;
 }
 
+/** Whether a task's queue is paused, or may be once the task's move has been logged. */
+export function isHeld({ pause, isMoving }: Queue): boolean {
+  return pause !== undefined || isMoving === true;
+}
+
 /** Identifies a lane. */
 export interface LaneAddress {
   readonly route: string;
@@ -131,7 +136,7 @@ export class TaskRouter {
 
   /** Whether the queue's own pause or `pauseAll` applies to a tenant's jobs. */
   isPaused(queue: Queue, tenant: Tenant): boolean {
-    return queue.pause !== undefined || this.#state.pauses.of(tenant) !== undefined;
+    return isHeld(queue) || this.#state.pauses.of(tenant) !== undefined;
   }
 
   /** Returns the timer's task, or undefined for any other target. */

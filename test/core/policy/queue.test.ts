@@ -39,13 +39,14 @@ test("isQueueDeclaration() validates data from another process", () => {
   for (const value of invalid) is(isQueueDeclaration(value), false);
 });
 
-test("when processes disagree, the strictest limits win, and a task goes to the last queue that lists it", () => {
+test("when processes disagree, the strictest limits win, and a task is in every queue that lists it", () => {
   const declared = new DeclaredQueues([
     ["media", ["a", "b"], 4, 0, 2, 10, 1_000],
     ["media", ["a"], 2, 8, 0, 100, 60_000],
     ["bulk", ["b"], 0, 0, 0, 0, 0],
   ]);
   equal(declared.list(), [
+    ["media", ["b"], 2, 8, 2, 100, 60_000],
     ["bulk", ["b"], 0, 0, 0, 0, 0],
     ["media", ["a"], 2, 8, 2, 100, 60_000],
   ]);

@@ -1,0 +1,115 @@
+/**
+ * A task that leaves a queue takes along whatever was holding its jobs back: the pause, the operator's limits, and the starts that count
+ * toward a rate. That's part of applying the new declarations, so it can't race with an operator's change or be cut short by a crash.
+ */
+
+import { type Tenant, tenantOf } from "../model/ids.ts";
+import {
+  type DeclaredBy,
+  type DeclaredQueues,
+  mapLimits,
+  noLimits,
+  type Placement,
+  pauseFor,
+  placeTask,
+  type QueueOverride,
+  queueKey,
+  strictest,
+  withOverride,
+} from "../policy/queue.ts";
+import { outlasts } from "../state/pauses.ts";
+import type { QueueTable } from "../state/queue-table.ts";
+import type { State } from "../state/state.ts";
+
+/** A change in where one tenant's jobs for a task are. */
+interface Move {
+  readonly tenant: Tenant;
+  readonly from: Placement;
+  readonly to: Placement;
+}
+
+/** Call after replacing the declarations of `declarer`, which were `previous`. */
+export function moveTasks(
+  { queues, queueStarts }: State,
+  declarer: Tenant,
+  previous: DeclaredQueues | undefined,
+): void {
+  const moves = findMoves(queues, declarer, previous);
+
+  // Everything is read before it's changed, because one task may be entering the queue that another is leaving.
+  const departures = moves.flatMap(({ tenant, from, to }) =>
+    queuesLeft(from, to).map((name) => {
+      const key = queueKey(tenant, name);
+      const pause = from.owner === tenant ? pauseFor(queues, name, tenant) : queues.pauseOf(key);
+      return { tenant, name, key, to, pause, override: to.owner === tenant ? queues.overrideOf(key) : undefined };
+    }),
+  );
+  queueStarts.copy(
+    moves
+      .filter(({ from, to }) => from.owner === to.owner && from.key !== to.key)
+      .map(({ from, to }) => [from.key, to.key]),
+  );
+
+  for (const { tenant, name, key, to, pause, override } of departures) {
+    const current = queues.pauseOf(queueKey(tenant, to.name));
+    if (pause !== undefined && (current === undefined || outlasts(pause, current)))
+      queues.pauses.set(queueKey(tenant, to.name), pause);
+    const isOverrideCarried = override !== undefined && carryOverride(queues, override, to);
+
+    // A queue that's gone keeps no copy, or a rollback would bring back a pause that has since been lifted.
+    const isDeclared = [null, tenant].some((owner) => queues.declaredBy(owner)?.limitsOf(name) !== undefined);
+    if (isDeclared || (previous?.queuesOf(name) !== undefined && queues.nameOf(name, tenant) === name)) continue;
+    queues.pauses.delete(key);
+    if (isOverrideCarried) queues.overrides.delete(key);
+  }
+}
+
+/** Whether `moveTasks` would have anything to take along. */
+export function hasAnythingToCarry({ queues, queueStarts }: State, { tenant, from, to }: Move): boolean {
+  if (from.key !== to.key && queueStarts.of(from.key).length > 0) return true;
+  return queuesLeft(from, to).some(
+    (name) => (pauseFor(queues, name, tenant) ?? queues.overrideOf(queueKey(from.owner, name))) !== undefined,
+  );
+}
+
+function queuesLeft(from: Placement, to: Placement): string[] {
+  return from.names.filter((name) => !to.names.includes(name));
+}
+
+function findMoves(queues: QueueTable, declarer: Tenant, previous: DeclaredQueues | undefined): Move[] {
+  const declaredBefore: DeclaredBy = (owner) => (owner === declarer ? previous : queues.declaredBy(owner));
+  const moveOf = (task: string, tenant: Tenant): Move => ({
+    tenant,
+    from: placeTask(queues, declaredBefore, task, tenant),
+    to: placeTask(queues, queues.declaredBy, task, tenant),
+  });
+
+  const tasks = new Set([...(previous?.tasks ?? []), ...(queues.declaredBy(declarer)?.tasks ?? [])]);
+  const moved = [...tasks].filter((task) => {
+    const { from, to } = moveOf(task, declarer);
+    return from.key !== to.key || queuesLeft(from, to).length > 0;
+  });
+
+  // Any tenant may have paused its own jobs in a shared queue.
+  const tenants = new Set(
+    declarer === null ? [null, ...Array.from(queues.pauses.keys(), (key) => tenantOf(key))] : [declarer],
+  );
+  return [...tenants].flatMap((tenant) => moved.map((task) => moveOf(task, tenant)));
+}
+
+/** Gives a queue each of the override's limits that doesn't raise its own. Returns whether that was all of them. */
+function carryOverride(queues: QueueTable, override: QueueOverride, { owner, name }: Placement): boolean {
+  const key = queueKey(owner, name);
+  const current = queues.overrideOf(key);
+  const lowest = strictest(
+    override.limits,
+    withOverride(queues.declaredBy(owner)?.limitsOf(name) ?? noLimits, current),
+  );
+  const isLowest = (at: number): boolean => override.limits[at] === lowest[at];
+  const isCarried = (at: number): boolean => (at < 3 ? isLowest(at) : isLowest(3) && isLowest(4));
+
+  const limits = mapLimits((at) => (isCarried(at) ? lowest[at] : (current?.limits[at] ?? 0)));
+  if (limits.some((limit, at) => limit !== (current?.limits[at] ?? 0)))
+    queues.overrides.set(key, { ...override, limits });
+  return override.limits.every((limit, at) => limit === 0 || isCarried(at));
+}
