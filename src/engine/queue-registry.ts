@@ -116,6 +116,31 @@ export class QueueRegistry {
     return this.#declared;
   }
 
+  /**
+   * Yields the declared queues and their tasks, possibly more than once. Unless `includesRetired` is set, it omits what's only left in the
+   * log and isn't paused or overridden. If no live process has a task, the app may just be stopped, so it omits nothing.
+   */
+  *listDeclared(includesRetired = false): Generator<readonly [owner: Tenant, name: string, tasks: readonly string[]]> {
+    const liveKeys = new Set<string>();
+    const liveOwners = new Set<Tenant>();
+    for (const { tenant, tasks, queues } of this.processes()) {
+      if (tasks.length > 0) liveOwners.add(tenant);
+      for (const [name, declaredTasks] of queues) {
+        liveKeys.add(queueKey(tenant, name));
+        yield [tenant, name, declaredTasks];
+      }
+    }
+
+    const { pauses, overrides } = this.#state.queues;
+    for (const [owner, declared] of this.declared) {
+      for (const [name, tasks] of declared.list()) {
+        const key = queueKey(owner, name);
+        const isControlled = !liveKeys.has(key) && (pauses.has(key) || overrides.has(key));
+        if (includesRetired || isControlled || !liveOwners.has(owner)) yield [owner, name, tasks];
+      }
+    }
+  }
+
   /** Yields this process, then the connected apps, then the live workers. */
   *processes(): Generator<TaskProcess> {
     const { runner, apps } = this.#deps;

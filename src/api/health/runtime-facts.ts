@@ -77,7 +77,9 @@ export function pauseFactsOf({ data }: Engine): PauseFacts[] {
 
 /** Lists the queues that are declared, or that a live process has a handler for. */
 export function knownQueuesOf({ queues }: Engine): HealthFacts["queues"] {
-  const declared = [...queues.declared].flatMap(([tenant, all]) => all.list().map(([name]) => ({ tenant, name })));
+  const declared = [...queues.listDeclared()].flatMap(([tenant, name, tasks]) =>
+    tasks.length === 0 ? [{ tenant, name }] : tasks.map((task) => ({ tenant, name: queues.of(task, tenant).name })),
+  );
   const handled = [...queues.processes()].flatMap(({ tenant, tasks }) =>
     tasks.map((task) => ({ tenant, name: queues.of(task, tenant).name })),
   );

@@ -34,11 +34,14 @@ export async function listQueues(context: QueryContext, input: InputOf<"queue.li
   return [...queues.keys()].sort().map((name) => viewQueue(context.engine, name, tenant, queues.get(name)));
 }
 
-/** Rejects with `KRON_QUEUE_NOT_FOUND` unless the queue is listed, or the caller declares it. */
+/** Rejects with `KRON_QUEUE_NOT_FOUND` unless the queue is listed or was once declared, or the caller declares it. */
 export async function getQueue(context: QueryContext, input: InputOf<"queue.get">): Promise<QueueView> {
   const name = parseQueueName(input.queue);
   const tenant = parseTenant(input.tenant);
-  const contents = (await findQueues(context, tenant, input.tenant === undefined)).get(name);
+  const find = async (includesRetired: boolean) =>
+    (await findQueues(context, tenant, input.tenant === undefined, includesRetired)).get(name);
+  // An operator can still pause an empty queue whose workers are down.
+  const contents = (await find(false)) ?? (await find(true));
   if (contents !== undefined || input.isDeclared === true) return viewQueue(context.engine, name, tenant, contents);
   const { name: queue } = context.engine.queues.of(name, tenant);
   const hint = queue === name ? "Run `kron queue list` to see every queue" : `That task is in queue ${quote(queue)}`;
@@ -125,6 +128,7 @@ async function findQueues(
   { engine, history }: QueryContext,
   tenant: Tenant,
   isAllTenants: boolean,
+  includesRetired = false,
 ): Promise<Map<string, QueueContents>> {
   const { data, clock, queues } = engine;
   const allCounts = await jobCountsOf(data).read(history, () => clock.nowMs());
@@ -148,12 +152,10 @@ async function findQueues(
     const owner = data.timers.tenantOf(timerIndex);
     if (target.kind === "task" && (isAllTenants || owner === tenant)) addTask(target.task, owner).prefetchedCount += 1;
   }
-  for (const [owner, declared] of queues.declared) {
+  for (const [owner, name, tasks] of queues.listDeclared(includesRetired)) {
     if (!isVisible(owner)) continue;
-    for (const [name, tasks] of declared.list()) {
-      if (tasks.length === 0) contentsOf(name);
-      for (const task of tasks) addTask(task, owner);
-    }
+    if (tasks.length === 0) contentsOf(name);
+    for (const task of tasks) addTask(task, owner);
   }
   for (const process of queues.processes()) {
     if (isVisible(process.tenant))
