@@ -26,6 +26,7 @@ import { type EventSink, emitRecord } from "./events/events.ts";
 import { Apps, type ProcessProbe } from "./execution/apps.ts";
 import type { Attempt, InterruptedRun } from "./execution/attempt.ts";
 import { Dispatcher } from "./execution/dispatcher.ts";
+import { PayloadRejections } from "./execution/payload-rejections.ts";
 import { ResultRecorder } from "./execution/result-recorder.ts";
 import { RunOutput } from "./execution/run-output.ts";
 import { WorkerRegistry } from "./execution/worker-registry.ts";
@@ -115,6 +116,11 @@ export class Engine implements LogWriterListener {
   readonly recurrences: Recurrences;
   readonly taskDefaults: TaskDefaults;
   readonly queues: QueueRegistry;
+  readonly #rejections: PayloadRejections = new PayloadRejections(({ timerIndex }, workers) => {
+    const { tasks } = this.scheduler;
+    const address = tasks.addressOf(timerIndex);
+    return this.apps.isExpecting(address.route) || tasks.workersFor(address).some((worker) => !workers.has(worker));
+  });
   /** Builds the records for attempt results. */
   readonly results: ResultRecorder;
   readonly output: RunOutput;
@@ -172,7 +178,14 @@ export class Engine implements LogWriterListener {
     this.clockMonitor = new ClockMonitor(options.clock, this.logWriter, options.recurrences, options.logger);
     this.backPressure = new BackPressure(options.state, options.backlogLimits);
     this.output = new RunOutput(this.logWriter, options.clock, this.backPressure);
-    this.results = new ResultRecorder(options.state, options.clock, this.output, this.backPressure, options.logger);
+    this.results = new ResultRecorder(
+      options.state,
+      options.clock,
+      this.output,
+      this.backPressure,
+      options.logger,
+      this.#rejections,
+    );
     this.apps = new Apps({
       ...(options.processProbe ?? {
         realClock: options.clock,
@@ -227,6 +240,7 @@ export class Engine implements LogWriterListener {
       logWriter: this.logWriter,
       apps: this.apps,
       queues: this.queues,
+      rejections: this.#rejections,
       signals: this.signals,
       defaults: this.taskDefaults,
       backPressure: this.backPressure,

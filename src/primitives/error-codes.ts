@@ -302,7 +302,7 @@ export const ERROR_CODES = {
   KRON_PATH_NOT_FOUND: "there is no data directory or backup at the given path",
   /**
    * - **When**: A job's or timer's `payload`, or an `http` body, is invalid. `details.path` locates the problem. A run
-   *   whose payload doesn't match its schema dies with this error, without retries. An invalid result isn't an error: the history has a
+   *   whose payload matches no process's schema dies with this error, without retries. An invalid result isn't an error: the history has a
    *   note instead.
    * - **What to do**: Use only null, booleans, finite numbers, 64-bit bigints, strings, `Uint8Array`s, arrays, and plain objects, up to 256
    *   KiB. Convert a `Date` to a string or number.

@@ -141,8 +141,8 @@ function call(callback: Callback | undefined, context: CallbackContext): Attempt
 }
 
 /**
- * Wraps `callback` so that it receives the payload as parsed by `schema`. An invalid payload makes the run dead, since a retry would fail
- * the same way.
+ * Wraps `callback` so that it receives the payload as parsed by `schema`. An invalid payload isn't retried, since it would fail
+ * the same way, but see `PayloadRejections`.
  */
 export function withSchema(schema: StandardSchema | undefined, task: string, callback: Callback): Callback {
   if (schema === undefined) return callback;

@@ -207,6 +207,11 @@ export function snoozeMsOf({ 4: details }: LoggedError): number | undefined {
   return typeof snoozeMs === "number" && Number.isSafeInteger(snoozeMs) && snoozeMs >= 0 ? snoozeMs : undefined;
 }
 
+/** Whether a task's schema rejected the payload. If the handler itself passes an invalid payload to Kron, the error has another name. */
+export function isSchemaMismatch({ 0: name, 3: code }: LoggedError): boolean {
+  return name === nonRetriableName && code === "KRON_PAYLOAD_INVALID";
+}
+
 /** Whether this error rules out further attempts. */
 export function isNonRetriable({ 0: name, 4: details }: LoggedError): boolean {
   return name === nonRetriableName || details?.noRetry === true;

@@ -180,6 +180,8 @@ export class Apps {
   #isActive = false;
   #sharedRoutes: readonly string[] = [];
   #isLeading = false;
+  /** The monotonic time until which the previous leader's apps may still be reconnecting. */
+  #reconnectByMs = Number.NEGATIVE_INFINITY;
   #cancelCheck: CancelWait | undefined;
   #idleWaiters: { readonly isAwaited: (app: App) => boolean; readonly resolve: () => void }[] = [];
 
@@ -282,6 +284,17 @@ export class Apps {
     return lease?.phase === "executing" ? lease.holder : undefined;
   }
 
+  /** Call after taking over from a leader that had apps. */
+  expectReconnects(): void {
+    this.#reconnectByMs = this.#deps.realClock.monotonicMs() + appLeaseMs;
+  }
+
+  /** Whether an app with `task` may be ready soon, because it's starting, or hasn't had time to reconnect since a failover. */
+  isExpecting(task: string): boolean {
+    if (this.#deps.realClock.monotonicMs() < this.#reconnectByMs) return true;
+    return this.connected.some(({ state, tasks }) => state === "starting" && tasks.has(task));
+  }
+
   /** Whether an app has the run's current attempt. */
   has(run: Run): boolean {
     return this.#leases.get(run.id) !== undefined;
@@ -310,7 +323,9 @@ export class Apps {
       this.#grant(this.#getOrCreateApp(id), run, attemptAgeMs(this.#state, run, this.#deps.clock.nowMs()));
     }
     for (const { id, number, isLost } of workers.values()) {
-      if (!isLost && isAppId(id) && !this.#byId.has(id)) this.#deps.logWriter.propose([Kind.WORKER_LOST, number]);
+      if (isLost || !isAppId(id)) continue;
+      this.expectReconnects();
+      if (!this.#byId.has(id)) this.#deps.logWriter.propose([Kind.WORKER_LOST, number]);
     }
     for (const app of [...this.#byId.values()]) this.#probeExit(app);
   }

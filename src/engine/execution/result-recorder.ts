@@ -27,6 +27,7 @@ import { isFixedDelay } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import type { BackPressure } from "../commands/back-pressure.ts";
+import type { PayloadRejections } from "./payload-rejections.ts";
 import type { RunOutput } from "./run-output.ts";
 
 /** An attempt's result, from any process. `lost` means that its executor died, or that it was abandoned. */
@@ -65,8 +66,17 @@ export class ResultRecorder {
   readonly #output: RunOutput;
   readonly #backPressure: BackPressure;
   readonly #logger: Logger;
+  readonly #rejections: PayloadRejections;
 
-  constructor(state: State, clock: Clock, output: RunOutput, backPressure: BackPressure, logger: Logger) {
+  constructor(
+    state: State,
+    clock: Clock,
+    output: RunOutput,
+    backPressure: BackPressure,
+    logger: Logger,
+    rejections: PayloadRejections,
+  ) {
+    this.#rejections = rejections;
     this.#logger = logger;
     this.#backPressure = backPressure;
     this.#output = output;
@@ -88,7 +98,8 @@ export class ResultRecorder {
     }
     const isLost = report.kind === "lost" || abortReason !== undefined;
     const kind = abortReason === "timeout" ? Kind.RUN_TIMED_OUT : isLost ? lostKind : Kind.RUN_FAILED;
-    const snoozeMs = kind === Kind.RUN_FAILED ? snoozeMsOf(error) : undefined;
+    const snoozeMs =
+      kind === Kind.RUN_FAILED ? (snoozeMsOf(error) ?? this.#rejections.onFailed(run, error)) : undefined;
     if (snoozeMs !== undefined) {
       this.#output.write(run);
       return { record: [Kind.RUN_SNOOZED, run.id, token, this.#clock.nowMs() + snoozeMs], estimatedBytes: 64 };

@@ -23,7 +23,7 @@ import type { Queue } from "../../core/policy/queue.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { Heap, type HeapItem } from "../../primitives/heap.ts";
 import { type Job, JobTable } from "./job-table.ts";
-import { isHeld, type Executor, type LaneAddress, type TaskRouter, type TenantScope } from "./task-router.ts";
+import { type Executor, isHeld, type LaneAddress, type TaskRouter, type TenantScope } from "./task-router.ts";
 
 /** A job table with more rows than this is replaced once it's empty, to free its memory. */
 const maxRetainedRows = 2 ** 16;

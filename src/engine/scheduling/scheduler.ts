@@ -17,6 +17,7 @@ import { Kind, type LogRecord, runOf, timerOf } from "../../core/model/record.ts
 import type { Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Logger } from "../../ports.ts";
+import type { PayloadRejections } from "../execution/payload-rejections.ts";
 import type { BlockedReason } from "../views.ts";
 import { closedProcessGates, describeDelay } from "./delay-reasons.ts";
 import { type Lane, Lanes } from "./lanes.ts";
@@ -34,6 +35,7 @@ const memoryDelay = "retrying jobs are using all of the available memory";
 /** The dependencies of `Scheduler`. */
 export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<SlotsDeps, "router"> {
   readonly prefetch: PrefetchBuffer;
+  readonly rejections: PayloadRejections;
   readonly orphanDeadlines: OrphanDeadlines;
   /** See `ClockMonitor.isInSync`. */
   readonly isClockInSync: () => boolean;

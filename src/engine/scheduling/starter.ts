@@ -94,7 +94,7 @@ export class Starter {
       if (lane !== undefined && this.#parts.lanes.isAhead(lane, best) && apps.isResponsive(app)) best = lane;
     }
     if (best === undefined) return false;
-    const executor = apps.isActive ? this.#leastBusy(best.route, best.groupState.queue, best) : local;
+    const executor = apps.isActive ? this.#executorFor(best) : local;
     assert(executor !== undefined, "the executor that chose the lane can start its job");
 
     const hasJobsAhead = this.#deps.prefetch.hasJobsAhead(this.#parts.slots.poolsOf(best.groupState.queue, 0));
@@ -102,13 +102,25 @@ export class Starter {
     return true;
   }
 
+  /** Chooses the process for a lane's first job. One that has rejected the job's payload is the last resort, so the lane keeps moving. */
+  #executorFor(lane: Lane): Executor | undefined {
+    const { lanes, slots } = this.#parts;
+    const { route, groupState } = lane;
+    const rejectedBy = this.#deps.rejections.of(lanes.peek(lane).run);
+    const isAllowed = (worker: number): boolean => !slots.suspects.blocks(lane, worker);
+
+    const untried =
+      rejectedBy && this.#leastBusy(route, groupState.queue, (worker) => isAllowed(worker) && !rejectedBy.has(worker));
+    return untried ?? this.#leastBusy(route, groupState.queue, isAllowed);
+  }
+
   /** Of the processes that can start a job on this route, returns the one with the most free slots, preferring this one in a tie. */
-  #leastBusy(route: string, queue: QueueState, lane?: Lane): Executor | undefined {
+  #leastBusy(route: string, queue: QueueState, isAllowed?: (worker: number) => boolean): Executor | undefined {
     const { apps } = this.#deps;
     const { slots } = this.#parts;
     const freeCountOf = ({ routes, worker }: Executor): number => {
       if (!routes.includes(route) || slots.closedGate(queue, worker) !== undefined) return 0;
-      return lane !== undefined && slots.suspects.blocks(lane, worker) ? 0 : slots.freeCountOf(queue, worker);
+      return isAllowed?.(worker) === false ? 0 : slots.freeCountOf(queue, worker);
     };
 
     let best: App | undefined;

@@ -91,6 +91,7 @@ export class LocalRuntime implements Runtime {
       attemptAdopter: attempts,
     });
     (attempts ?? successor?.attempts)?.connectLocally(host.engine.apps, host.output);
+    if (successor !== undefined) host.engine.apps.expectReconnects();
     const service = createLocalService(host, { ...deps, dataDir, disk: settings.disk, mode: "embedded" });
     if (!settings.ipc && store === undefined) return new LocalRuntime(host, undefined, service);
     const serving = listen(service, settings.logger, settings.random, store);

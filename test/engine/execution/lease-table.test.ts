@@ -3,6 +3,7 @@ import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import type { Run } from "../../../src/core/model/run.ts";
 import { BackPressure } from "../../../src/engine/commands/back-pressure.ts";
 import { attemptAgeMs, LeaseTable } from "../../../src/engine/execution/lease-table.ts";
+import { PayloadRejections } from "../../../src/engine/execution/payload-rejections.ts";
 import { type LostKind, ResultRecorder, type ResultReport } from "../../../src/engine/execution/result-recorder.ts";
 import type { RunOutput } from "../../../src/engine/execution/run-output.ts";
 import { VirtualClock } from "../../../src/testing.ts";
@@ -26,7 +27,14 @@ function setUp(lostKind: LostKind = Kind.RUN_LOST) {
   const output: Pick<RunOutput, "write"> = { write: () => undefined };
   const table = new LeaseTable<string>({
     logWriter: { state: lab.state, propose: (record) => void proposed.push(record) },
-    results: new ResultRecorder(lab.state, clock, output as RunOutput, new BackPressure(lab.state), quiet),
+    results: new ResultRecorder(
+      lab.state,
+      clock,
+      output as RunOutput,
+      new BackPressure(lab.state),
+      quiet,
+      new PayloadRejections(() => false),
+    ),
     clock,
     lostKind,
     notificationContext: { zoneOf: () => undefined, queueOf: (task) => task },
