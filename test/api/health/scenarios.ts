@@ -150,6 +150,7 @@ export const scenarios: readonly Scenario[] = [
       await expect();
       await clock.advance("1m");
       assertHas(await expect("warning paused export"), { count: 3, reason: "migration" });
+      await kron.queue("export").resume();
       await kron.queue("export").pause({ for: "2h" });
       await expect();
     },
