@@ -146,7 +146,7 @@ export class ImportParser {
   #parseTimer(line: RawOptions, number: number): void {
     const { status, unfinishedRuns } = line;
     if (!isPlainObject(line.options)) throw optionError("options", "Expected options to be an object");
-    const options = { ...line.options, payload: fromTaggedJson(line.options.payload) };
+    const options = { ...upgradeRetry(line.options), payload: fromTaggedJson(line.options.payload) };
     const { tenant, name: exportedName } = splitScopedId(parseScopedId(line.id));
     // An exported `onDead` job is named after a run ID, which this log may yet assign to a run of its own.
     const name = exportedName.startsWith(reservedPrefix) ? `imported:${exportedName}` : exportedName;
@@ -186,6 +186,13 @@ export class ImportParser {
     this.rescheduled += 1;
     return Math.min(nextAtMs - 1, this.#asOfMs ?? nextAtMs);
   }
+}
+
+/** Version 0.1 exported `retry: false` as one attempt with no `maxInterruptions`. For a task, that omission means it's inherited. */
+function upgradeRetry(options: RawOptions): RawOptions {
+  const { retry, task } = options;
+  const isAtMostOnce = isPlainObject(retry) && retry.maxAttempts === 1 && retry.maxInterruptions === undefined;
+  return isAtMostOnce && task === undefined ? { ...options, retry: false } : options;
 }
 
 function parseQueue(line: RawOptions): ImportedQueue {

@@ -349,7 +349,9 @@ function mergeOptions(before: RawOptions, updates: RawOptions, timezone: string 
   const options: Record<string, unknown> = { ...retained, ...updates };
   // The attempt limit and the backoff can be updated independently.
   if (isPlainObject(updates.retry) || (updates.retry === undefined && updates.maxAttempts !== undefined)) {
-    const old = before.retry === false ? { maxAttempts: 1 } : (before.retry as RawOptions | undefined);
+    const maxAttempts = updates.maxAttempts ?? updates.retry?.maxAttempts;
+    const atMostOnce = maxAttempts === undefined ? { maxAttempts: 1, maxInterruptions: 0 } : {};
+    const old = before.retry === false ? atMostOnce : (before.retry as RawOptions | undefined);
     const replaced = updates.maxAttempts === undefined ? {} : { maxAttempts: undefined };
     const retry = Object.entries({ ...old, ...replaced, ...updates.retry });
     options.retry = Object.fromEntries(retry.map(([name, value]) => [name, value ?? undefined]));

@@ -1,6 +1,6 @@
 /**
- * Retry policies. A failed attempt (an error or a timeout) counts toward `maxAttempts`. An interrupted attempt, cut short by a crash or
- * shutdown, counts toward `maxInterruptions` instead. Jitter is seeded from the log, so all nodes agree on it.
+ * Retry policies. A failed attempt (an error or a timeout) counts toward `maxAttempts`. An interrupted attempt, cut short by a crash,
+ * counts toward `maxInterruptions` instead. A graceful shutdown counts toward neither. Jitter is seeded from the log, so all nodes agree on it.
  */
 
 import { unreachable } from "../../primitives/assert.ts";
@@ -33,11 +33,12 @@ export const defaultRetry: RetryPolicy = Object.freeze({
   jitter: false,
 });
 
-const defaultMaxInterruptions = 10;
+/** How many crashes a run survives unless its policy says otherwise. */
+export const defaultMaxInterruptions = 10;
 /** This many interruptions are retried immediately. Beyond that we back off, since the run itself may be crashing its process. */
 const immediateInterruptionRetries = 2;
 
-/** A single attempt. The delay settings are unused. */
+/** A single attempt, at most once. The delay settings are unused. */
 export const noRetry: RetryPolicy = Object.freeze({ ...defaultRetry, maxAttempts: 1 });
 
 /** Each retry option's bit in `TimerDefinition.inheritedOptions`. They're inherited separately, and the bits can never change. */
@@ -60,7 +61,10 @@ export const allRetryInheritBits: number = Object.values(retryInheritBits).reduc
 export function inheritRetry(own: RetryPolicy, task: RetryPolicy, inheritedOptions = 0): RetryPolicy {
   if ((inheritedOptions & allRetryInheritBits) === allRetryInheritBits) return task;
   const sourceOf = (name: keyof typeof retryInheritBits) => (inheritedOptions & retryInheritBits[name] ? task : own);
-  const { maxInterruptions } = sourceOf("maxInterruptions");
+  const source = sourceOf("maxInterruptions");
+  // With one attempt, leaving the limit unset would mean at most once.
+  const needsLimit = sourceOf("maxAttempts") === own && own.maxAttempts === 1 && own.maxInterruptions !== undefined;
+  const maxInterruptions = needsLimit ? maxInterruptionsOf(source) : source.maxInterruptions;
   const { baseMs } = sourceOf("base");
   const maxDelayMs = sourceOf("maxDelay") === own ? own.maxDelayMs : Math.max(task.maxDelayMs, baseMs);
   return {
@@ -84,7 +88,10 @@ export function delayMs(policy: RetryPolicy, attempt: number, seed: number): num
   return policy.jitter ? Math.floor((fullMs + 1) * fractionOf(seed, attempt)) : fullMs;
 }
 
-/** Returns how many interruptions a run survives. By default, a run with `maxAttempts: 1` is never executed twice. */
+/**
+ * Returns how many interruptions a run survives. One attempt with no limit means at most once: that's how `retry: false` is stored, and how
+ * version 0.1 stored `maxAttempts: 1`.
+ */
 export function maxInterruptionsOf({ maxAttempts, maxInterruptions }: RetryPolicy): number {
   return maxInterruptions ?? (maxAttempts > 1 ? defaultMaxInterruptions : 0);
 }

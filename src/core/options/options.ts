@@ -68,7 +68,7 @@ type RetryDecision = boolean | DurationInput | { getTime(): number } | null | un
 export interface RetryOptions {
   /** Total attempts, including the first, from 1 to 1,000,000. Interrupted attempts don't count. Defaults to 3. */
   readonly maxAttempts?: number | undefined;
-  /** How many times to restart a run that a crash or shutdown interrupted. Defaults to 10, or to 0 if `maxAttempts` is 1. */
+  /** How many times to restart a run that a crash interrupted. Defaults to 10. Shutdowns don't count, but 0 means at most once. */
   readonly maxInterruptions?: number | undefined;
   /** How the delay grows: `"fixed"` keeps it constant, `"linear"` adds `base` each time, and `"exponential"` (the default) doubles it. */
   readonly backoff?: RetryPolicy["backoff"] | undefined;

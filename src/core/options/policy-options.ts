@@ -13,7 +13,14 @@ import {
   oneShotMisfire,
 } from "../model/definition.ts";
 import type { Retention } from "../model/history.ts";
-import { allRetryInheritBits, defaultRetry, noRetry, type RetryPolicy, retryInheritBits } from "../model/retry.ts";
+import {
+  allRetryInheritBits,
+  defaultMaxInterruptions,
+  defaultRetry,
+  noRetry,
+  type RetryPolicy,
+  retryInheritBits,
+} from "../model/retry.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
 import {
   identityLabel,
@@ -55,7 +62,7 @@ const retryProperties: OptionSpecs = {
   maxAttempts: { type: integer(1), help: "total attempts; 1 disables retries (default: 3)", flag: "--max-attempts" },
   maxInterruptions: {
     type: integer(0),
-    help: "how many times to restart a run whose process exited (default: 10, or 0 without retries)",
+    help: "how many times to restart a run whose process crashed; 0 means at most once (default: 10)",
     flag: "--max-interruptions",
   },
   backoff: { type: oneOf("kind", backoffs), help: "how retry delays grow (default: exponential)" },
@@ -73,15 +80,16 @@ export const retry: CustomOption = {
 };
 
 /** Omits the properties that are inherited from the task. */
-function formatRetry({ retry: policy, target, inheritedOptions = 0 }: FixedFields): RawOptions | false | undefined {
+function formatRetry({ retry: policy, inheritedOptions = 0 }: FixedFields): RawOptions | false | undefined {
   const { maxAttempts, maxInterruptions, backoff, baseMs, maxDelayMs, jitter } = policy;
-  // Only `retry: false` overrides a task's `maxInterruptions` without setting it.
-  const inheritsNothing = target.kind === "task" && (inheritedOptions & allRetryInheritBits) === 0;
-  if (inheritsNothing && maxAttempts === 1 && maxInterruptions === undefined) return false;
+  const isAtMostOnce = maxAttempts === 1 && maxInterruptions === undefined;
+  if (isAtMostOnce && (inheritedOptions & allRetryInheritBits) === 0) return false;
+
   const [base, maxDelay] = [formatDuration(baseMs), formatDuration(maxDelayMs)];
   const own = Object.entries({ maxAttempts, backoff, base, maxDelay, jitter, maxInterruptions }).filter(
     ([name, value]) => value !== undefined && (inheritedOptions & retryBitOf(name)) === 0,
   );
+  if (isAtMostOnce && (inheritedOptions & retryInheritBits.maxAttempts) === 0) own.push(["maxInterruptions", 0]);
   return own.length === 0 ? undefined : Object.fromEntries(own);
 }
 
@@ -97,12 +105,20 @@ function retryBitOf(name: string): number {
 
 function parseRetry({ retry, maxAttempts }: RawOptions, { intervalMs, labelFor }: ParseContext): RetryPolicy {
   const policy = parseRetryPolicy(retry, intervalMs, labelFor);
-  if (maxAttempts === undefined) return policy;
+  if (maxAttempts === undefined) return retry === false ? policy : withCrashRecovery(policy);
   if (retry === false || (isPlainObject(retry) && retry.maxAttempts !== undefined)) {
     const got = retry === false ? "retry: false" : "retry.maxAttempts";
     throw optionError("maxAttempts", `Pass either maxAttempts or ${got}, not both`);
   }
-  return { ...policy, maxAttempts: parseInteger(maxAttempts, labelFor("maxAttempts"), 1, maxAttemptsLimit) };
+  return withCrashRecovery({
+    ...policy,
+    maxAttempts: parseInteger(maxAttempts, labelFor("maxAttempts"), 1, maxAttemptsLimit),
+  });
+}
+
+/** Spells out the default for a single attempt, which would otherwise run at most once. See `maxInterruptionsOf`. */
+function withCrashRecovery(policy: RetryPolicy): RetryPolicy {
+  return policy.maxAttempts === 1 ? { maxInterruptions: defaultMaxInterruptions, ...policy } : policy;
 }
 
 /**

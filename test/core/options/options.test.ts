@@ -2,7 +2,7 @@ import * as assert from "uvu/assert";
 import { type CronSpec, defaultMisfire, type ScheduleSpec } from "../../../src/core/model/definition.ts";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { maxPayloadBytes } from "../../../src/core/model/payload.ts";
-import { defaultRetry, noRetry } from "../../../src/core/model/retry.ts";
+import { defaultMaxInterruptions, defaultRetry, maxInterruptionsOf, noRetry } from "../../../src/core/model/retry.ts";
 import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
 import {
   type ParsedScheduleOptions,
@@ -440,6 +440,24 @@ test("a timer that overrides every task option inherits none", () => {
     priority: 1,
   };
   assert.is(parseScheduleOptions("a", overrides, () => undefined).definition.inheritedOptions, undefined);
+});
+
+test("one attempt survives crashes, unless the timer or its task is at-most-once", () => {
+  const limitOf = (own: object, task: Record<string, unknown>): number =>
+    maxInterruptionsOf(
+      withTaskOptions(parse({ after: 0, task: "mail", ...own }).definition, task, () => undefined).retry,
+    );
+
+  assert.is(limitOf({ maxAttempts: 1 }, {}), defaultMaxInterruptions);
+  assert.is(limitOf({}, { retry: { maxAttempts: 1 } }), defaultMaxInterruptions);
+  assert.is(limitOf({ maxAttempts: 1 }, { retry: { maxInterruptions: 4 } }), 4);
+  assert.is(limitOf({ maxAttempts: 1 }, { retry: false }), 0);
+  assert.is(limitOf({ retry: false }, { maxAttempts: 1 }), 0);
+});
+
+test("a job that 0.1 stored with one attempt stays at-most-once", () => {
+  const stored = { ...parse({ after: 0, task: "mail", maxAttempts: 1 }).definition, retry: noRetry };
+  assert.is(maxInterruptionsOf(withTaskOptions(stored, {}, () => undefined).retry), 0);
 });
 
 test.run();
