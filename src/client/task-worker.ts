@@ -244,7 +244,7 @@ export class TaskWorker {
 
   /**
    * Stops accepting work and waits up to `drainMs` for runs to finish. It then aborts their signals, and finally abandons them, leaving the
-   * server to retry them when their leases expire. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon any runs or unacknowledged
+   * server to retry them. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon any runs or unacknowledged
    * results.
    */
   async stop(drainMs: number): Promise<void> {
@@ -261,6 +261,10 @@ export class TaskWorker {
 
     const abandoned = [...this.#runs.values()];
     const unsent = this.#unacknowledgedCount;
+    // If their leases expired instead, the server would count that as a crash.
+    for (const run of abandoned) this.#onAttemptFinished(run, { kind: "failed", error: run.abortReason });
+    if (abandoned.length > 0 && !this.#isFailing) await resolvesWithin(clock, done, abortTimeoutMs);
+
     this.#stopped.abort();
     this.#conditions.check();
     for (const cancel of [this.#cancelHeartbeat, this.#cancelLeaseWatch, ...abandoned.map((run) => run.cancelWait)])
@@ -384,7 +388,7 @@ export class TaskWorker {
 
   /** Results of runs that `stop` abandoned are ignored. */
   #onAttemptFinished(run: TaskRun, attemptResult: AttemptResult): void {
-    if (this.#stopped.signal.aborted) return;
+    if (this.#stopped.signal.aborted || !this.#runs.has(run.claim.fencingToken)) return;
     run.cancelWait?.();
     this.#runs.delete(run.claim.fencingToken);
     if (run.isOverdue === true) this.#overdueCount -= 1;

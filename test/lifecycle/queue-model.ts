@@ -26,7 +26,7 @@ export interface QueuedJob {
   firstPlace?: number;
   /** Whether its last attempt was interrupted. */
   keepsPlace: boolean;
-  interruptions: number;
+  crashes: number;
 }
 
 /** The expected state of a queue whose jobs all run in one process. */
@@ -70,7 +70,7 @@ export class QueueModel {
 
   enqueue(id: string, priority: number, group: string | undefined, isDelayed: boolean): void {
     const state = isDelayed ? "scheduled" : "waiting";
-    this.jobs.push({ id, priority, group, state, place: ++this.#lastPlace, keepsPlace: false, interruptions: 0 });
+    this.jobs.push({ id, priority, group, state, place: ++this.#lastPlace, keepsPlace: false, crashes: 0 });
   }
 
   promote(job: QueuedJob): void {
@@ -117,10 +117,10 @@ export class QueueModel {
   /** Returns the running jobs to their original places in line. A job that keeps crashing backs off instead. */
   interrupt(how: "stop" | "crash"): void {
     for (const job of this.jobs.filter(({ state }) => state === "running")) {
-      job.interruptions += 1;
+      if (how === "crash") job.crashes += 1;
       job.keepsPlace = true;
       job.place = job.firstPlace ?? job.place;
-      job.state = how === "crash" && job.interruptions > 2 ? "retrying" : "waiting";
+      job.state = how === "crash" && job.crashes > 2 ? "retrying" : "waiting";
     }
   }
 }

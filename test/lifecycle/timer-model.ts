@@ -38,6 +38,7 @@ export interface Run {
   dueAt: number;
   failures: number;
   interruptions: number;
+  crashes: number;
   snoozes: number;
   isSnoozed: boolean;
   isCancelled: boolean;
@@ -193,7 +194,8 @@ export abstract class TimerModel {
     else if (run.isCancelled || this.isSuperseded) this.finish(run, "CANCELLED");
     else if (how === "die" || (how === "fail" && run.failures >= settings.maxAttempts)) this.finish(run, "DEAD");
     else {
-      const isImmediate = how === "stop" || (how === "crash" && run.interruptions <= 2);
+      if (how === "crash") run.crashes += 1;
+      const isImmediate = how === "stop" || (how === "crash" && run.crashes <= 2);
       run.dueAt = this.world.now + (isImmediate ? 0 : 1);
       run.isSnoozed = how === "snooze";
       this.queue.unshift(run);
@@ -216,7 +218,7 @@ export abstract class TimerModel {
   /** Pass `reopened` to run earlier work again. */
   protected createRun(dueAt: number, isScheduled: boolean, reopened?: Work): Run {
     const work = reopened ?? { scheduledAt: dueAt };
-    const counts = { failures: 0, interruptions: 0, snoozes: 0 };
+    const counts = { failures: 0, interruptions: 0, crashes: 0, snoozes: 0 };
     return {
       work,
       attempts: [],

@@ -23,7 +23,7 @@ import {
   type RunTriggered,
 } from "../model/record.ts";
 import { maxInterruptionsOf } from "../model/retry.ts";
-import { attemptLimitOf, type Run } from "../model/run.ts";
+import { attemptLimitOf, chargedInterruptionsOf, type Run } from "../model/run.ts";
 import { isOneShot, jitterOf } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";
@@ -369,7 +369,8 @@ const failureOutcomes: Readonly<Record<RunFailed[0], AttemptOutcome>> = {
 };
 
 function fail(state: State, atMs: number, record: RunFailed, applied: Applied): Run | Rejection {
-  const [kind, id, token, durationUs, retryAtMs, nextAtMs, error, termination = null, interrupted = 0] = record;
+  const [kind, id, token, durationUs, retryAtMs, nextAtMs, error, termination = null, interrupted = 0, wasStopped = 0] =
+    record;
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
   const { timers } = state;
@@ -390,10 +391,12 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
   });
   state.runs.update(run, { failures });
   run.interruptions += interrupted;
+  const isShutdown = interrupted === 1 && wasStopped === 1;
+  if (isShutdown) run.metadata = { ...run.metadata, shutdownCount: (run.metadata?.shutdownCount ?? 0) + 1 };
   if (run.cancellation !== undefined) return finishCancelled(state, atMs, run, applied, { durationUs, nextAtMs });
   const { retry } = state.definitionOf(run.timerIndex);
-  const mayRetry =
-    interrupted === 1 ? run.interruptions <= maxInterruptionsOf(retry) : run.attempt < attemptLimitOf(run, retry);
+  const mayRestart = maxInterruptionsOf(retry) >= (isShutdown ? 1 : chargedInterruptionsOf(run));
+  const mayRetry = interrupted === 1 ? mayRestart : run.attempt < attemptLimitOf(run, retry);
   if (retryAtMs === 0 || !mayRetry) {
     timers.deadCount.add(run.timerIndex, 1);
     const detail = { failures: failures.list() };

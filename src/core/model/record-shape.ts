@@ -229,8 +229,14 @@ const format1Specs = {
   NODE_REMOVED: ["node: text"],
 } as const;
 
+const format2Failure = [...failure, "wasStopped?: flag"] as const;
+
 const format2Specs: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> } = {
   ...format1Specs,
+  RUN_FAILED: format2Failure,
+  RUN_TIMED_OUT: format2Failure,
+  RUN_LOST: format2Failure,
+  RUN_LEASE_EXPIRED: format2Failure,
   RUNTIME_STARTED: [...format1Specs.RUNTIME_STARTED, "unsynced?: flag"],
   RATE_START_DELAYED: ["queueKey: text", "rateWindowMs: count", "claimedAtMs: time"],
   CLOCK_CORRECTED: ["sinceMs: time", "fromMs: time", "toMs: time"],

@@ -375,7 +375,8 @@ export type RunSucceeded = readonly [
 ];
 /**
  * An attempt failed, timed out, was lost, or let its lease expire. A `retryAtMs` of 0 means the run is dead. `termination` says how the
- * attempt was forcibly stopped. If `interrupted` is 1, it doesn't count toward `maxAttempts` (see `retry.ts`).
+ * attempt was forcibly stopped. If `interrupted` is 1, it doesn't count toward `maxAttempts` (see `retry.ts`). If `wasStopped` is 1
+ * too, a graceful shutdown interrupted it.
  */
 export type RunFailed = readonly [
   kind: typeof Kind.RUN_FAILED | typeof Kind.RUN_TIMED_OUT | typeof Kind.RUN_LOST | typeof Kind.RUN_LEASE_EXPIRED,
@@ -387,6 +388,7 @@ export type RunFailed = readonly [
   error: LoggedError,
   termination?: Termination | null,
   interrupted?: 0 | 1,
+  wasStopped?: 0 | 1,
 ];
 /** The handler asked to be called again at `untilMs`. The attempt doesn't count. */
 export type RunSnoozed = readonly [kind: typeof Kind.RUN_SNOOZED, run: number, token: number, untilMs: number];

@@ -80,6 +80,8 @@ export interface RunMetadata {
   readonly lateMs?: number;
   /** How many times the handler has snoozed. */
   readonly snoozeCount?: number;
+  /** How many of its interruptions were graceful shutdowns. */
+  readonly shutdownCount?: number;
   /** See `keyRunOf`. Set on a reopened run, which inherits it, and on a job whose due time an earlier run may have used. */
   readonly keyRun?: number;
   /** The limits that the running attempt started with. Only stored if the timer's have changed since. */

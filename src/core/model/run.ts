@@ -110,6 +110,11 @@ export function outcomeFrom(record: LogRecord, run: Run): RunOutcome | undefined
   return run.cancellation === undefined ? "DEAD" : "CANCELLED";
 }
 
+/** Returns how many of the run's interruptions count toward `maxInterruptions`. */
+export function chargedInterruptionsOf({ interruptions, metadata }: Run): number {
+  return interruptions - (metadata?.shutdownCount ?? 0);
+}
+
 /** Returns the highest attempt number the run may reach, barring further interruptions. */
 export function attemptLimitOf({ interruptions }: Run, { maxAttempts }: RetryPolicy): number {
   return maxAttempts + interruptions;

@@ -22,7 +22,7 @@ import {
   retryDelayMs,
   snoozeMsOf,
 } from "../../core/model/retry.ts";
-import { attemptLimitOf, formatRunId, type Run } from "../../core/model/run.ts";
+import { attemptLimitOf, chargedInterruptionsOf, formatRunId, type Run } from "../../core/model/run.ts";
 import { isFixedDelay } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock, Logger } from "../../ports.ts";
@@ -156,6 +156,8 @@ export class ResultRecorder {
     const retryAtMs = isLast ? 0 : this.#clock.nowMs() + waitMs;
     const nextAtMs = isLast ? this.#nextFixedDelayAtMs(run) : 0;
     const error = !isLast && this.#backPressure.runPressure > 1 ? abbreviate(failure.error) : failure.error;
+    if (failure.wasStopped === true)
+      return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error, termination ?? null, 1, 1];
     if (isInterrupted) return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error, termination ?? null, 1];
     if (termination === undefined) return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error];
     return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error, termination];
@@ -171,9 +173,11 @@ export class ResultRecorder {
   /** Like `#backoffMs`, after an interruption. */
   #interruptionBackoffMs(run: Run, { wasStopped }: Failure): number | undefined {
     const { retry } = this.#state.definitionOf(run.timerIndex);
-    const count = run.interruptions + 1;
+    if (wasStopped === true) return maxInterruptionsOf(retry) > 0 ? 0 : undefined;
+
+    const count = chargedInterruptionsOf(run) + 1;
     if (count > maxInterruptionsOf(retry)) return undefined;
-    return wasStopped === true ? 0 : interruptionDelayMs(retry, count, run.id);
+    return interruptionDelayMs(retry, count, run.id);
   }
 
   #cancellation(run: Run, reason: CancelReason, termination?: Termination): RunCancelled {

@@ -16,7 +16,7 @@
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { Kind } from "../../core/model/record.ts";
 import { maxInterruptionsOf } from "../../core/model/retry.ts";
-import type { Run } from "../../core/model/run.ts";
+import { chargedInterruptionsOf, type Run } from "../../core/model/run.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
@@ -50,7 +50,10 @@ export function canPrefetch(definition: TimerDefinition): boolean {
 
 /** Like `canPrefetch`, for one job. It must be below `maxInterruptions`, because a crash while it's buffered counts as one. */
 export function canPrefetchJob(definition: TimerDefinition, run: Run | undefined): boolean {
-  return canPrefetch(definition) && (run?.interruptions ?? 0) < maxInterruptionsOf(definition.retry);
+  return (
+    canPrefetch(definition) &&
+    (run === undefined ? 0 : chargedInterruptionsOf(run)) < maxInterruptionsOf(definition.retry)
+  );
 }
 
 /** The dependencies of `PrefetchBuffer`. */

@@ -13,7 +13,7 @@ test("a run interrupted by deploys restarts immediately every time", async () =>
     return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason as Error)));
   };
   for (let deployment = 1; deployment <= 6; deployment++) {
-    await rig.declare("import", { after: 0 }, callback);
+    await rig.declare("import", { after: 0, retry: { maxAttempts: 1, maxInterruptions: 1 } }, callback);
     await rig.clock.advance("1s");
     assert.is(rig.view("import").state, "running", `after deployment ${deployment}`);
     rig.engine.dispatcher.abortAll();
