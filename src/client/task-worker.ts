@@ -14,7 +14,7 @@ import type {
   Report,
   ReportResult,
 } from "../api/contract/work-api.ts";
-import { type AbortReason, abortError } from "../core/model/abort-reasons.ts";
+import { type AbortReason, abortError, isInterruption } from "../core/model/abort-reasons.ts";
 import { toLoggedError } from "../core/model/logged-error.ts";
 import type { StoredResult } from "../core/model/payload.ts";
 import {
@@ -624,6 +624,6 @@ function failureReport({ claim: { runId, fencingToken }, abortReason }: TaskRun,
   };
   const retryOverride = isKronError(abortReason, "KRON_CANCELLED") && { noRetry: true };
   const bytes = reportOverheadBytes + message.length + (stack?.length ?? 0);
-  const outcome = isKronError(abortReason, "KRON_STOPPED") ? "interrupted" : "failed";
+  const outcome = isInterruption(abortReason) ? "interrupted" : "failed";
   return [{ runId, fencingToken, outcome, error, ...retryOverride }, bytes];
 }

@@ -1,6 +1,7 @@
 /** The context object that handlers receive. Rarely used properties, such as `signal` and `log`, are created on first access. */
 
 import { inspect } from "node:util";
+import { isInterruption } from "../core/model/abort-reasons.ts";
 import type { AttemptInfo } from "../core/model/attempt-info.ts";
 import { splitScopedId, tenantOf } from "../core/model/ids.ts";
 import { wellFormed } from "../core/model/logged-error.ts";
@@ -260,15 +261,30 @@ export class CallbackContext implements RunContext, AttemptHandle {
     }
   }
 
-  /** Adds what only the runner of a delegated attempt knows: how it was terminated, or why its result couldn't be stored. */
+  /**
+   * Fails an attempt that may have returned early. For a delegated attempt, adds what only its runner knows: how it was terminated, or why
+   * its result couldn't be stored.
+   */
   static completeResult(context: CallbackContext, result: AttemptResult): AttemptResult {
     const delegated = context.#delegatedResult;
+    const error = CallbackContext.interruptionOf(context);
+    if (error !== undefined && result.kind === "succeeded" && delegated?.kind !== "succeeded")
+      return { kind: "failed", error };
+
     if (delegated?.kind !== result.kind) return result;
     return result.kind === "succeeded" && result.result !== undefined ? result : { ...delegated, ...result };
   }
 
   get [unwrapped](): CallbackContext {
     return this;
+  }
+
+  /**
+   * Returns the abort reason if the attempt was interrupted and its handler could tell. Such a handler may have returned with its work
+   * undone, whereas one that never read `signal` ran to completion.
+   */
+  static interruptionOf(context: CallbackContext): Error | undefined {
+    return context.#controller !== undefined && isInterruption(context.#abortReason) ? context.#abortReason : undefined;
   }
 
   /** Makes `console.log(context)` show every property, including the lazy ones. */

@@ -1,6 +1,6 @@
 /** The reasons to stop an attempt. They mean the same in every executor: this process, an attached app, or a worker. */
 
-import { KronError, type KronErrorCode } from "../../primitives/errors.ts";
+import { isKronError, KronError, type KronErrorCode } from "../../primitives/errors.ts";
 import type { AttemptOutcome } from "./outcome.ts";
 import type { CancelReason } from "./record.ts";
 
@@ -32,6 +32,11 @@ const minReportedWaitMs = 1_000;
 /** Whether the reason ends the whole run, rather than one attempt. */
 export function isCancellation(reason: AbortReason | undefined): reason is CancelReason {
   return reason !== undefined && abortRules[reason].outcome === "CANCELLED";
+}
+
+/** Whether a `signal.reason` means that the attempt is to be repeated through no fault of its own. */
+export function isInterruption(reason: unknown): boolean {
+  return isKronError(reason, abortRules.shutdown.code) || isKronError(reason, abortRules.lost.code);
 }
 
 /** Creates an attempt's `signal.reason`. `waitedMs` is how long it was queued before it started executing. */

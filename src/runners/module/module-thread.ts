@@ -126,6 +126,9 @@ async function execute(execution: Execution, handler: Callback): Promise<Executi
   try {
     const value = runInRootContext(() => storage.run(attempt, handler, asRunContext(attempt.context)));
     attempt.result = { kind: "succeeded", ...encodeResult(isThenable(value) ? await value : value) };
+
+    const interruption = CallbackContext.interruptionOf(attempt.context);
+    if (interruption !== undefined) throw interruption;
   } catch (error) {
     attempt.result = { kind: "failed", error: toLoggedError(error) };
   }

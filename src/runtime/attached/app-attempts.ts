@@ -188,7 +188,7 @@ export class AppAttempts {
     this.#checkWaiters();
   }
 
-  /** Aborts every attempt. If one succeeds anyway, its result still counts. */
+  /** Aborts every attempt. If one succeeds without reading its signal, its result still counts. */
   abortAll(reason: AbortReason): void {
     for (const attempt of [...this.#executing.values()]) this.#timeouts.abort(attempt, reason);
     this.#arm();
