@@ -1,8 +1,11 @@
 /**
  * Supports hot reloading, where a dev server re-evaluates a changed module in the same process. The new `Kron` instance replaces the one
  * that the same code started for the same directory. If different code starts a second instance, the directory lock rejects it as usual.
+ *
+ * A reload looks just like one function that starts two instances, so nothing is replaced if `NODE_ENV` is `production`.
  */
 
+import type { Logger } from "../ports.ts";
 import { pathOf } from "../system/file-path.ts";
 
 /** A call site. */
@@ -15,6 +18,7 @@ export interface CallSite {
 }
 
 interface Closable {
+  readonly state: string;
   shutdown(options: { readonly drain: number }): Promise<void>;
 }
 
@@ -58,14 +62,23 @@ export function findCallSite(callee: (...args: never[]) => unknown): CallSite | 
  */
 export async function openWithHotReload<Opened>(
   dataDir: string,
-  { callSite, runtime }: { readonly callSite: CallSite | undefined; readonly runtime: Closable },
+  {
+    callSite,
+    runtime,
+    logger,
+  }: { readonly callSite: CallSite | undefined; readonly runtime: Closable; readonly logger: Logger },
   open: () => Promise<Opened>,
 ): Promise<Opened> {
   const previous = instances.get(dataDir);
-  if (isReload(previous?.callSite, callSite)) {
-    const old = previous?.runtime.deref();
+  const old = previous?.runtime.deref();
+  if (old !== undefined && old !== runtime && isReload(previous?.callSite, callSite)) {
+    if (old.state === "running")
+      logger.warn(
+        { dataDir },
+        "The same code started Kron again, as in a hot reload. Shutting down the earlier instance",
+      );
     // Interrupted runs restart with the new code.
-    if (old !== runtime) await old?.shutdown({ drain: reloadDrainMs }).catch(() => undefined);
+    await old.shutdown({ drain: reloadDrainMs }).catch(() => undefined);
   }
   const opened = await open();
   if (callSite !== undefined) instances.set(dataDir, { callSite, runtime: new WeakRef(runtime) });
@@ -73,6 +86,7 @@ export async function openWithHotReload<Opened>(
 }
 
 function isReload(previous: CallSite | undefined, current: CallSite | undefined): boolean {
+  if (process.env.NODE_ENV === "production") return false;
   if (previous === undefined || current === undefined || previous.file !== current.file) return false;
   return previous.scriptHash !== current.scriptHash || previous.position === current.position;
 }

@@ -59,6 +59,7 @@ const supervision = joinSupervision();
 
 /** The `Kron` instance. Signal handlers, hot reloads and the metrics endpoint go through its public methods. */
 interface KronInstance extends EventEmitter<KronEvents> {
+  readonly state: RuntimeView["state"];
   start(options?: StartOptions): Promise<void>;
   shutdown(options?: ShutdownOptions): Promise<void>;
   runtime(): Promise<RuntimeView>;
@@ -390,8 +391,10 @@ export class Lifecycle {
     handover?: Pick<LocalRuntimeDeps, "successor" | "onReplay">,
   ): Promise<LocalRuntime> {
     if (!this.#isService) checkNotReserved(dataDir);
-    return openWithHotReload(dataDir, { callSite: this.#startCallSite, runtime: this.#deps.kron }, () =>
-      LocalRuntime.open(dataDir, { ...this.#runtimeDeps(), ...handover }),
+    return openWithHotReload(
+      dataDir,
+      { callSite: this.#startCallSite, runtime: this.#deps.kron, logger: this.#settings.logger },
+      () => LocalRuntime.open(dataDir, { ...this.#runtimeDeps(), ...handover }),
     );
   }
 
@@ -425,8 +428,10 @@ export class Lifecycle {
       this.#stopMetrics?.();
       if (metrics !== undefined) await this.#serveMetrics(metrics);
     };
-    return openWithHotReload(dataDir, { callSite: this.#startCallSite, runtime: this.#deps.kron }, () =>
-      joinCluster(dataDir, cluster, this.#runtimeDeps(), this.#startAbort.signal, onNode),
+    return openWithHotReload(
+      dataDir,
+      { callSite: this.#startCallSite, runtime: this.#deps.kron, logger: this.#settings.logger },
+      () => joinCluster(dataDir, cluster, this.#runtimeDeps(), this.#startAbort.signal, onNode),
     );
   }
 

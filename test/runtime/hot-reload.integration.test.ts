@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
+import { codeOf } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { repositoryPath } from "../tooling/source-files.ts";
@@ -62,6 +63,22 @@ test("eval'd code replaces the instance from the file that its sourceURL names",
   assert.is(await fresh.ran, "new");
   assert.is(old.kron.state, "stopped");
   await fresh.kron.shutdown();
+});
+
+test("in production, a second instance never stops the first", async () => {
+  const dataDir = scratchDirectory();
+  const start = (kron: Kron): Promise<void> => kron.start({ dataDir });
+  const first = new Kron();
+  await start(first);
+
+  process.env.NODE_ENV = "production";
+  try {
+    assert.is(await codeOf(() => start(new Kron())), "KRON_DIR_LOCKED");
+    assert.is(first.state, "running");
+  } finally {
+    delete process.env.NODE_ENV;
+    await first.shutdown();
+  }
 });
 
 test.run();
