@@ -23,6 +23,7 @@ import type { Middleware } from "../../../src/runners/middleware.ts";
 import { clusterTokenName, httpFileName } from "../../../src/runtime/storage/service-files.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
 import { systemClock } from "../../../src/system/system.ts";
+import { sleep } from "../../../src/system/waiting.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { createServiceLogger, listenToCommandSignals } from "../../format/terminal.ts";
@@ -45,7 +46,8 @@ export async function workerStart(
   const drainMs = parseDrain(...flagOrVariable(options.drain, "--drain", "KRON_DRAIN"));
   const lease = parseWorkerLease(options.lease, "--lease");
   const concurrency = parseInteger(toNumberIfNumeric(options.concurrency) ?? 16, "--concurrency", 1, 10_000);
-  const { server, token } = findServer(options, process.env, context.dataDir, clock);
+  const tasks = await loadTasks(path);
+  const { server, token } = await findServer(options, process.env, context.dataDir, { clock, logger });
   const worker = new Worker(server, {
     token,
     logger,
@@ -55,7 +57,6 @@ export async function workerStart(
     concurrency,
     middleware: [logOutcomes(logger)],
   });
-  const tasks = await loadTasks(path);
   for (const [name, task] of tasks) {
     // Each branch calls a different overload.
     if (typeof task === "function") worker.task(name, task);
@@ -115,6 +116,9 @@ function readTlsFiles({ tlsCa, tlsCert, tlsKey }: WorkerStartOptions) {
 
 /** How often the token file is reread, so that tokens can be rotated before they expire. */
 const tokenCacheMs = 5_000;
+/** Long enough for a server to load a large backlog. */
+const serverWaitMs = 300_000;
+const serverPollMs = 100;
 
 interface WorkerServer {
   readonly server: readonly string[];
@@ -122,28 +126,37 @@ interface WorkerServer {
 }
 
 /**
- * Resolves the server and token from the flags, the environment, or a server running in `dataDir`. Throws a `CommandError` if there is no
- * server.
+ * Resolves the server and token from the flags, the environment, or a server running in `dataDir`. Rejects like `waitForLocalServer`.
  */
-function findServer(
+async function findServer(
   options: ServerOptions,
   environment: Readonly<Record<string, string | undefined>>,
   dataDir: string,
-  clock: Clock,
-): WorkerServer {
+  { clock, logger }: { readonly clock: Clock; readonly logger: Logger },
+): Promise<WorkerServer> {
   const { KRON_SERVER: servers = "", KRON_TOKEN: envToken = "" } = environment;
   const addresses = options.server ?? servers.split(/[\s,]+/).filter((address) => address !== "");
-  const localUrl = addresses.length > 0 ? undefined : readTrimmed(join(dataDir, httpFileName));
-  if (addresses.length === 0 && localUrl === undefined) {
-    const hint = "Pass --server https://kron.example.org:7379, or start one here with `kron server start`";
-    throw new CommandError(ExitCode.UNREACHABLE, `No server is running in ${dataDir}`, hint);
-  }
+  const localUrl = addresses.length > 0 ? undefined : await waitForLocalServer(dataDir, clock, logger);
   const file = options.tokenFile;
   const clusterToken = localUrl === undefined ? undefined : readTrimmed(join(dataDir, clusterTokenName));
   return {
     server: localUrl === undefined ? addresses : [localUrl],
     token: file !== undefined ? createTokenReader(file, clock) : envToken !== "" ? envToken : clusterToken,
   };
+}
+
+/** Resolves to the URL of the server in `dataDir`. Rejects with a `CommandError` if none starts within `serverWaitMs`. */
+async function waitForLocalServer(dataDir: string, clock: Clock, logger: Logger): Promise<string> {
+  const hint = "Pass --server https://kron.example.org:7379, or start one here with `kron server start`";
+
+  for (let waitedMs = 0; waitedMs < serverWaitMs; waitedMs += serverPollMs) {
+    const url = readTrimmed(join(dataDir, httpFileName));
+    if (url !== undefined) return url;
+
+    if (waitedMs === 0) logger.warn({ hint }, `Waiting for a server to start in ${dataDir}`);
+    await sleep(clock, serverPollMs);
+  }
+  throw new CommandError(ExitCode.UNREACHABLE, `No server is running in ${dataDir}`, hint);
 }
 
 /** Returns a function that reads the token from a file, caching it for `tokenCacheMs`. */

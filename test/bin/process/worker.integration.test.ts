@@ -41,7 +41,7 @@ export default {
 export function other() {}
 `;
 
-test("runs a module's tasks and drains active runs on SIGTERM", async () => {
+test("waits for its server, runs a module's tasks, and drains active runs on SIGTERM", async () => {
   const directory = scratchDirectory();
   writeFileSync(join(directory, "tasks.mjs"), module);
   const runs = [run];
@@ -52,9 +52,10 @@ test("runs a module's tasks and drains active runs on SIGTERM", async () => {
   });
   // The worker finds the server's address and token in the data directory.
   mkdirSync(join(directory, ".kron"), { mode: 0o700 });
-  writeFileSync(join(directory, ".kron", "kron.http"), `${server.address}\n`);
   writeFileSync(join(directory, ".kron", "kron.cluster-token"), "secret\n", { mode: 0o600 });
   const worker = new KronProcess(["worker", "start", "tasks.mjs", "--concurrency", "3"], { cwd: directory });
+  await worker.waitForStderr(/Waiting for a server/);
+  writeFileSync(join(directory, ".kron", "kron.http"), `${server.address}\n`);
   await worker.waitForStderr(/Worker started/);
   while (!worker.stdout.includes("mailing ada")) await new Promise((resolve) => setImmediate(resolve));
   worker.child.kill("SIGTERM");
@@ -73,9 +74,6 @@ test("each startup failure has a message and an exit code", () => {
   const directory = scratchDirectory();
   writeFileSync(join(directory, "empty.mjs"), "export const answer = 42;");
   const path = join(directory, "empty.mjs");
-  const noServer = kron(["worker", "start", path, "--data-dir", directory]);
-  assert.is(noServer.exitCode, 4);
-  assert.match(noServer.stderr, "No server is running in");
   const empty = kron(["worker", "start", path, "--server", "127.0.0.1:1"]);
   assert.is(empty.exitCode, 1);
   assert.match(empty.stderr, "it exports no function");
