@@ -29,6 +29,7 @@ import { Dispatcher } from "./execution/dispatcher.ts";
 import { PayloadRejections } from "./execution/payload-rejections.ts";
 import { ResultRecorder } from "./execution/result-recorder.ts";
 import { RunOutput } from "./execution/run-output.ts";
+import { StrandedAttempts } from "./execution/stranded-attempts.ts";
 import { WorkerRegistry } from "./execution/worker-registry.ts";
 import { LogWriter, type LogWriterListener } from "./log-writer.ts";
 import { AlertScheduler, type AlertSchedulerDeps } from "./maintenance/alert-scheduler.ts";
@@ -138,6 +139,7 @@ export class Engine implements LogWriterListener {
   #alerts: AlertScheduler | undefined;
   #logInfo: Omit<EngineLog, "log"> = { runtimeId: "" };
   readonly #stallWarnings: StallWarnings;
+  readonly #stranded: StrandedAttempts;
   #state: EngineState = "new";
   readonly #maxWakeMs: number;
   readonly #removeJumpListener: (() => void) | undefined;
@@ -200,6 +202,7 @@ export class Engine implements LogWriterListener {
       slots: () => this.scheduler.slots,
       onOverdue: (run) => this.#onOverdue(run),
       onTasksChanged: () => this.onTasksChanged(),
+      onAwaiting: (run, id) => this.onAwaiting(run, id),
       onCapacityAvailable: () => this.wakeSoon(),
     });
     this.queues = new QueueRegistry({
@@ -226,6 +229,7 @@ export class Engine implements LogWriterListener {
       (run) => this.#onOverdue(run),
     );
     this.#scheduler = this.#createScheduler();
+    this.#stranded = new StrandedAttempts(this, options.runner);
     this.#stallWarnings = new StallWarnings({
       ...options,
       apps: this.apps,
@@ -318,6 +322,10 @@ export class Engine implements LogWriterListener {
     const [state, ...actions] = engineTable[this.#state][event];
     this.#state = state;
     for (const action of actions) this.#perform(action);
+    if (this.isWindingDown) {
+      this.#stranded.watchAll();
+      this.#interruptStranded(this.clock.nowMs());
+    }
     this.#onIdle = whenIdle ?? this.#onIdle;
     this.#checkIdle();
     this.rearm();
@@ -661,6 +669,7 @@ export class Engine implements LogWriterListener {
   /** Call when the runner gains or loses a task, or when anything about a queue changes. */
   onTasksChanged(): void {
     this.queues.invalidate();
+    this.#stranded.watchAll();
     this.scheduler.onQueuesChanged();
     this.wakeSoon();
   }
@@ -668,7 +677,17 @@ export class Engine implements LogWriterListener {
   /** Call when a handler starts waiting in `finished()` for the timer or run `id`. Pass undefined when it stops waiting. */
   onAwaiting(run: Run, id: string | undefined): void {
     this.scheduler.slots.setAwaiting(run, id);
-    if (id !== undefined) this.wakeSoon();
+    if (id === undefined) return;
+
+    this.#stranded.watch(this.scheduler.slots.of(run));
+    if (this.isInService || this.isWindingDown) this.#wakeIn(0);
+  }
+
+  #interruptStranded(nowMs: number): void {
+    for (const run of this.#stranded.take(nowMs)) {
+      if (this.apps.has(run)) this.apps.abort(run, "shutdown");
+      else this.dispatcher.abort(run, "shutdown");
+    }
   }
 
   /** Schedules an immediate wake-up, such as when a queue drops back below its limit. */
@@ -715,6 +734,7 @@ export class Engine implements LogWriterListener {
     if (this.isInService) this.queues.pump(nowMs);
     if (this.#canTrustDeadlines) this.finishedTimers.expire(nowMs);
     this.scheduler.pump(nowMs);
+    this.#interruptStranded(nowMs);
     this.rearm();
   }
 

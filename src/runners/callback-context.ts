@@ -10,6 +10,7 @@ import { isPlainObject, optionError } from "../core/options/option-parser.ts";
 import { copyValue, decodeValue } from "../core/values/encoded-value.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, Clock, ToDate } from "../ports.ts";
 import { describe, truncateText } from "../primitives/describe.ts";
+import { isKronError } from "../primitives/errors.ts";
 import { runInRootContext } from "../system/async-context.ts";
 
 /** The argument passed to a handler. You can destructure it (`({ signal, progress }) => …`) or spread it (`{ ...context, database }`). */
@@ -98,8 +99,8 @@ export class CallbackContext implements RunContext, AttemptHandle {
   #log: RunLog | undefined;
   #progress: RunContext["progress"] | undefined;
   #payload: unknown = unread;
-  #awaitCount = 0;
   #delegatedResult: AttemptResult | undefined;
+  #waits: Set<Wait> | undefined;
 
   constructor(spec: ContextSpec, clock: Clock, output: OutputSink) {
     this.timerId = splitScopedId(spec.timerId).name;
@@ -224,14 +225,27 @@ export class CallbackContext implements RunContext, AttemptHandle {
     return this.#progress;
   }
 
-  /** Reports the attempt as waiting for `id` until `result` settles. It's static to keep it off the context that handlers see. */
-  static async whileAwaiting<Result>(context: CallbackContext, id: string, result: Promise<Result>): Promise<Result> {
-    if (context.#awaitCount++ === 0) context.#output.awaiting?.(context.#spec, id);
-    try {
-      return await result;
-    } finally {
-      if (--context.#awaitCount === 0) context.#output.awaiting?.(context.#spec, undefined);
-    }
+  /**
+   * Reports the attempt as waiting until `result` settles, naming its oldest wait. Rejects if a shutdown interrupts the attempt first. It's
+   * static to keep it off the context that handlers see.
+   */
+  static whileAwaiting<Result>(context: CallbackContext, id: string, result: Promise<Result>): Promise<Result> {
+    context.#waits ??= new Set();
+    const waits = context.#waits;
+    const oldest = (): Wait | undefined => waits.values().next().value;
+    const report = (): void => context.#output.awaiting?.(context.#spec, oldest()?.id);
+
+    return new Promise((resolve, reject) => {
+      const wait = { id, reject };
+      if (waits.add(wait).size === 1) report();
+
+      const stopWaiting = (): void => {
+        const wasOldest = oldest() === wait;
+        waits.delete(wait);
+        if (wasOldest) report();
+      };
+      result.finally(stopWaiting).then(resolve, reject);
+    });
   }
 
   /** Passes the attempt to another runner. Until that finishes, the context has the runner's `terminate` and `executingMs`. */
@@ -301,6 +315,12 @@ export class CallbackContext implements RunContext, AttemptHandle {
   /** Aborts the signal. If it hasn't been created yet, it will start out aborted. */
   abort(reason: Error): void {
     this.#abortReason = reason;
+    if (this.#waits?.size && isKronError(reason, "KRON_STOPPED")) {
+      // The handler can now tell that it was interrupted, as if it had read the signal.
+      this.#controller ??= new AbortController();
+      for (const { reject } of this.#waits) reject(reason);
+    }
+
     const controller = this.#controller;
     if (controller !== undefined) runInRootContext(() => controller.abort(reason));
   }
@@ -310,6 +330,12 @@ export class CallbackContext implements RunContext, AttemptHandle {
     const [message, fields] = isPlainObject(first) && typeof second === "string" ? [second, first] : [first, second];
     this.#output.line(this.#spec, level, message, fields, this.#clock.nowMs());
   }
+}
+
+/** A handler's pending call to `finished()`. */
+interface Wait {
+  readonly id: string;
+  readonly reject: (reason: Error) => void;
 }
 
 /**

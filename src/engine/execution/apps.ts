@@ -84,6 +84,8 @@ export interface AppsDeps extends ProcessProbe {
   readonly onOverdue: (run: Run) => void;
   /** Called when the apps' tasks or limits change. */
   readonly onTasksChanged: () => void;
+  /** See `Engine.onAwaiting`. */
+  readonly onAwaiting: (run: Run, id: string | undefined) => void;
   /** Called when an app may have capacity again for a reason that no record reports. */
   readonly onCapacityAvailable: () => void;
 }
@@ -564,8 +566,7 @@ export class Apps {
       }
       case FromApp.AWAITING: {
         const lease = this.#findLease(app, message);
-        if (lease !== undefined) this.#deps.slots().setAwaiting(lease.spec.run, parseOptionalStringField(message[3]));
-        this.#deps.onCapacityAvailable();
+        if (lease !== undefined) this.#deps.onAwaiting(lease.spec.run, parseOptionalStringField(message[3]));
         break;
       }
       case FromApp.ABANDONED: {

@@ -1,0 +1,109 @@
+/**
+ * Finds the attempts that a drain would wait for in vain. An attempt is stranded if its process has stopped taking that work, and its handler
+ * is waiting in `finished()` for something that can't start. Interrupting it right away costs it nothing, unless it's at-most-once, so
+ * those keep the whole drain timeout.
+ */
+
+import { maxInterruptionsOf } from "../../core/model/retry.ts";
+import { parseRunId, type Run } from "../../core/model/run.ts";
+import { defaultDrainMs } from "../../core/options/option-parser.ts";
+import type { State } from "../../core/state/state.ts";
+import { runStatusOf, statusOf } from "../../core/views/timer-status.ts";
+import type { Runner } from "../../ports.ts";
+import type { QueueRegistry } from "../queue-registry.ts";
+import type { Scheduler } from "../scheduling/scheduler.ts";
+import type { Slot } from "../scheduling/slots.ts";
+import type { Apps } from "./apps.ts";
+
+interface EngineView {
+  readonly data: State;
+  readonly scheduler: Scheduler;
+  readonly apps: Apps;
+  readonly queues: QueueRegistry;
+  readonly isInService: boolean;
+  readonly isWindingDown: boolean;
+  canRun(timerIndex: number): boolean;
+}
+
+/** Watches the waiting handlers in processes that are draining. */
+export class StrandedAttempts {
+  readonly #engine: EngineView;
+  readonly #runner: Runner;
+  /** Empty except during a drain, so `take` is normally free. */
+  readonly #watched = new Set<Slot>();
+
+  constructor(engine: EngineView, runner: Runner) {
+    this.#engine = engine;
+    this.#runner = runner;
+  }
+
+  /** Call when a process may have stopped taking some of its work. */
+  watchAll(): void {
+    this.#watched.clear();
+    for (const slot of this.#engine.scheduler.slots.awaiting) this.watch(slot);
+  }
+
+  /** Call when the slot's handler starts waiting. */
+  watch(slot: Slot | undefined): void {
+    if (slot?.run === undefined || !this.#isDraining(slot.run)) return;
+
+    const { retry } = this.#engine.data.definitionOf(slot.run.timerIndex);
+    if (maxInterruptionsOf(retry) > 0) this.#watched.add(slot);
+  }
+
+  /** Returns the runs whose attempts have become stranded. */
+  take(nowMs: number): Run[] {
+    const stranded: Run[] = [];
+    for (const slot of this.#watched) {
+      const { run, awaitedId } = slot;
+      const isWaiting = run !== undefined && awaitedId !== undefined && this.#engine.scheduler.slots.of(run) === slot;
+      if (isWaiting && this.#canProgress(awaitedId, nowMs)) continue;
+
+      this.#watched.delete(slot);
+      if (isWaiting) stranded.push(run);
+    }
+    return stranded;
+  }
+
+  #isDraining(run: Run): boolean {
+    const { apps, scheduler, isWindingDown } = this.#engine;
+    const task = scheduler.tasks.taskOf(run.timerIndex);
+    if (!apps.has(run)) {
+      const hasHandler = task === undefined ? this.#runner.canRun(run.timerIndex) : this.#runner.tasks?.includes(task);
+      return isWindingDown || !hasHandler;
+    }
+
+    const app = apps.executorOf(run);
+    if (app === undefined) return false;
+    if (app.state === "draining" || (app.isOwn && isWindingDown)) return true;
+
+    const hasHandler = task === undefined ? apps.groupOf(run.timerIndex)?.apps.includes(app) : app.tasks.has(task);
+    return app.state === "ready" && !hasHandler;
+  }
+
+  #canProgress(id: string, nowMs: number): boolean {
+    const { data } = this.#engine;
+    const run = data.runs.get(parseRunId(id) ?? 0);
+    const timerIndex = run?.timerIndex ?? data.timers.indexOf(id);
+    if (timerIndex === undefined) return true;
+
+    const [state, atMs] = run === undefined ? statusOf(data, timerIndex, nowMs) : runStatusOf(run, nowMs);
+    const isPending = ["waiting", "retrying", "scheduled", "paused"].includes(state);
+    // `finished()` doesn't wait for a recurring timer's next occurrence.
+    const isIdleTimer = state !== "waiting" && !data.isJob(timerIndex) && data.timers.liveRuns.get(timerIndex) === 0;
+    if (!isPending || isIdleTimer) return true;
+
+    return state !== "paused" && atMs < nowMs + defaultDrainMs && this.#canStart(timerIndex);
+  }
+
+  #canStart(timerIndex: number): boolean {
+    const { data, scheduler, queues, isInService } = this.#engine;
+    if (!isInService) return false;
+
+    const task = scheduler.tasks.taskOf(timerIndex);
+    if (task === undefined) return this.#engine.canRun(timerIndex);
+
+    const tenant = data.timers.tenantOf(timerIndex);
+    return scheduler.tasks.hasProcessFor(task, tenant) && !scheduler.tasks.isPaused(queues.of(task, tenant), tenant);
+  }
+}
