@@ -126,7 +126,7 @@ export type { Clock, Logger } from "./ports.ts";
 export { isKronError, KronError, type KronErrorCode } from "./primitives/errors.ts";
 export type { Middleware } from "./runners/middleware.ts";
 export type { Received } from "./runners/received.ts";
-export type { ShutdownOptions, StartOptions } from "./runtime/call-arguments.ts";
+export type { DrainOptions, ShutdownOptions, StartOptions } from "./runtime/call-arguments.ts";
 export type { Transaction, WithinTransaction } from "./runtime/modes/outbox.ts";
 export type { Task } from "./runtime/tasks.ts";
 

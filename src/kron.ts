@@ -92,6 +92,8 @@ import type { Callback } from "./runners/callback-context.ts";
 import type { Received } from "./runners/received.ts";
 import {
   checkCallback,
+  type DrainOptions,
+  parseDrainOptions,
   parseId,
   parseShutdownOptions,
   parseTrigger,
@@ -369,12 +371,13 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   ): Task<Payload, Received<Awaited<Result>>>;
   task(name: unknown, ...args: readonly unknown[]): Task {
     const { task, schema, queue } = this.#tasks.add(name, args, this.#lifecycle.runtime);
-    const handle = withCallerStacks<Task>({
+    const handle: Task = withCallerStacks<Task>({
       name: task,
       jobs: createJobsHandle(this.#jobCallerFor(null), task),
       schema,
       queue: this.#queueFor(undefined, queue),
       ...bindToTask(this, task),
+      stop: async (options = {}) => this.#lifecycle.stopHandlers(handle, parseDrainOptions(options)),
       finished: (id, options) => this.finished(id, options),
       within: (transaction) => withCallerStacks(bindToTask(this.within(transaction), task)),
     });
@@ -1010,6 +1013,20 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       ? checkQueueConcurrency(this.#tasks.queues.declarations, concurrency)
       : undefined;
     if (warning !== undefined) logger.warn(...warning);
+  }
+
+  /**
+   * Like `task.stop()`, for every task and timer callback in this process. Call it before you close anything that your handlers use. All
+   * methods keep working until `shutdown()`, and other processes keep running jobs.
+   *
+   * @throws `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs.
+   * @example
+   * ```ts
+   * await kron.drain({ drain: "30s" });
+   * ```
+   */
+  async drain(options: DrainOptions = {}): Promise<void> {
+    await this.#lifecycle.stopHandlers(undefined, parseDrainOptions(options));
   }
 
   /**

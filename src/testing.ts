@@ -51,7 +51,7 @@ export interface TestKron extends Kron {
    * With `delayed: true`, it also advances the clock through delays, retries, snoozes, and rate limits. Timers that come due on the way
    * run too. Rejects with `KRON_CONFLICT` if jobs are still delayed after 1,000 steps, as when a job always enqueues another.
    */
-  drain(options?: { readonly delayed?: boolean | undefined }): Promise<void>;
+  runJobs(options?: { readonly delayed?: boolean | undefined }): Promise<void>;
 }
 
 /**
@@ -63,7 +63,7 @@ export interface TestKron extends Kron {
  * ```ts
  * const kron = await createTestKron();
  * await kron.task("remind", () => console.log("Sent")).enqueue(undefined, { after: "3d" });
- * await kron.drain({ delayed: true });
+ * await kron.runJobs({ delayed: true });
  * await kron.shutdown();
  * ```
  */
@@ -92,9 +92,9 @@ export async function createTestKron(options: TestKronOptions = {}): Promise<Tes
   }
 
   const shutdown = kron.shutdown.bind(kron);
-  return Object.assign<Kron, Pick<TestKron, "clock" | "drain" | "shutdown">>(kron, {
+  return Object.assign<Kron, Pick<TestKron, "clock" | "runJobs" | "shutdown">>(kron, {
     clock,
-    drain: (drainOptions = {}) => drain(kron, clock, drainOptions),
+    runJobs: (runOptions = {}) => runJobs(kron, clock, runOptions),
     shutdown: (shutdownOptions = { drain: 0 }) => shutdown(shutdownOptions).finally(deleteData),
   });
 }
@@ -124,7 +124,7 @@ export async function runTask<Payload, Result>(
 /** The properties of a handler's context that `runTask` can replace. */
 export type ContextOverrides = Partial<Omit<RunContext, "payload">>;
 
-const maxDrainSteps = 1_000;
+const maxDelaySteps = 1_000;
 
 /** Returns the clock to use. Rejects the options that could point a test at real data, and leaves the rest for `Kron` to validate. */
 function parseTestClock(options: TestKronOptions): VirtualClock {
@@ -142,19 +142,19 @@ function parseTestClock(options: TestKronOptions): VirtualClock {
   return clock;
 }
 
-async function drain(kron: Kron, clock: VirtualClock, options: unknown): Promise<void> {
-  const { delayed = false } = validateOptions(options, "the drain options", "", new Set(["delayed"]));
+async function runJobs(kron: Kron, clock: VirtualClock, options: unknown): Promise<void> {
+  const { delayed = false } = validateOptions(options, "the runJobs options", "", new Set(["delayed"]));
   const includesDelayed = parseBoolean(delayed, "delayed");
 
   await clock.advance(0);
   if (!includesDelayed) return;
 
-  for (let step = 0; step < maxDrainSteps; step++) {
+  for (let step = 0; step < maxDelaySteps; step++) {
     const delayMs = await longestDelayMs(kron, clock.nowMs());
     if (delayMs === 0) return;
     await clock.advance(delayMs);
   }
-  throw new KronError("KRON_CONFLICT", `Jobs are still delayed after advancing the clock ${maxDrainSteps} times`, {
+  throw new KronError("KRON_CONFLICT", `Jobs are still delayed after advancing the clock ${maxDelaySteps} times`, {
     hint: "A job may keep snoozing or enqueuing itself. Use clock.advance() instead",
   });
 }

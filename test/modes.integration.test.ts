@@ -167,6 +167,85 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     const doctor = await kronAsync(["doctor", ...cliFlags]);
     assert.equal(doctor.exitCode, 0, doctor.stdout + doctor.stderr);
   },
+
+  async "a stopped task finishes its running job, takes no more, and can be defined again"({ kron }) {
+    let finish: ((result: string) => void) | undefined;
+    const old = kron.task(
+      "relay",
+      { concurrency: 1 },
+      () =>
+        new Promise((resolve) => {
+          finish = resolve;
+        }),
+    );
+    const first = await old.enqueue(null);
+    const second = await old.enqueue(null);
+    await until(() => finish !== undefined, "the first job is running");
+
+    const stopped = old.stop();
+    assert.equal(await codeOf(async () => kron.task("relay", () => "early")), "KRON_OPTION_INVALID");
+    const third = await old.enqueue(null);
+    finish?.("old");
+    await stopped;
+    assert.equal((await kron.jobs.get(first.id))?.result, "old");
+
+    let startedCount = 0;
+    kron.task("relay", async () => {
+      startedCount += 1;
+      await until(() => startedCount === 2, "the old limit is gone");
+      return "new";
+    });
+    await old.stop();
+    assert.deepEqual([await second.result(), await third.result()], ["new", "new"]);
+  },
+
+  async "no handler starts once a busy task has stopped"({ kron }) {
+    const seen: unknown[] = [];
+    const task = kron.task("flood", ({ payload }) => void seen.push(payload));
+    const jobs = await task.enqueueMany(Array.from({ length: 300 }, (_, payload) => ({ payload })));
+    await task.stop();
+    const countAtStop = seen.length;
+
+    kron.task("flood", () => "new");
+    let newCount = 0;
+    for (const job of jobs) if ((await job.result()) !== undefined) newCount += 1;
+    assert.deepEqual([seen.length, newCount], [countAtStop, jobs.length - countAtStop]);
+  },
+
+  async "a handler that returns early in a drain runs again for free, unless it's at-most-once"({ kron }) {
+    const job = await kron.enqueue("mailing", null, { retry: { maxAttempts: 1, maxInterruptions: 1 } });
+    const once = await kron.enqueue("mailing", null, { retry: false });
+
+    for (const expectedCount of [2, 1, 1]) {
+      let startedCount = 0;
+      const task = kron.task("mailing", (context) => {
+        startedCount += 1;
+        return untilAborted(context).catch(() => "partial");
+      });
+      await until(() => startedCount === expectedCount, "the jobs are running");
+      await task.stop({ drain: 0 });
+    }
+
+    kron.task("mailing", () => "whole");
+    assert.equal(await job.result(), "whole");
+    assert.equal((await once.finished()).outcome, "DEAD");
+  },
+
+  async "drain() stops every handler without waiting for a stuck parent, and calls keep working"({ kron }) {
+    await kron.schedule("binding", { cron: "0 0 1 1 *" }, () => "old");
+    kron.task("book", async () => (await kron.enqueue("page", null, { id: "page-1" })).result());
+    const book = await kron.enqueue("book", null, { maxAttempts: 1 });
+    await until(() => kron.jobs.get("page-1"), "the parent has enqueued its child");
+
+    await kron.drain({ drain: "1h" });
+    assert.equal((await kron.jobs.get(book.id))?.state, "waiting");
+    const binding = await kron.trigger("binding");
+
+    kron.task("book", () => "new");
+    assert.equal(await book.result(), "new");
+    await kron.schedule("binding", { cron: "0 0 1 1 *" }, () => "new");
+    assert.equal((await binding.finished()).result, "new");
+  },
 };
 
 for (const mode of modes) {

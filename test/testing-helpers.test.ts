@@ -21,10 +21,10 @@ test("drain follows chains of due jobs, and only skips ahead when asked", async 
   await kron.tenant("acme").enqueue("step", undefined, { id: "late", after: "2d" });
   await kron.enqueue("unhandled");
 
-  await kron.drain();
+  await kron.runJobs();
   assert.deepEqual([ran, kron.clock.monotonicMs()], [["first", "second"], 0]);
 
-  await kron.drain({ delayed: true });
+  await kron.runJobs({ delayed: true });
   assert.deepEqual(ran, ["first", "second", "flaky", "late"]);
   await kron.shutdown();
 });
@@ -79,7 +79,7 @@ test("drain skips ahead through a rate limit", async () => {
   const task = defineTask("limited");
   await kron.task(task, { rate: "2/1m" }, () => undefined).enqueueMany([{}, {}, {}, {}, {}]);
 
-  await kron.drain({ delayed: true });
+  await kron.runJobs({ delayed: true });
   assert.equal(await kron.jobs.count({ task, state: "completed" }), 5);
   await kron.shutdown();
 });

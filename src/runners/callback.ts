@@ -22,6 +22,8 @@ export class CallbackRunner implements Runner {
   /** The reference of the timer that each callback was registered for, by timer index. */
   readonly #references = floatColumn();
   readonly #tasks = new Map<string, Callback>();
+  /** The indexes of the timers whose callbacks take no more runs. */
+  readonly #removed = new Set<number>();
   #taskNames: readonly string[] = [];
   readonly #watched = new WeakMap<AttemptHandle, () => boolean>();
   readonly #referenceOf: (timerIndex: number) => number;
@@ -38,6 +40,7 @@ export class CallbackRunner implements Runner {
     // Fill the gaps, because V8 stores a sparse array as a hash table.
     while (this.#callbacks.length < timerIndex) this.#callbacks.push(undefined);
     this.#callbacks[timerIndex] = callback;
+    this.#removed.delete(timerIndex);
     this.#references.set(timerIndex, this.#referenceOf(timerIndex));
   }
 
@@ -55,7 +58,13 @@ export class CallbackRunner implements Runner {
   /** Registers the handler for every timer and job that uses this task. */
   registerTask(name: string, callback: Callback): void {
     this.#tasks.set(name, callback);
-    this.#taskNames = [...this.#tasks.keys()];
+    this.#taskNames = [...new Set(this.#taskNames).add(name)];
+  }
+
+  /** Stops offering a task or, without one, all tasks and callbacks. Starts that have already been decided still go ahead. */
+  remove(task?: string): void {
+    this.#taskNames = task === undefined ? [] : this.#taskNames.filter((name) => name !== task);
+    if (task === undefined) for (const [timerIndex] of this.all()) this.#removed.add(timerIndex);
   }
 
   get tasks(): readonly string[] {
@@ -63,6 +72,10 @@ export class CallbackRunner implements Runner {
   }
 
   canRun(timerIndex: number): boolean {
+    return this.#hasCallback(timerIndex) && !this.#removed.has(timerIndex);
+  }
+
+  #hasCallback(timerIndex: number): boolean {
     return (
       this.#callbacks[timerIndex] !== undefined && this.#references.get(timerIndex) === this.#referenceOf(timerIndex)
     );
@@ -89,7 +102,7 @@ export class CallbackRunner implements Runner {
 
   #callbackOf({ timerIndex, target }: AttemptSpec): Callback | undefined {
     if (target.kind === "task") return this.#tasks.get(target.task);
-    return this.canRun(timerIndex) ? this.#callbacks[timerIndex] : undefined;
+    return this.#hasCallback(timerIndex) ? this.#callbacks[timerIndex] : undefined;
   }
 }
 

@@ -34,10 +34,14 @@ export interface StartOptions {
   readonly signals?: boolean | undefined;
 }
 
-/** Options for `shutdown`. */
-export interface ShutdownOptions {
+/** Options for `kron.drain` and `task.stop`. */
+export interface DrainOptions {
   /** How long running attempts get to finish before their signals are aborted. Defaults to 10 seconds. */
   readonly drain?: DurationInput | undefined;
+}
+
+/** Options for `shutdown`. */
+export interface ShutdownOptions extends DrainOptions {
   /** An alias of `drain` for compatibility with Kron for Python. A bare number here means seconds. */
   readonly timeout?: DurationInput | undefined;
 }
@@ -85,6 +89,11 @@ export function parseStartOptions(
     return { dataDir: supervision.dataDir, shouldAttach: true, signals };
   }
   return { dataDir: dataDirectory(requestedDir), shouldAttach, signals };
+}
+
+/** Returns the timeout in `DrainOptions`, in milliseconds. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
+export function parseDrainOptions(options: unknown): number {
+  return parseDrain(validateOptions(options, "the drain options", "", new Set(["drain"])).drain, "drain");
 }
 
 /** Returns `shutdown`'s drain timeout in milliseconds. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */

@@ -45,8 +45,9 @@ import { LocalRuntime, type LocalRuntimeDeps } from "./local/local-runtime.ts";
 import type { Outbox } from "./modes/outbox.ts";
 import type { NodeThread } from "./node/node-thread.ts";
 import type { Runtime, TimerCalls } from "./runtime.ts";
+import { stopHandlers } from "./stop-handlers.ts";
 import { checkNotReserved } from "./storage/service-files.ts";
-import type { Tasks } from "./tasks.ts";
+import type { Task, Tasks } from "./tasks.ts";
 
 /** How many times a start is retried because the outcome of a queued change is unknown. */
 const maxStartRetries = 5;
@@ -273,6 +274,17 @@ export class Lifecycle {
     }
     if (action === "open") this.#started = this.#start(options);
     await this.#started;
+  }
+
+  /** Drains a task's handler or, without one, all handlers. During a shutdown, waits for that instead. */
+  async stopHandlers(task: Task | undefined, drainMs: number): Promise<void> {
+    if (this.#starting !== undefined) await this.#starting.catch(() => undefined);
+
+    await this.#deps.tasks.stop(task, async () => {
+      if (this.#closing !== undefined) await this.#closing.catch(() => undefined);
+      else if (this.#runtime !== undefined)
+        await stopHandlers(this.#runtime, { task: task?.name, drainMs, clock: this.#settings.clock });
+    });
   }
 
   /** Implements `kron.shutdown()`. */

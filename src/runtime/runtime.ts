@@ -9,6 +9,7 @@ import type { RawOptions } from "../core/options/option-parser.ts";
 import type { QueueDeclaration } from "../core/policy/queue.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 import type { Registration } from "../engine/commands/registration.ts";
+import type { Attempt } from "../engine/execution/attempt.ts";
 import type { Callback } from "../runners/callback-context.ts";
 
 /** The stats that `kron.runtime()` returns. */
@@ -35,6 +36,8 @@ export interface Runtime {
   readonly hasEngine: boolean;
   /** Whether a change can take effect without this process hearing of it, and so needs a request ID. */
   readonly canLoseResponses: boolean;
+  /** The attempts that are executing in this process. */
+  readonly executing: readonly Attempt[];
   /** Schedules a timer, and registers its callback if it has one. */
   schedule(
     registration: Registration,
@@ -53,6 +56,13 @@ export interface Runtime {
   queue(declaration: QueueDeclaration): void;
   /** Registers a task's handler in this process. */
   task(name: string, task: TaskHandler): void;
+  /**
+   * Stops taking runs for a task or, without one, for all tasks and callbacks. Resolves once the runs that were already on their way here
+   * have started. Never rejects.
+   */
+  removeHandlers(task?: string): Promise<void>;
+  /** Resolves once the results of the attempts that have finished so far are in the log. Never rejects. */
+  whenRecorded(): Promise<void>;
   /**
    * Creates the jobs atomically. `areIdsNew` means that Kron has just generated their IDs and hasn't sent them anywhere, which saves a
    * tombstone lookup.

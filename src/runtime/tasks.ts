@@ -40,6 +40,7 @@ import { extractRetryWhen } from "../runners/retry-when.ts";
 import { type StandaloneTask, standaloneTasks } from "../runners/run-task.ts";
 import { systemClock } from "../system/system.ts";
 import { isThenable } from "../system/waiting.ts";
+import type { DrainOptions } from "./call-arguments.ts";
 import type { Transaction, WithinTransaction } from "./modes/outbox.ts";
 import type { Runtime, TaskHandler } from "./runtime.ts";
 
@@ -58,6 +59,14 @@ export interface Task<Payload = unknown, Result = unknown> extends TaskDefinitio
   schedule(id: string, options: TaskTimerOptions<Payload>): Promise<ScheduleResult>;
   /** Like `kron.finished`, with a typed result. */
   finished(id: string, options?: FinishedOptions): Promise<RunResult<Result>>;
+  /**
+   * Stops running the task in this process, and resolves once its running jobs have finished. You can then define it again. Enqueuing keeps
+   * working, and other processes aren't affected. Jobs that outlast `drain` are interrupted, as in `kron.shutdown()`. Don't await this from
+   * the task's own handler.
+   *
+   * @throws `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs. The task is stopped regardless.
+   */
+  stop(options?: DrainOptions): Promise<void>;
   /** Like `kron.within`: `await remind.within(tx).enqueue({ to: "ada" })`. */
   within(transaction: Transaction): Pick<Task<Payload, Result>, "enqueue" | "enqueueMany" | "schedule">;
 }
@@ -112,6 +121,8 @@ const reloadIntervalMs = 1_000;
 export class Tasks {
   readonly queues = new QueueDefinitions();
   readonly #tasks = new Map<string, TaskHandler & TaskSettings>();
+  /** A stopped task keeps its schema and its queue until it's defined again. */
+  readonly #stopped = new Map<string, TaskSettings>();
   readonly #standalone = new Map<string, StandaloneTask>();
   readonly #unloaded = new Map<string, UnloadedTask>();
   readonly #modules: TaskModules;
@@ -218,8 +229,12 @@ export class Tasks {
     // Validate them as timer options now, so that errors point at this call.
     const { definition } = parseScheduleOptions("task", { ...defaults, task, after: 0 }, () => undefined);
     const entry = { ...settings, defaults, callback: withSchema(settings.schema, task, withRetry) };
+
+    const previous = this.#stopped.get(task);
+    const vacated = previous && this.queues.removeTask(task, previous.placement);
     const declaration = this.queues.addTask(task, settings.placement, module && this.#settings.threads);
     if (module !== undefined) this.#unloaded.set(task, { module });
+    this.#stopped.delete(task);
     this.#tasks.set(task, entry);
     this.#standalone.set(task, {
       task,
@@ -227,9 +242,33 @@ export class Tasks {
       handler: withSchema(settings.schema, task, handler),
       maxAttempts: definition.retry.maxAttempts,
     });
+
     if (declaration !== undefined) runtime?.queue(declaration);
+    if (vacated !== undefined && vacated[0] !== declaration?.[0]) runtime?.queue(vacated);
     if (runtime !== undefined) this.#register(task, entry, runtime);
     return { task, schema: settings.schema, queue: settings.placement.queue ?? task };
+  }
+
+  /** Removes a task or, without one, all tasks, once `drain` settles. Ignores the handle of a task that has since been defined again. */
+  async stop(handle: Task | undefined, drain: () => Promise<void>): Promise<void> {
+    if (
+      handle !== undefined &&
+      !(this.#tasks.has(handle.name) && standaloneTasks.get(handle) === this.#standalone.get(handle.name))
+    )
+      return;
+
+    const stopping = [...this.#tasks].filter(([name]) => handle === undefined || name === handle.name);
+    for (const [name] of stopping) this.#unloaded.delete(name);
+
+    try {
+      await drain();
+    } finally {
+      for (const [name, entry] of stopping) {
+        if (this.#tasks.get(name) !== entry) continue;
+        this.#tasks.delete(name);
+        this.#stopped.set(name, entry);
+      }
+    }
   }
 
   /** Lets `runTask` find the handler behind a task's handle. */
@@ -250,7 +289,7 @@ export class Tasks {
 
   /** Whether any task has a payload schema. */
   get hasSchemas(): boolean {
-    return [...this.#tasks.values()].some(({ schema }) => schema !== undefined);
+    return [...this.#tasks.values(), ...this.#stopped.values()].some(({ schema }) => schema !== undefined);
   }
 
   /**
@@ -266,7 +305,7 @@ export class Tasks {
 
     // As with any other task, a job that's enqueued after the definition finds the task registered.
     const loading = this.#unloaded.get(target.task)?.firstLoad;
-    const schema = this.#tasks.get(target.task)?.schema ?? definedSchema;
+    const schema = (this.#tasks.get(target.task) ?? this.#stopped.get(target.task))?.schema ?? definedSchema;
     if (schema === undefined) return loading;
 
     const parsed = parsePayload(schema, decodeValue(payload), target.task);

@@ -8,6 +8,7 @@
  * | `app.schedule` | `{ timer, requestId }`       | schedules a timer, and registers its callback if it has one      |
  * | `app.register` | `{ ids }`                    | registers this app's callbacks for existing timers               |
  * | `app.tasks`    | `{ tasks, queues, options }` | registers the tasks that this app handles                        |
+ * | `app.remove`   | `{ tasks }`                  | unregisters these tasks, or all handlers if there are none       |
  * | `app.notify`   | `{ source, rules }`          | replaces that source's notification rules                        |
  * | `app.enqueue`  | `{ jobs, requestId }`        | enqueues jobs atomically                                         |
  * | `app.ready`    | `{ concurrency, isCeiling }` | starts sending it runs                                           |
@@ -114,6 +115,10 @@ export class AppService {
         const tasks = parseNames(params, "tasks");
         for (const [task, options] of parseTaskOptionsList(tasks, params)) engine.taskDefaults.set(task, options);
         engine.apps.addTasks(connection.app, tasks, parseQueueDeclarations(params));
+        return null;
+      }),
+      unary("app.remove", async (params, { app }) => {
+        await this.#options.engine.apps.removeHandlers(app, parseNames(params, "tasks"));
         return null;
       }),
       unary("app.notify", (params) => {

@@ -1,6 +1,6 @@
 /** The reasons to stop an attempt. They mean the same in every executor: this process, an attached app, or a worker. */
 
-import { isKronError, KronError, type KronErrorCode } from "../../primitives/errors.ts";
+import { KronError, type KronErrorCode } from "../../primitives/errors.ts";
 import type { AttemptOutcome } from "./outcome.ts";
 import type { CancelReason } from "./record.ts";
 
@@ -35,8 +35,8 @@ export function isCancellation(reason: AbortReason | undefined): reason is Cance
 }
 
 /** Whether a `signal.reason` means that the attempt is to be repeated through no fault of its own. */
-export function isInterruption(reason: unknown): boolean {
-  return isKronError(reason, abortRules.shutdown.code) || isKronError(reason, abortRules.lost.code);
+export function isInterruption(reason: (Error & { readonly code?: unknown }) | undefined): boolean {
+  return reason?.code === abortRules.shutdown.code || reason?.code === abortRules.lost.code;
 }
 
 /** Creates an attempt's `signal.reason`. `waitedMs` is how long it was queued before it started executing. */

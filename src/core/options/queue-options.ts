@@ -115,6 +115,8 @@ export interface TaskPlacement {
 export class QueueDefinitions {
   /** Includes the queues that tasks have to themselves. `settings` is undefined until the queue is given options. */
   readonly #byName = new Map<string, { settings: QueueSettings | undefined; readonly tasks: string[] }>();
+  /** The settings that don't come from a task, and so outlive the queue's tasks. */
+  readonly #ownSettings = new Map<string, QueueSettings>();
 
   /** Registers a queue's name without any options, so that tasks can refer to it. */
   ensureRegistered(name: string): void {
@@ -132,6 +134,7 @@ export class QueueDefinitions {
       throw optionError("queue", `Too many queues (limit: ${maxQueues})`, "To limit each customer, use groups instead");
     }
     this.#byName.set(name, { settings, tasks: [] });
+    this.#ownSettings.set(name, settings);
     return [name, [], ...settings.limits];
   }
 
@@ -166,6 +169,7 @@ export class QueueDefinitions {
         throw optionError("queue", message, "Set the limits on the queue");
       }
       this.define(name, { limits, defaults: {} });
+      this.#ownSettings.delete(name);
     }
     this.ensureRegistered(name);
     this.#byName.get(name)?.tasks.push(task);
@@ -179,6 +183,16 @@ export class QueueDefinitions {
 
     const [concurrency, ...others] = queue.settings?.limits ?? noLimits;
     queue.settings = { defaults: {}, ...queue.settings, limits: [concurrency || defaultConcurrency, ...others] };
+  }
+
+  /** Undoes `addTask`, and returns what's left of the queue's declaration, if it had one. */
+  removeTask(task: string, { queue = task }: TaskPlacement): QueueDeclaration | undefined {
+    const wasDeclared = this.declarationOf(queue) !== undefined;
+    const { settings, tasks = [] } = this.#byName.get(queue) ?? {};
+    const others = tasks.filter((other) => other !== task);
+
+    this.#byName.set(queue, { settings: others.length === 0 ? this.#ownSettings.get(queue) : settings, tasks: others });
+    return wasDeclared ? (this.declarationOf(queue) ?? [queue, others, ...noLimits]) : undefined;
   }
 
   /** Returns undefined if the queue is unknown, or is just a task's own queue with no options. */

@@ -417,6 +417,25 @@ export class Apps {
     this.#deps.onTasksChanged();
   }
 
+  /** Unregisters these tasks, or all handlers if there are none. Resolves once the app has received every run that it was already assigned. */
+  async removeHandlers(app: App, tasks: readonly string[]): Promise<void> {
+    const groups = tasks.length > 0 ? [] : [...this.#groups.values()].filter(({ apps }) => apps.includes(app));
+    for (const task of tasks) app.tasks.delete(task);
+    if (tasks.length === 0) {
+      app.tasks.clear();
+      this.#groups.drop(app);
+    }
+
+    this.#rebuildRoutes();
+    this.#deps.onTasksChanged();
+    if (groups.length > 0)
+      this.#deps.onCallbacksChanged(this.#groups.timerIndexesOf(new Set(groups.map(({ number }) => number))));
+
+    await this.#deps.logWriter.caughtUp();
+    const { session } = app;
+    if (session !== undefined) await new Promise<void>((resolve) => ping(session, resolve));
+  }
+
   /** Starts sending runs to the app. Resolves once its registration has committed, or has been rejected and will be retried. */
   async markReady(app: App, concurrency: number, isCeiling = false): Promise<void> {
     if (app.state !== "starting") return;

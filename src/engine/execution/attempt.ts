@@ -28,6 +28,8 @@ import { StallAllowance } from "../../primitives/event-loop-stall.ts";
 import type { ResultReport } from "./result-recorder.ts";
 import { startAttemptSpan } from "./tracing.ts";
 
+/** How long an attempt has to stop after a shutdown aborts it, before it's terminated or abandoned. */
+export const abortGraceMs = 2_000;
 /** How long a terminated attempt has to exit before it's abandoned. */
 export const killTimeoutMs = 5_000;
 
@@ -69,7 +71,7 @@ export interface Attempt<Spec extends StoppableSpec = StoppableSpec> {
   readonly spec: Spec;
   readonly startedMonotonicMs: number;
   /** Changes when this process's engine hands the attempt over during a failover. */
-  owner: Pick<AttemptTimeouts, "onFinished">;
+  owner: Pick<AttemptTimeouts, "onFinished" | "abort" | "terminate" | "abandon">;
   handle: AttemptHandle | undefined;
   abortReason: AbortReason | undefined;
   abortError: KronError | undefined;

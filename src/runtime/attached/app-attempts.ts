@@ -21,7 +21,13 @@ import {
   ToApp,
 } from "../../engine/execution/app-protocol.ts";
 import type { Apps } from "../../engine/execution/apps.ts";
-import { type Attempt, AttemptTimeouts, nameOf, type StoppableSpec } from "../../engine/execution/attempt.ts";
+import {
+  type Attempt,
+  AttemptTimeouts,
+  abortGraceMs,
+  nameOf,
+  type StoppableSpec,
+} from "../../engine/execution/attempt.ts";
 import type { ResultReport } from "../../engine/execution/result-recorder.ts";
 import type { CancelWait, Clock, Link, Logger, Runner } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
@@ -39,9 +45,6 @@ import { processName } from "../../system/process/process-name.ts";
 import { systemClock, toDate } from "../../system/system.ts";
 import { Conditions, resolvesWithin } from "../../system/waiting.ts";
 import { createAppId } from "./app-processes.ts";
-
-/** How long a handler gets to return after its signal is aborted at shutdown, before it's abandoned. */
-export const abortGraceMs = 2_000;
 
 /** The longest that shutdown waits for an engine to record the final results. */
 const recordTimeoutMs = 10_000;
@@ -125,8 +128,8 @@ export class AppAttempts {
     return [...this.#executing.keys(), ...this.#results.keys()];
   }
 
-  get isExecuting(): boolean {
-    return this.#executing.size > 0;
+  get executing(): Attempt[] {
+    return [...this.#executing.values()];
   }
 
   /** The unrecorded results. */
@@ -239,9 +242,10 @@ export class AppAttempts {
     return this.#conditions.when(() => this.#executing.size === 0 && this.#engineLink?.unconfirmed === undefined);
   }
 
-  /** Resolves once every result has been recorded or dropped. */
+  /** Resolves once every result so far has been recorded or dropped. */
   whenRecorded(): Promise<void> {
-    return this.#conditions.when(() => this.#results.size === 0);
+    const tokens = [...this.#results.keys()];
+    return this.#conditions.when(() => !tokens.some((token) => this.#results.has(token)));
   }
 
   /**

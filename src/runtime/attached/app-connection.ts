@@ -54,10 +54,29 @@ export class AppHandlers {
   readonly callbacks = new ChurnMap<string, { readonly callback: Callback; isScheduling: boolean }>();
   readonly tasks = new Map<string, TaskHandler>();
   readonly queues = new Map<string, QueueDeclaration>();
+  /** Removed handlers stay available to the attempts that were already on their way. */
+  readonly #removedTasks = new Map<string, Callback>();
+  readonly #removedCallbacks = new Map<string, Callback>();
 
   /** Returns the handler for an attempt. */
   handlerFor({ timerId, target }: StoppableSpec): Callback | undefined {
-    return (target.kind === "task" ? this.tasks.get(target.task) : this.callbacks.get(timerId))?.callback;
+    if (target.kind === "task") return this.tasks.get(target.task)?.callback ?? this.#removedTasks.get(target.task);
+    return this.callbacks.get(timerId)?.callback ?? this.#removedCallbacks.get(timerId);
+  }
+
+  /** Removes a task or, without one, all tasks and callbacks. */
+  remove(task?: string): void {
+    for (const [name, { callback }] of this.tasks) {
+      if (name !== (task ?? name)) continue;
+      this.#removedTasks.set(name, callback);
+      this.tasks.delete(name);
+    }
+    if (task !== undefined) return;
+
+    for (const [id, { callback }] of [...this.callbacks]) {
+      this.#removedCallbacks.set(id, callback);
+      this.callbacks.delete(id);
+    }
   }
 
   /** Drops the callbacks of finished timers, except those that are being rescheduled. */
@@ -108,7 +127,7 @@ export class AppConnection implements AppCalls {
         if (isRemote) stopHeartbeat ??= startHeartbeat(id);
       };
       client.onClose(() => stopHeartbeat?.());
-      if (attempts.isExecuting) ensureHeartbeat();
+      if (attempts.executing.length > 0) ensureHeartbeat();
       attempts.connect(link, {
         callbackOf: (spec) => {
           ensureHeartbeat();
@@ -200,6 +219,11 @@ export class AppConnection implements AppCalls {
     if (tasks.length + queues.length === 0) return;
     const options = tasks.map(([, task]) => task.defaults);
     await this.client.call("app.tasks", { tasks: tasks.map(([name]) => name), queues, options });
+  }
+
+  /** See `Runtime.removeHandlers`. If the connection drops instead, the leader forgets the handlers anyway. */
+  async removeHandlers(task?: string): Promise<void> {
+    await this.client.call("app.remove", { tasks: task === undefined ? [] : [task] }).catch(() => undefined);
   }
 
   /** Sends this process's `notify` option to the leader, if it's set. */

@@ -18,6 +18,7 @@ import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import { FromApp } from "../../engine/execution/app-protocol.ts";
+import { type Attempt, abortGraceMs } from "../../engine/execution/attempt.ts";
 import type { CancelWait, Clock, Logger } from "../../ports.ts";
 import { isKronError, isMissingResponse, KronError, outcomeUnknown } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
@@ -26,7 +27,7 @@ import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
 import { shutdownTimeoutError } from "../call-arguments.ts";
 import type { Runtime, RuntimeStats, TaskHandler } from "../runtime.ts";
-import { AppAttempts, abortGraceMs } from "./app-attempts.ts";
+import { AppAttempts } from "./app-attempts.ts";
 import { type AppCalls, AppConnection, AppHandlers, type DialedSocket } from "./app-connection.ts";
 import { spoolResults } from "./app-processes.ts";
 import type { RemoteEvents } from "./remote-events.ts";
@@ -130,6 +131,8 @@ export class RemoteRuntime implements Runtime {
   #drained: Promise<void> | undefined;
   /** Whether a task or queue was defined while starting or disconnected, and so hasn't been sent to the leader. */
   #hasUnsentTasks = false;
+  /** The connection that handlers were last registered on, which may not be in use yet. */
+  #registeredOn: AppConnection | undefined;
 
   private constructor(dataDir: string, deps: RemoteRuntimeDeps) {
     const attempts = deps.attempts ?? new AppAttempts(deps.settings);
@@ -219,6 +222,19 @@ export class RemoteRuntime implements Runtime {
     this.#registerTasks([[name, task]], []);
   }
 
+  async removeHandlers(task?: string): Promise<void> {
+    this.#handlers.remove(task);
+    await (this.#connection ?? this.#registeredOn)?.removeHandlers(task);
+  }
+
+  get executing(): readonly Attempt[] {
+    return this.#attempts.executing;
+  }
+
+  whenRecorded(): Promise<void> {
+    return this.#attempts.whenRecorded();
+  }
+
   #registerTasks(tasks: [string, TaskHandler][], queues: QueueDeclaration[]): void {
     if (this.#phase === "starting" || this.#connection === undefined) {
       this.#hasUnsentTasks = true;
@@ -234,6 +250,7 @@ export class RemoteRuntime implements Runtime {
   /** Registers every task and queue. Follow it with `#registerLateTasks`, since more may be defined before the connection is in use. */
   #registerAllTasks(connection: AppConnection): Promise<void> {
     this.#hasUnsentTasks = false;
+    this.#registeredOn = connection;
     return connection.registerTasks();
   }
 
@@ -486,7 +503,7 @@ export class RemoteRuntime implements Runtime {
     if (promote === undefined || lastLeader?.mode !== "embedded" || !isKronError(error, "KRON_UNREACHABLE"))
       throw error;
     // A process that's shutting down starts no runs, so it only becomes the leader to record its final results.
-    if (this.#phase === "closed" || (this.#phase === "closing" && attempts.isExecuting)) throw error;
+    if (this.#phase === "closed" || (this.#phase === "closing" && attempts.executing.length > 0)) throw error;
     const callbacks = new Map(Array.from(this.#handlers.callbacks, ([id, { callback }]) => [id, callback]));
     const promoted = promote({ callbacks, attempts, journalId: lastLeader.uuid });
     disconnected.promotion = promoted.then((calls) => this.#setTarget({ kind: "promoted", calls }));

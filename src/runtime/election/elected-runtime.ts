@@ -10,6 +10,7 @@ import { ClientSession, clientIdBytes, type RequestIdSource } from "../../core/m
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
+import type { Attempt } from "../../engine/execution/attempt.ts";
 import type { Clock } from "../../ports.ts";
 import { assert } from "../../primitives/assert.ts";
 import { isKronError, isMissingResponse, KronError, outcomeUnknown } from "../../primitives/errors.ts";
@@ -51,6 +52,8 @@ export class ElectedRuntime implements Runtime {
   #current: LocalRuntime | RemoteRuntime | undefined;
   #isReady = false;
   #isDraining = false;
+  /** Whether the callbacks were removed while they were being carried over to the next runtime. */
+  #areCallbacksRemoved = false;
   readonly #closing = new AbortController();
   /** Aborted when this runtime is closing. */
   readonly #closeSignal: AbortSignal;
@@ -144,6 +147,23 @@ export class ElectedRuntime implements Runtime {
   task(name: string, task: TaskHandler): void {
     this.#tasks.set(name, task);
     this.#current?.task(name, task);
+  }
+
+  async removeHandlers(task?: string): Promise<void> {
+    if (task === undefined) {
+      this.#tasks.clear();
+      this.#areCallbacksRemoved = true;
+    } else this.#tasks.delete(task);
+
+    await this.#current?.removeHandlers(task);
+  }
+
+  get executing(): readonly Attempt[] {
+    return [...new Set([...this.#attempts.executing, ...(this.#current?.executing ?? [])])];
+  }
+
+  async whenRecorded(): Promise<void> {
+    await Promise.all([this.#attempts.whenRecorded(), this.#current?.whenRecorded()]);
   }
 
   async ready(): Promise<void> {
@@ -280,6 +300,7 @@ export class ElectedRuntime implements Runtime {
     const { settings, events } = this.#deps;
     const { location, remoteEvents, dial, lead } = this.#election;
     const promote = async (successor: SuccessorState): Promise<Runtime> => {
+      this.#areCallbacksRemoved = false;
       const runtime = await this.#lead(successor);
       // A process that's shutting down only becomes the leader to record its final results.
       await (this.#isClosing ? runtime.stepDown() : this.#switchTo(runtime, successor.callbacks));
@@ -308,6 +329,7 @@ export class ElectedRuntime implements Runtime {
   async #stepDown(previous: LocalRuntime): Promise<void> {
     const { logger } = this.#deps.settings;
     this.#current = undefined;
+    this.#areCallbacksRemoved = false;
     await previous.closeNow().catch((err: unknown) => logger.warn({ err }, "Failed to close the runtime cleanly"));
     // Read the callbacks after closing, once any pending `schedule` calls have been applied.
     const { callbacks } = previous;
@@ -343,6 +365,7 @@ export class ElectedRuntime implements Runtime {
     if (runtime instanceof LocalRuntime)
       logger.warn({}, `This process is now the leader of ${this.#election.location}`);
     await runtime.register(callbacks);
+    if (this.#areCallbacksRemoved) await runtime.removeHandlers();
     for (const declaration of this.#queues.values()) runtime.queue(declaration);
     for (const [name, task] of this.#tasks) runtime.task(name, task);
     this.#use(runtime);

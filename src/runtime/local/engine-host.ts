@@ -16,7 +16,7 @@ import { Engine } from "../../engine/engine.ts";
 import type { EventSink } from "../../engine/events/events.ts";
 import type { App } from "../../engine/execution/apps.ts";
 import type { Attempt } from "../../engine/execution/attempt.ts";
-import { killTimeoutMs } from "../../engine/execution/attempt.ts";
+import { abortGraceMs, killTimeoutMs } from "../../engine/execution/attempt.ts";
 import type { DataOrigin } from "../../engine/maintenance/inherited-hooks.ts";
 import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import type { LockRuntimeJournal, RuntimeJournal } from "../../history/runtime-journal.ts";
@@ -53,9 +53,6 @@ import type { OnApplied } from "../storage/read-directory.ts";
 import { createBacklogLimits } from "./backlog-limits.ts";
 import { createBusyCheck } from "./idle-detector.ts";
 import { createOutputRecorder } from "./output-recorder.ts";
-
-/** How long an attempt gets to stop after its signal is aborted at shutdown. */
-const abortGraceMs = 2_000;
 
 /** How long to let attached apps' short runs finish before this engine closes. */
 const handoffGraceMs = 500;
@@ -312,6 +309,18 @@ export class EngineHost {
     this.engine.taskDefaults.set(name, task.defaults);
     this.#opened.callbacks.registerTask(name, task.callback);
     this.engine.onTasksChanged();
+  }
+
+  /** See `Runtime.removeHandlers`. */
+  removeHandlers(task?: string): Promise<void> {
+    const { engine } = this;
+    const { callbacks } = this.#opened;
+    const timerIndexes = task === undefined ? Array.from(callbacks.all(), ([timerIndex]) => timerIndex) : [];
+
+    callbacks.remove(task);
+    engine.onRunnersChanged(timerIndexes);
+    engine.onTasksChanged();
+    return engine.dispatcher.prefetch.whileDisabled(async () => undefined);
   }
 
   /** The tasks that have handlers in this process. */

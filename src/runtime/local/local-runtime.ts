@@ -13,6 +13,7 @@ import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { Jobs } from "../../engine/commands/jobs.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
+import type { Attempt } from "../../engine/execution/attempt.ts";
 import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import { readJournalInfo } from "../../journal/inspect.ts";
@@ -142,6 +143,18 @@ export class LocalRuntime implements Runtime {
 
   task(name: string, task: TaskHandler): void {
     this.#host.task(name, task);
+  }
+
+  removeHandlers(task?: string): Promise<void> {
+    return this.#host.removeHandlers(task);
+  }
+
+  get executing(): readonly Attempt[] {
+    return this.#host.engine.dispatcher.executing;
+  }
+
+  whenRecorded(): Promise<void> {
+    return this.#host.engine.logWriter.caughtUp();
   }
 
   async register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {

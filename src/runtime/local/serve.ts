@@ -76,7 +76,7 @@ type MethodOf<Kind extends IpcMethod["kind"]> = Extract<IpcMethod, { kind: Kind 
 /** `AppService`'s methods, other than `app.attach`. */
 const appMethodNames = [
   ...(["app.schedule", "app.register", "app.tasks", "app.notify", "app.alive"] as const),
-  ...(["app.enqueue", "app.ready", "app.drain"] as const),
+  ...(["app.enqueue", "app.ready", "app.remove", "app.drain"] as const),
 ];
 
 /** Returns the runtime's IPC methods by name. Their implementations are loaded on the first call. */

@@ -163,7 +163,7 @@ test("the testing helpers run the module", async () => {
   const kron = await createTestKron();
   const task = kron.task("echo", { module, export: "echo" });
   const job = await task.enqueue(1, { after: "1d" });
-  await kron.drain({ delayed: true });
+  await kron.runJobs({ delayed: true });
 
   assert.equal((await kron.jobs.get(job.id))?.state, "completed");
   assert.equal(await runTask(task, 2), 2);

@@ -1,0 +1,42 @@
+/** Drains some or all of this process's handlers while Kron keeps running. It escalates just as a shutdown does. */
+
+import { isHandlerTarget } from "../core/model/definition.ts";
+import { abortGraceMs, hasFinished, killTimeoutMs, nameOf } from "../engine/execution/attempt.ts";
+import type { Clock } from "../ports.ts";
+import { pollUntil, resolvesWithin, withRealTime } from "../system/waiting.ts";
+import { shutdownTimeoutError } from "./call-arguments.ts";
+import type { Runtime } from "./runtime.ts";
+
+interface StopRequest {
+  /** Undefined means all tasks and callbacks. */
+  readonly task: string | undefined;
+  readonly drainMs: number;
+  readonly clock: Clock;
+}
+
+/** Resolves once the handlers have stopped. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon any. */
+export async function stopHandlers(runtime: Runtime, request: StopRequest): Promise<void> {
+  const { task, drainMs } = request;
+  const clock = withRealTime(request.clock);
+  const deadlineMs = clock.monotonicMs() + drainMs;
+  await resolvesWithin(clock, runtime.removeHandlers(task), Math.max(drainMs, abortGraceMs));
+
+  const attempts = runtime.executing.filter(({ spec }) =>
+    task === undefined ? isHandlerTarget(spec.target) : spec.task === task,
+  );
+  const remaining = () => attempts.filter((attempt) => !hasFinished(attempt));
+  await pollUntil(clock, () => attempts.every(hasFinished), deadlineMs - clock.monotonicMs());
+
+  const aborted = remaining();
+  for (const attempt of aborted) attempt.owner.abort(attempt, "shutdown");
+  await pollUntil(clock, () => aborted.every(hasFinished), abortGraceMs);
+
+  for (const attempt of remaining()) attempt.owner.terminate(attempt);
+  await pollUntil(clock, () => aborted.every(({ phase }) => phase !== "terminating"), killTimeoutMs);
+
+  for (const attempt of remaining()) attempt.owner.abandon(attempt);
+  const abandoned = aborted.filter(({ phase }) => phase === "abandoned").map(nameOf);
+
+  await resolvesWithin(clock, runtime.whenRecorded(), abortGraceMs);
+  if (abandoned.length > 0) throw shutdownTimeoutError(abandoned);
+}
