@@ -273,7 +273,7 @@ const entries: Entry[] = [
   [5_004, [Kind.TIMER_CREATED, "job", oneShot, 4_200, 4_200, null]],
   [8_000, [Kind.CLOCK_CORRECTED, 0, 6_000, 8_000]],
   [8_001, [Kind.TIMER_CREATED, "deployed", oneShot, 8_001, 8_001, null], [Kind.RUN_DUE, -1, 8_001, 0, 0, 1]],
-  [8_002, [Kind.RUN_LOST, 1_122, 1_122, 5, 8_002, 0, error, null, 1, 1]],
+  [8_002, [Kind.RUN_LOST, 1_121, 1_121, 5, 8_002, 0, error, null, 1, 1]],
 ];
 
 async function write(): Promise<SimDisk> {
