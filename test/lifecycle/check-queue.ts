@@ -152,7 +152,7 @@ class QueueChecker {
         this.trace.push(`  → ${id}`);
         model.start(id);
       }
-      return model.candidates.length === 0 && isDeepStrictEqual(actual, model.counts);
+      return model.canRest && isDeepStrictEqual(actual, model.counts);
     };
     const describe = (): string =>
       `Expected ${JSON.stringify(model.counts)}, got ${JSON.stringify(actual)}. Not started: [${model.candidates.map(({ id }) => id).join(", ")}]`;

@@ -100,7 +100,8 @@ class Checker {
         return update(({ world }) => Object.assign(world, { isPaused: step.op === "pauseAll" }));
       default: {
         this.#driver.stopWaiting();
-        const interruption = await this.#deployment[step.op]();
+        const fault = this.#models.every(({ canCrash }) => canCrash) ? step.op : "restart";
+        const interruption = await this.#deployment[fault]();
         return update(({ timers }) => {
           for (const timer of Object.values(timers)) {
             timer.finished = undefined;

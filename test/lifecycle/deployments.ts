@@ -71,9 +71,9 @@ export class Embedded implements Deployment {
     return this.#clock.advance(tickMs);
   }
 
-  /** Leaves enough time for a few attempts in a row to time out. */
+  /** Leaves enough time for a few attempts in a row to time out, but too little for a crash suspect's probation to end in 100 steps. */
   settle(): Promise<void> {
-    return this.#clock.advance("1s");
+    return this.#clock.advance("500ms");
   }
 
   async restart(): Promise<Interruption> {

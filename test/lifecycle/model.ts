@@ -29,6 +29,11 @@ export class Model {
     this.hangs = hangs;
   }
 
+  /** Whether a crash would leave the timers independent. Several suspects wait for each other, which is up to `QueueModel` to check. */
+  get canCrash(): boolean {
+    return Object.values(this.timers).reduce((sum, timer) => sum + timer.suspectCountAfterCrash, 0) <= 1;
+  }
+
   timer(id: string): TimerModel {
     return this.timers[id] as TimerModel;
   }

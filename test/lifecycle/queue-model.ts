@@ -68,6 +68,16 @@ export class QueueModel {
     );
   }
 
+  /** Whether no job has to start. A suspect that's waiting for another one holds up the queue once it's its turn. */
+  get canRest(): boolean {
+    const { candidates } = this;
+    return candidates.length === 0 || (this.#hasRunningSuspect && candidates.some(isSuspect));
+  }
+
+  get #hasRunningSuspect(): boolean {
+    return this.jobs.some((job) => job.state === "running" && isSuspect(job));
+  }
+
   enqueue(id: string, priority: number, group: string | undefined, isDelayed: boolean): void {
     const state = isDelayed ? "scheduled" : "waiting";
     this.jobs.push({ id, priority, group, state, place: ++this.#lastPlace, keepsPlace: false, crashes: 0 });
@@ -89,6 +99,8 @@ export class QueueModel {
     const job = candidates.find((candidate) => candidate.id === id);
     if (job === undefined)
       throw new Error(`${id} started, but the candidates were [${candidates.map((other) => other.id).join(", ")}]`);
+    if (isSuspect(job) && this.#hasRunningSuspect) throw new Error(`${id} started alongside another crash suspect`);
+
     const rivals = candidates.filter((other) => other !== job).map(({ group }) => group);
     for (const group of this.#passedBy.keys()) if (!rivals.includes(group)) this.#passedBy.delete(group);
     for (const group of rivals) {
@@ -123,4 +135,9 @@ export class QueueModel {
       job.state = how === "crash" && job.crashes > 2 ? "retrying" : "waiting";
     }
   }
+}
+
+/** Whether the job may be what keeps crashing the process. */
+function isSuspect({ crashes, keepsPlace }: QueuedJob): boolean {
+  return crashes >= 2 && keepsPlace;
 }

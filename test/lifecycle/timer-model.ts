@@ -111,6 +111,12 @@ export abstract class TimerModel {
     return ["completed", "dead", "missed", "cancelled"].includes(this.state);
   }
 
+  /** How many runs would have been through repeated crashes, if there were one now. */
+  get suspectCountAfterCrash(): number {
+    const isActiveSuspect = this.active !== undefined && this.active.run.crashes >= 1;
+    return Number(isActiveSuspect) + this.queue.filter(({ crashes }) => crashes >= 2).length;
+  }
+
   pause(): Result {
     return this.#setPaused(true);
   }

@@ -10,7 +10,7 @@
 
 import { isHandlerTarget } from "../../core/model/definition.ts";
 import { maxInterruptionsOf } from "../../core/model/retry.ts";
-import type { Run } from "../../core/model/run.ts";
+import { chargedInterruptionsOf, type Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import { hourMs, minuteMs } from "../../core/time/units.ts";
 import type { Clock } from "../../ports.ts";
@@ -38,10 +38,10 @@ export class CrashSuspects {
 
   /** Whether the run is a suspect. One crash is enough if it wouldn't survive a second. */
   has(run: Run | undefined): run is Run {
-    if (run === undefined || run.interruptions === 0 || run.isSnoozed) return false;
+    if (run === undefined || chargedInterruptionsOf(run) === 0 || run.isSnoozed) return false;
 
     const { target, retry } = this.#state.definitionOf(run.timerIndex);
-    const isRepeated = run.interruptions >= Math.min(minCrashCount, maxInterruptionsOf(retry));
+    const isRepeated = chargedInterruptionsOf(run) >= Math.min(minCrashCount, maxInterruptionsOf(retry));
     return isRepeated && isHandlerTarget(target) && run.failures?.latest().outcome === "LOST";
   }
 
@@ -49,7 +49,7 @@ export class CrashSuspects {
   onStart(run: Run | undefined, slot: Slot): void {
     if (!this.has(run)) return;
 
-    const probationMs = minProbationMs * 2 ** Math.max(0, run.interruptions - minCrashCount);
+    const probationMs = minProbationMs * 2 ** Math.max(0, chargedInterruptionsOf(run) - minCrashCount);
     this.#probations.set(slot, this.#clock.monotonicMs() + Math.min(probationMs, maxProbationMs));
   }
 

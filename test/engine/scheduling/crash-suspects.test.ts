@@ -2,7 +2,7 @@ import * as assert from "uvu/assert";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
-import { WorkerRig } from "../../support/worker-rig.ts";
+import { attemptRefOf, WorkerRig } from "../../support/worker-rig.ts";
 
 const test = suite("jobs that were interrupted by repeated crashes");
 const hang = () => new Promise(() => undefined);
@@ -86,6 +86,18 @@ test("each worker runs one suspect at a time, even after a restart", async () =>
   assert.equal(await claimIds("w1"), []);
   await work.succeed("w1", first);
   assert.equal(await claimIds("w1"), ["c"]);
+});
+
+test("graceful shutdowns don't make a job a suspect", async () => {
+  const work = new WorkerRig(new EngineRig());
+  for (const id of ["a", "b"]) await work.rig.add(id, { task: "mail", after: 0 });
+
+  for (let count = 0; count < 4; count++) {
+    const claims = await work.claim("w", { max: 2 });
+    assert.is(claims.length, 2);
+    for (const claim of claims) await work.report("w", { ...attemptRefOf(claim), outcome: "interrupted" });
+    await work.rig.clock.advance("1s");
+  }
 });
 
 test.run();
