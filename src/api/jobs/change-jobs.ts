@@ -235,6 +235,9 @@ class BulkChange {
   #add(match: Match, bytes: number): Promise<void> | undefined {
     if (this.#options.progress.listed.has(this.#nameOf(match.id))) return undefined;
 
+    // These come after the scan. A resumed one must not find them again once they're unfinished.
+    if (this.#startsRuns && isFinishedState(match.state)) this.#options.progress.nextTimerIndex = never;
+
     this.#options.onMatch?.(match.id);
     this.#batchBytes += bytes;
     return this.#batch.push(match) >= maxBatchSize || this.#batchBytes >= maxBatchBytes ? this.#flush() : undefined;

@@ -251,6 +251,24 @@ test("a call that changed nothing is never executed again after the call that fo
   }
 });
 
+test("a resumed bulk retry doesn't retry a job that has failed again", async () => {
+  const leader = await Leader.create();
+  const failJobs = async (): Promise<void> => {
+    leader.rig.task("fail", () => Promise.reject(new Error("no")));
+    await leader.rig.clock.advance(1);
+  };
+  const retry = { maxAttempts: 2, base: "1h" };
+  await leader.call("job.enqueue", { jobs: many.map((id) => ({ id, task: "fail", retry })) });
+  await failJobs();
+  await leader.rig.clock.advance(86_400_000);
+  await leader.restart();
+
+  const request = { action: "retry", prefix: "many", requestId: requestIdOf(1) };
+  ok(await leader.crashDuring([["job.change", request]], 1));
+  await failJobs();
+  is(JSON.parse(await leader.resultOf("job.change", request)).changedCount, many.length);
+});
+
 test("a deposed leader answers neither a no-op nor an error from its own state", async () => {
   const leader = await Leader.create();
   leader.rig.log.proposeError = new KronError("KRON_NOT_LEADER", "Deposed");
