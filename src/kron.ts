@@ -742,7 +742,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
     const needsValidation = payload !== undefined && this.#tasks.hasSchemas;
     const run = await this.#lifecycle.admit(
-      { ...scopeOf(input), pipeline: timerPipeline },
+      { ...scopeOf(input), pipeline: this.#lifecycle.triggerPipelineOf(input.id) },
       () => this.#lifecycle.changeStarted((runtime) => runtime.execute("timer.trigger", input)),
       needsValidation ? this.#validatePayload(id, { payload }) : undefined,
     );

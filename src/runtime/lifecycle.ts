@@ -178,6 +178,15 @@ export class Lifecycle {
     this.#admission.closePipeline([id]);
   }
 
+  /**
+   * Returns the pipeline for a new trigger of this timer. With an outbox, a trigger that finds no timer is made again, so other changes
+   * have to wait for it. The first of a burst goes alone, and gets the timer out of the outbox, so that the rest can share a write.
+   */
+  triggerPipelineOf(id: string): string | undefined {
+    if (this.#deps.outbox === undefined) return timerPipeline;
+    return this.#admission.lastTicketOf(id) === undefined ? undefined : "trigger";
+  }
+
   /** Like `call`, for a change that `admit` has let through. If it was made before `start()`, throws `KRON_NOT_STARTED`. */
   changeStarted<Result>(request: (runtime: Runtime) => Promise<Result>): Promise<Result> {
     this.requireRuntime();

@@ -313,6 +313,17 @@ test("every process finds a job as soon as its transaction has committed", async
   await Promise.all(processes.map((kron) => kron.shutdown()));
 });
 
+test("a change that looks for its timer in the outbox isn't overtaken by a later call", async () => {
+  const { kron } = await start({ outbox: { pool, schema: newSchema() } });
+  for (const verb of ["trigger", "promote", "retry", "pause", "cancel"] as const) {
+    const codes = [codeOf(() => kron[verb](verb)), codeOf(() => kron[verb](verb))];
+    await kron.enqueue("note", null, { id: verb, after: "1h" });
+    for (const code of codes) is(await code, "KRON_TIMER_NOT_FOUND", verb);
+    is((await kron.status(verb))?.state, "scheduled", verb);
+  }
+  await kron.shutdown();
+});
+
 test("status() finds a timer as soon as its transaction has committed", async () => {
   const schema = newSchema();
   const { kron } = await start({ outbox: { url: server.url, schema } });
