@@ -24,9 +24,9 @@ import { systemClock, systemRandom } from "../system/system.ts";
 import type { OpenedBackup } from "./backup.ts";
 import { withLockedDirectory } from "./locked-directory.ts";
 
-/** How far the restored sequence numbers jump ahead of the backup's. */
+/** How far the restored sequence numbers jump ahead of the backup's, even if the clock is wrong. */
 const sequenceJump = 2 ** 40;
-/** Sequence numbers this high come from PostgreSQL, where each leader skips ahead to the time in microseconds. */
+/** Sequence numbers this high come from a restore or a PostgreSQL leader, both of which skip ahead to the time in microseconds. */
 const minClockSequence = 2 ** 50;
 /** How far those jump ahead of the clock. It's about an hour, which covers clock skew but lets the clock catch up soon. */
 const clockSequenceJump = 2 ** 32;
@@ -125,13 +125,22 @@ async function writeSnapshot(
 }
 
 function restoredMeta(meta: SnapshotMeta, uuid: Uint8Array, writtenAtMs: number): SnapshotMeta {
-  const advanced =
-    meta.recordCount < minClockSequence
-      ? meta.recordCount + sequenceJump
-      : Math.max(meta.recordCount, 1_000 * writtenAtMs) + clockSequenceJump;
-  const recordCount = advanced <= Number.MAX_SAFE_INTEGER / 2 ? advanced : meta.recordCount;
+  const recordCount = restoredRecordCount(meta, writtenAtMs);
   // The restored directory is standalone, even if the original belonged to a cluster.
   return { ...meta, uuid, recordCount, serial: meta.serial + 1, writtenAtMs, members: undefined };
+}
+
+/**
+ * Skips the sequence numbers that the original, or a copy that was restored earlier, may have used. Nothing writes a record every
+ * microsecond, so neither can have kept up with the clock.
+ */
+function restoredRecordCount({ recordCount, writtenAtMs }: SnapshotMeta, nowMs: number): number {
+  const jumped = recordCount + (recordCount < minClockSequence ? sequenceJump : clockSequenceJump);
+  const ageUs = 1_000 * (nowMs - writtenAtMs);
+  const candidates = [jumped, jumped + ageUs, 1_000 * nowMs + clockSequenceJump];
+
+  // A clock that's decades off must not use up the numbers.
+  return Math.max(recordCount, ...candidates.filter((count) => count <= Number.MAX_SAFE_INTEGER / 2));
 }
 
 /** Opens the directory as startup would, which also creates the first segment, and verifies that its state matches the backup. */

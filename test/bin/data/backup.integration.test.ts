@@ -106,6 +106,33 @@ test("a restored directory can be backed up and restored again", () => {
   assert.is(describeDirectory(second), describeDirectory(example));
 });
 
+test("restoring the same backup twice doesn't reuse a fencing token", async () => {
+  let lastToken = 0;
+  const restoreAndRun = async (path: string): Promise<string> => {
+    const dataDir = fresh();
+    assert.is(kron(["restore", path, "--data-dir", dataDir]).exitCode, 0);
+
+    const restored = await startKron(dataDir);
+    const token = await new Promise<number>((resolve) => {
+      void restored.schedule(`after-${lastToken}`, { after: 0 }, ({ fencingToken }) => resolve(fencingToken));
+    });
+    await restored.shutdown();
+
+    assert.ok(token > lastToken, `${token} came after ${lastToken}`);
+    lastToken = token;
+    return dataDir;
+  };
+
+  let source = fresh();
+  await (await startKron(source)).shutdown();
+  // The second backup's tokens are already ahead of the clock.
+  for (let generation = 0; generation < 2; generation++) {
+    const path = backUp(source);
+    await restoreAndRun(path);
+    source = await restoreAndRun(path);
+  }
+});
+
 test("after restoring a live backup, doctor only notes the unclean shutdown", async () => {
   const dataDir = fresh();
   const source = await startKron(dataDir);
