@@ -154,7 +154,10 @@ export function parseJob(task: unknown, payload: unknown, options: unknown, rand
     const name = parseTaskName(nameOf(task), "the task name");
     return { id: generateId(name, random), options: { task: name, payload } };
   }
-  return toJobRequest({ ...validateJobOptions(options, "the job options", optionNames), task, payload }, random);
+
+  // Adding properties after a spread takes several microseconds on Node.js 20.
+  const job = Object.assign({}, validateJobOptions(options, "the job options", optionNames), { task, payload });
+  return toJobRequest(job, random);
 }
 
 /**
