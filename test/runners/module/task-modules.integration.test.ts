@@ -92,10 +92,17 @@ test("a hung job leaves its backlog waiting, doesn't block other tasks, and can 
 });
 
 for (const mode of ["embedded", "attached"] as const) {
-  test(`shutting down terminates a hung job in ${mode} mode`, async () => {
+  test(`stopping a task or shutting down terminates a hung job in ${mode} mode`, async () => {
     const { kron, close } = await deploy(mode);
     const marker = createMarkerPath();
-    await kron.task("spin", { module, export: "spin" }).enqueue(marker);
+    const define = () => kron.task("spin", { module, export: "spin" });
+    const task = define();
+    await task.enqueue(marker);
+    await untilStarted(marker);
+
+    await task.stop({ drain: 0 });
+    rmSync(marker);
+    define();
     await untilStarted(marker);
 
     await kron.shutdown({ drain: 0 });
