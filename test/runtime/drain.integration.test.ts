@@ -114,6 +114,32 @@ test("a job runs elsewhere, even without retries, if its process shuts down whil
   await leader.shutdown();
 });
 
+test("a shutdown doesn't wait for a parent whose child can no longer start", async () => {
+  const dataDir = freshDirectory();
+  const kron = createKron({ dataDir });
+  let onStarted: () => void = noop;
+  const started = new Promise<void>((resolve) => {
+    onStarted = resolve;
+  });
+  kron.task("page", noop);
+  kron.task("book", async () => {
+    onStarted();
+    await until(() => kron.state === "draining", "the shutdown has begun");
+    await (await kron.enqueue("page")).finished();
+  });
+  await kron.start();
+  await kron.enqueue("book", null, { id: "book", maxAttempts: 1 });
+  await started;
+
+  await kron.shutdown({ drain: "1h" });
+
+  const next = createKron({ dataDir });
+  next.task("book", () => "bound");
+  await next.start();
+  is((await next.finished("book")).result, "bound");
+  await next.shutdown();
+});
+
 test("an aborted job can still enqueue its remaining work", async () => {
   const dataDir = freshDirectory();
   const kron = createKron({ dataDir });
