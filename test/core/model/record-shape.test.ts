@@ -179,7 +179,7 @@ test("the termination method is optional, but must be a known value", () => {
     for (const termination of [undefined, 1, {}])
       assertRejects([5, [...record, termination]], /bad termination: expected a forced termination method/);
     assertRejects([5, [...record, "vaporized"]], /ended as "vaporized"/, "KRON_DATA_VERSION");
-    assertRejects([5, [...record, "abandoned", 1, 1]], /with \d+ fields/, "KRON_DATA_VERSION");
+    assertRejects([5, [...record, "abandoned", 1, 1, 1]], /with \d+ fields/, "KRON_DATA_VERSION");
   }
   assertRejects([5, [...cancelled, null]], /bad termination/);
   for (const extraFields of [[null], [null, 1], ["abandoned", 0]]) checkEntry([5, [...failed, ...extraFields]], "here");

@@ -188,11 +188,11 @@ test("a fixed delay continues when it's updated just as its run finishes", async
 
 test("a fixed delay continues after a restart if its lost run has no attempts left", async () => {
   const rig = new EngineRig();
-  await rig.add("t", { every: "1s", retry: { maxAttempts: 1 } }, () => new Promise(() => undefined));
+  await rig.add("t", { every: "1s", retry: false }, () => new Promise(() => undefined));
   await rig.clock.advance("1500ms");
   rig.restart();
   const work = new Work(rig, 10);
-  await rig.add("t", { every: "1s", retry: { maxAttempts: 1 } }, work.run);
+  await rig.add("t", { every: "1s", retry: false }, work.run);
   await rig.clock.advance("3s");
   assert.ok(work.startedAt.length >= 2);
   assert.is(rig.view("t").deadCount, 1);

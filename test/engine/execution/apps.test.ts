@@ -413,11 +413,13 @@ test("a handler that ignores cancellation is abandoned after its grace period", 
   );
 });
 
-test("when attempts are aborted because the engine is gone, a success still counts and an error is an interruption", async () => {
+test("when attempts are aborted because the engine is gone, only a handler that never read its signal can succeed", async () => {
   const { rig, app, work } = await startBusyApp(60_000);
-  await app.add("stubborn", { after: 0 }, (context) => Promise.resolve(work.run(context)).catch(() => "done"));
+  await app.add("early", { after: 0 }, (context) => Promise.resolve(work.run(context)).catch(() => "done"));
+  await app.add("stubborn", { after: 0 }, () => new Promise<void>((resolve) => void rig.clock.wakeAfter(100, resolve)));
   app.attempts.abortAll("lost");
-  await rig.clock.settle();
+  await rig.clock.advance(100);
+  is(rig.runEvents("early")[2], "RUN_LOST 1");
   equal([rig.runEvents("t")[2], rig.runEvents("stubborn")], ["RUN_LOST 1", singleRunEvents]);
 });
 
