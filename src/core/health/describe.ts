@@ -121,7 +121,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
         label: "Paused",
         title: `${queue ?? "Everything"} has been paused for ${age}`,
         cause: `${lead}${reason === undefined ? "" : ` (${reason})`}.${count === 0 ? "" : ` ${formatWaiting(count)}.`}`,
-        nextStep: "Resume it, or give the pause an end time.",
+        nextStep: "Resume it if the pause is no longer needed.",
       };
     }
     case "no-process": {
