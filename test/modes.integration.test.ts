@@ -90,6 +90,21 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.deepEqual([(await hung.finished()).outcome, (await next.finished()).outcome], ["CANCELLED", "SUCCEEDED"]);
   },
 
+  async "a paused task stays paused in its new queue"({ kron }) {
+    const before = kron.task("charge", { concurrency: 1 }, () => "old");
+    await before.queue.pause({ reason: "prices" });
+    const job = await kron.enqueue("charge");
+    await before.stop();
+
+    const billing = kron.queue("billing", { concurrency: 1 });
+    kron.task("charge", { queue: "billing" }, () => "new");
+    await until(async () => (await billing.status()).pause?.reason === "prices", "the pause has moved");
+    assert.equal((await billing.counts()).waiting, 1);
+
+    await billing.resume();
+    assert.equal(await job.result(), "new");
+  },
+
   async "asking for a pause never shortens one"({ kron }) {
     const { queue } = kron.task("throttled", () => undefined);
     const tenant = kron.tenant("throttled");

@@ -112,7 +112,8 @@ test("workers", async () => {
   }
 });
 
-for (const mode of modes) {
+// Apps only execute for a cluster's leader, so there's no point in attaching them to a follower's directory.
+for (const mode of modes.filter((each) => each !== "cluster follower")) {
   test.skipRest(skipReasonOf(mode));
   test(`apps in ${mode} mode`, async () => {
     const { kron, cliFlags, close } = await deploy(mode);
