@@ -200,6 +200,7 @@ export class Engine implements LogWriterListener {
       clock: options.clock,
       onCallbacksChanged: (timerIndexes) => this.onRunnersChanged(timerIndexes),
       slots: () => this.scheduler.slots,
+      prefetch: () => this.dispatcher.prefetch,
       onOverdue: (run) => this.#onOverdue(run),
       onTasksChanged: () => this.onTasksChanged(),
       onAwaiting: (run, id) => this.onAwaiting(run, id),
@@ -213,6 +214,7 @@ export class Engine implements LogWriterListener {
     });
     this.dispatcher = new Dispatcher({
       ...options,
+      apps: this.apps,
       logWriter: this.logWriter,
       results: this.results,
       notificationContext: this.notificationContext,
@@ -342,7 +344,7 @@ export class Engine implements LogWriterListener {
         break;
       case "closeScheduler":
         this.scheduler.close();
-        this.dispatcher.prefetch.releaseAll();
+        this.dispatcher.prefetch.recallAll();
         break;
       case "closeDispatcher":
         this.dispatcher.close();
@@ -459,12 +461,17 @@ export class Engine implements LogWriterListener {
   #stop(run: Run): void {
     if (run.state !== "running") return;
     const { cancellation } = run;
-    const isPrefetched = this.dispatcher.prefetch.has(run);
-    // A coalesced job keeps its place in line, so the jobs prefetched after it must be released too.
-    if (isPrefetched && cancellation?.coalescedBy !== undefined) this.scheduler.recallPrefetched();
-    else if (isPrefetched) this.dispatcher.prefetch.release(run);
-    else if (cancellation === undefined || !this.#shouldAbort(run, cancellation)) return;
-    else if (this.apps.has(run)) this.apps.abort(run, cancellation.reason);
+    const slot = this.scheduler.slots.of(run);
+    if (slot?.isPrefetched === true) {
+      // A coalesced job keeps its place in line, so the jobs prefetched after it must be released too.
+      if (cancellation?.coalescedBy === undefined) this.dispatcher.prefetch.recall([slot]);
+      else this.dispatcher.prefetch.recallAll();
+      // An app may have started it already.
+      if (!this.apps.has(run)) return;
+    }
+
+    if (cancellation === undefined || !this.#shouldAbort(run, cancellation)) return;
+    if (this.apps.has(run)) this.apps.abort(run, cancellation.reason);
     else if (run.worker === 0) this.dispatcher.abort(run, cancellation.reason);
     else this.workerRegistry.stop(run, cancellation.reason);
   }

@@ -29,7 +29,7 @@ import type { LogWriter } from "./log-writer.ts";
 export interface QueueRegistryDeps {
   readonly logWriter: LogWriter;
   readonly runner: Pick<Runner, "tasks">;
-  readonly apps: Pick<Apps, "connected">;
+  readonly apps: Pick<Apps, "connected" | "byWorker">;
   /** Must call `invalidate`, and make the scheduler reread every queue. */
   readonly onChanged: () => void;
 }
@@ -106,7 +106,7 @@ export class QueueRegistry {
 
     const { workers } = this.#state;
     return workers.isApp(worker)
-      ? this.#deps.apps.connected.find((app) => app.worker === worker)?.declarations.get(name)
+      ? this.#deps.apps.byWorker(worker)?.declarations.get(name)
       : workers.get(worker)?.queues?.find((queue) => queue[0] === name);
   }
 

@@ -145,7 +145,7 @@ export class AppService {
       instance: request.instance ?? null,
       state: app.state === "absent" ? "draining" : app.state,
       callbacks: this.#options.engine.apps.callbackCountOf(app),
-      running: app.runCount,
+      running: app.runCount - this.#options.engine.apps.prefetchedCountOf(app),
       attachedAtMs,
       process: parseProcess(request.process ?? "") ?? null,
       tasks: [...app.tasks.keys()],

@@ -270,11 +270,11 @@ export class Jobs {
 
   /** Returns undefined unless the job has a pending run. */
   #pendingSettingsOf(id: string): JobSettings | undefined {
-    const { data, dispatcher } = this.#engine;
+    const { data, scheduler } = this.#engine;
     const timerIndex = data.timers.indexOf(id);
     if (timerIndex === undefined || data.isIdFree(timerIndex)) return undefined;
 
-    const isPrefetched = data.runs.ofTimer(timerIndex).some((run) => dispatcher.prefetch.has(run));
+    const isPrefetched = data.runs.ofTimer(timerIndex).some((run) => scheduler.slots.of(run)?.isPrefetched);
     if (!isPrefetched && !hasPendingRun(data, timerIndex)) return undefined;
 
     return {

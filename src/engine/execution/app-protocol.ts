@@ -7,11 +7,16 @@
  *                [STOP, token, reason]                     abort the attempt
  *                [ACK, token, token, …]                    these attempts have a committed result: drop them and their reports
  *                [FREE, timerId, timerId, …]               these timers have finished: release their callbacks
- *                [PING]                                    reply with PONG once all earlier attempts have started
+ *                [PING]                                    reply with PONG once all earlier attempts have started or been buffered
  *                [CONFIRMED]                               the response to CONFIRM
+ *                [RECALL, token, token, …]                 give these prefetched attempts back, unless they've started
+ *                [POOLS, token, pools]                     the attempt now counts toward these pools (see `AttemptPools`)
  *
  * app → engine   [SUCCEEDED, run, token, durationUs, null?, note?, result?]
  *                [FAILED, run, token, durationUs, error, reason, isLost, termination]     reason: why it was aborted, or null
+ *                [STARTED, run, token]                     a prefetched attempt has got a slot
+ *                [EXPIRED, run, token]                     a prefetched attempt has waited too long: recall it and those behind it
+ *                [RELEASED, run, token]                    a prefetched attempt was given back, and will never start
  *                [OVERDUE, run, token]                     still running after its timeout, and no longer needs a shared slot
  *                [AWAITING, run, token, id]                waiting in `finished()` for this timer or run; null once it no longer is
  *                [ABANDONED, token, isExecuting]           an abandoned handler is still running, or has returned
@@ -42,7 +47,7 @@ import type { ResultReport } from "./result-recorder.ts";
 import { parseTraceparent } from "./tracing.ts";
 
 /** The kinds of messages that the engine sends. */
-export const ToApp = { START: 1, STOP: 2, ACK: 3, FREE: 4, PING: 5, CONFIRMED: 6 } as const;
+export const ToApp = { START: 1, STOP: 2, ACK: 3, FREE: 4, PING: 5, CONFIRMED: 6, RECALL: 7, POOLS: 8 } as const;
 
 /** The kinds of messages that an app sends. */
 export const FromApp = {
@@ -56,16 +61,22 @@ export const FromApp = {
   CONFIRM: 8,
   LEAVE: 9,
   AWAITING: 10,
+  STARTED: 11,
+  EXPIRED: 12,
+  RELEASED: 13,
 } as const;
 
 /** A message in either direction. */
 export type Message = readonly unknown[];
 
+/** The pools that an attempt counts toward in its app: its queue's, and the shared one. A limit of 0 means that the pool doesn't apply. */
+export type AttemptPools = readonly [queueKey: string, ownLimit: number, sharedLimit: number];
+
 const abortReasons = Object.keys(abortRules) as AbortReason[];
 const callbackTarget: TargetSpec = { kind: "callback" };
 
-/** Encodes the message that starts an attempt. */
-export function startMessage(spec: StoppableSpec): Message {
+/** Encodes the message that starts an attempt. A prefetched one waits in the app until its pools have room. */
+export function startMessage(spec: StoppableSpec, pools: AttemptPools, isPrefetched: boolean): Message {
   const { target } = spec;
   return [
     ToApp.START,
@@ -92,6 +103,8 @@ export function startMessage(spec: StoppableSpec): Message {
     spec.snoozeCount ?? 0,
     spec.queue ?? null,
     spec.jobId !== undefined,
+    pools,
+    isPrefetched,
   ];
 }
 
@@ -112,7 +125,7 @@ export class ReceivedAttemptSpec implements StoppableSpec {
   readonly isManual: boolean;
   readonly scheduledAtMs: number;
   readonly dueAtMs: number;
-  readonly startedAtMs: number;
+  startedAtMs: number;
   readonly missedCount: number;
   readonly timeoutMs: number;
   readonly graceMs: number;
@@ -121,6 +134,8 @@ export class ReceivedAttemptSpec implements StoppableSpec {
   readonly priority: number;
   readonly group: string | undefined;
   readonly snoozeCount: number;
+  readonly pools: AttemptPools;
+  readonly isPrefetched: boolean;
   span: AttemptSpan | undefined;
 
   /** Throws `KRON_IPC_PROTOCOL`. */
@@ -147,6 +162,8 @@ export class ReceivedAttemptSpec implements StoppableSpec {
     this.snoozeCount = parseIntegerField(message[20]);
     this.queue = parseOptionalStringField(message[21]);
     this.jobId = message[22] === true ? this.timerId : undefined;
+    this.pools = parsePoolsField(message[23]);
+    this.isPrefetched = message[24] === true;
   }
 
   get runId(): string {
@@ -227,6 +244,12 @@ export function parseChoiceField<Choice>(value: unknown, choices: readonly Choic
   const choice = choices.find((candidate) => candidate === value);
   if (choice === undefined) throw malformedMessageError(`one of ${choices.join(", ")}`);
   return choice;
+}
+
+/** Parses an attempt's pools. */
+export function parsePoolsField(value: unknown): AttemptPools {
+  if (!Array.isArray(value)) throw malformedMessageError("an attempt's pools");
+  return [parseStringField(value[0]), parseIntegerField(value[1]), parseIntegerField(value[2])];
 }
 
 /** Parses an abort reason. */

@@ -29,8 +29,10 @@ import type { CancelWait, Clock, Link } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { stallAllowanceMs } from "../../primitives/event-loop-stall.ts";
 import type { LogWriter } from "../log-writer.ts";
-import type { Slots } from "../scheduling/slots.ts";
+import { canPrefetch, type PrefetchBuffer } from "../scheduling/prefetch.ts";
+import type { Slot, Slots } from "../scheduling/slots.ts";
 import {
+  type AttemptPools,
   FromApp,
   type Message,
   MessageSender,
@@ -57,6 +59,10 @@ const responseTimeoutMs = 2_000;
 /** Retry delays for the liveness probe, because the kernel closes a process's sockets shortly before the process disappears. */
 const exitProbeDelaysMs = [0, 5, 20, 100, 300];
 const freeBatchSize = 100;
+/** How often to measure the round trip to an app that's prefetching. */
+const roundTripIntervalMs = 100;
+/** A longer round trip means that one side was blocked, which says nothing about the next one. */
+const maxRoundTripMs = 250;
 
 /** What the OS reports about an app's process. `unknown` means that it's on another machine or in another container. */
 export type ProcessCondition = "gone" | "stopped" | "cpu-bound" | "sleeping" | "unknown";
@@ -80,6 +86,7 @@ export interface AppsDeps extends ProcessProbe {
   readonly onCallbacksChanged: (timerIndexes: Iterable<number>) => void;
   /** Returns the current scheduler's slots. */
   readonly slots: () => Slots;
+  readonly prefetch: () => PrefetchBuffer;
   /** Called when a run's handler has outlived its timeout and grace period. */
   readonly onOverdue: (run: Run) => void;
   /** Called when the apps' tasks or limits change. */
@@ -117,9 +124,13 @@ interface Session {
   readonly freedIds: string[];
   /** The fencing tokens of the abandoned handlers that haven't returned yet. */
   readonly abandoned: Set<number>;
+  /** When the round trip was last measured, in monotonic time. */
+  measuredAtMs: number;
+  /** `Slots.poolsVersion` when the app was last told all of its attempts' pools. */
+  poolsVersion?: number;
 }
 
-/** An attached app. Only `Apps` mutates it. */
+/** An attached app. Only `Apps` mutates it, apart from `turn`. */
 export class App {
   /** The app's ID in the log, which is stable across reconnects. */
   readonly id: string;
@@ -143,6 +154,10 @@ export class App {
   startingCount = 0;
   /** Those starts, plus the attempts that hold a slot. */
   busyCount = 0;
+  /** Its round-robin position, which `Balancer` sets. */
+  turn = 0;
+  /** A moving average of how long it takes to answer a ping. */
+  roundTripMs = 0;
   /** The number of checks since its last message. */
   missedChecks = 0;
   /** Whether its heartbeat thread has reported since that message. */
@@ -199,7 +214,9 @@ export class Apps {
       lostKind: Kind.RUN_LOST,
       onFinishing: ({ holder, spec, phase }) => {
         if (phase === "executing") holder.busyCount -= 1;
-        deps.slots().free(deps.slots().of(spec.run));
+        // A job that never started keeps its slot until it's back in its lane, or the next job would overtake it.
+        const slot = deps.slots().of(spec.run);
+        if (slot?.isPrefetched === false) deps.slots().free(slot);
       },
       onRemoved: ({ holder, spec }) => {
         holder.runCount -= 1;
@@ -351,7 +368,15 @@ export class Apps {
     this.#disconnect(app)?.close(undefined, false);
     const { link } = connection;
     const sender = new MessageSender(link, this.#deps.realClock);
-    const session: Session = { connection, sender, pings: [], finishedTokens: [], freedIds: [], abandoned: new Set() };
+    const session: Session = {
+      connection,
+      sender,
+      pings: [],
+      finishedTokens: [],
+      freedIds: [],
+      abandoned: new Set(),
+      measuredAtMs: Number.NEGATIVE_INFINITY,
+    };
     app.session = session;
     app.state = "starting";
     app.missedChecks = 0;
@@ -380,8 +405,13 @@ export class Apps {
   #reconcileAttempts(app: App, session: Session, tokens: Set<number>): void {
     for (const lease of this.#leases.heldBy(app)) {
       const { fencingToken } = lease.spec;
-      if (!tokens.delete(fencingToken)) this.#leases.release(lease);
-      else if (lease.stopReason !== undefined) session.sender.send([ToApp.STOP, fencingToken, lease.stopReason]);
+      if (!tokens.delete(fencingToken)) {
+        this.#leases.release(lease);
+        continue;
+      }
+
+      this.#slotOf(lease)?.setPrefetched(false);
+      if (lease.stopReason !== undefined) session.sender.send([ToApp.STOP, fencingToken, lease.stopReason]);
     }
     if (tokens.size > 0) session.sender.send([ToApp.ACK, ...tokens]);
     this.#watch(app);
@@ -496,10 +526,81 @@ export class Apps {
       return;
     const app = this.#byWorker.get(run.worker);
     const session = app?.state === "ready" ? app.session : undefined;
-    // The app started draining or disconnected before the start committed.
-    if (app === undefined || session === undefined) {
+    const slot = this.#deps.slots().of(run);
+    // Before the start committed, the app started draining or disconnected, or the job was recalled.
+    if (app === undefined || session === undefined || slot?.isRecalled === true) {
       this.#deps.logWriter.propose([Kind.RUN_RELEASED, run.id, run.token]);
-    } else session.sender.send(startMessage(this.#grant(app, run, 0).spec));
+      return;
+    }
+
+    const isPrefetched = slot?.isPrefetched === true;
+    if (isPrefetched) this.#syncPools(app, session);
+    const { spec, startedMs } = this.#grant(app, run, 0);
+    session.sender.send(startMessage(spec, attemptPoolsOf(slot), isPrefetched));
+    if (isPrefetched && startedMs >= session.measuredAtMs + roundTripIntervalMs) this.#measureRoundTrip(app, session);
+  }
+
+  /** An app decides when a prefetched job has a slot, so it has to know if its other attempts have moved to different pools. */
+  #syncPools(app: App, session: Session): void {
+    const slots = this.#deps.slots();
+    if (session.poolsVersion === slots.poolsVersion) return;
+
+    session.poolsVersion = slots.poolsVersion;
+    for (const { spec, phase } of this.#leases.heldBy(app)) {
+      if (phase !== "finishing")
+        session.sender.send([ToApp.POOLS, spec.fencingToken, attemptPoolsOf(slots.of(spec.run))]);
+    }
+  }
+
+  /** Pings the app, unless a ping is already outstanding. */
+  #measureRoundTrip(app: App, session: Session): void {
+    if (session.pings.length > 0) return;
+
+    const { realClock } = this.#deps;
+    session.measuredAtMs = realClock.monotonicMs();
+    ping(session, () => {
+      const sampleMs = Math.min(realClock.monotonicMs() - session.measuredAtMs, maxRoundTripMs);
+      app.roundTripMs = (app.roundTripMs + sampleMs) / 2;
+    });
+  }
+
+  /** Asks the apps to give back these prefetched runs. Each app gets a single message, so that it can't start one of them out of order. */
+  recall(runs: readonly Run[]): void {
+    const messages = new Map<Session, number[]>();
+    for (const { id, token } of runs) {
+      const session = this.#leases.get(id)?.holder.session;
+      if (session === undefined) continue;
+      if (!messages.has(session)) messages.set(session, [ToApp.RECALL]);
+      messages.get(session)?.push(token);
+    }
+
+    for (const [{ sender }, message] of messages) sender.send(message);
+  }
+
+  /** Resolves once the apps with prefetched jobs have answered every recall so far, or have had `responseTimeoutMs` to do so. */
+  async whenRecalled(): Promise<void> {
+    const answers: Promise<void>[] = [];
+    for (const app of this.#byId.values()) {
+      const { session } = app;
+      if (session === undefined || app.unresponsiveMs > 0 || this.prefetchedCountOf(app) === 0) continue;
+      answers.push(new Promise((resolve) => ping(session, resolve)));
+    }
+
+    let cancel: CancelWait | undefined;
+    const timeout = new Promise<void>((resolve) => {
+      cancel = this.#deps.realClock.wakeAfter(responseTimeoutMs, resolve);
+    });
+    await Promise.race([Promise.all(answers), timeout]);
+    cancel?.();
+  }
+
+  /** Counts the app's attempts that are still waiting for a slot, as far as we know. */
+  prefetchedCountOf(app: App): number {
+    return [...this.#leases.heldBy(app)].filter((lease) => this.#slotOf(lease)?.isPrefetched).length;
+  }
+
+  #slotOf({ spec }: Lease<App>): Slot | undefined {
+    return this.#deps.slots().of(spec.run);
   }
 
   /** Call after each batch of entries. */
@@ -553,7 +654,8 @@ export class Apps {
     this.#disconnect(app)?.close(error, isBlocked);
     this.#drainSpool(app);
     for (const lease of this.#leases.heldBy(app)) {
-      if (!isBlocked || !this.#isPastDeadline(lease)) this.#leases.revoke(lease, error);
+      const hasTimedOut = isBlocked && this.#isPastDeadline(lease) && this.#slotOf(lease)?.isPrefetched !== true;
+      if (!hasTimedOut) this.#leases.revoke(lease, error);
       else {
         const reason = lease.stopReason ?? "timeout";
         this.#leases.stop(lease, reason, 0);
@@ -573,6 +675,11 @@ export class Apps {
       case FromApp.SUCCEEDED:
       case FromApp.FAILED:
         this.#receiveResult(app, message);
+        break;
+      case FromApp.STARTED:
+      case FromApp.EXPIRED:
+      case FromApp.RELEASED:
+        this.#receivePrefetchUpdate(app, message);
         break;
       case FromApp.OVERDUE: {
         const lease = this.#findLease(app, message);
@@ -618,7 +725,22 @@ export class Apps {
 
   #receiveResult(app: App, message: Message): void {
     const lease = this.#findLease(app, message);
-    if (lease !== undefined) this.#leases.complete(lease, parseResultMessage(message));
+    if (lease === undefined) return;
+
+    const report = parseResultMessage(message);
+    if (!app.isOwn && canPrefetch(lease.spec.definition))
+      this.#deps.prefetch().recordDuration(this.#slotOf(lease), report.durationUs);
+    this.#leases.complete(lease, report);
+  }
+
+  #receivePrefetchUpdate(app: App, message: Message): void {
+    const lease = this.#findLease(app, message);
+    const slot = lease && this.#slotOf(lease);
+    if (lease === undefined || slot?.isPrefetched !== true) return;
+
+    if (message[0] === FromApp.STARTED) slot.setPrefetched(false);
+    else if (message[0] === FromApp.EXPIRED) this.#deps.prefetch().onExpired(slot);
+    else this.#leases.release(lease);
   }
 
   /** Returns the lease that a message refers to, if the app still holds it. */
@@ -693,7 +815,7 @@ export class Apps {
     else if (isLeaseExpired(app, condition)) this.markLost(app, `was unresponsive for ${app.missedChecks - 1} s`);
     else {
       app.wasSuspended = condition === "stopped";
-      if (session?.pings.length === 0) ping(session, () => undefined);
+      if (session !== undefined) this.#measureRoundTrip(app, session);
       this.#watch(app);
     }
   }
@@ -729,6 +851,7 @@ export class Apps {
     if (outcome?.kind !== "accepted" || worker === undefined || this.#byId.get(app.id) !== app) return;
     app.worker = worker.number;
     this.#byWorker.set(worker.number, app);
+    if (app.state === "ready") this.#rebuildRoutes();
     this.#deps.onCapacityAvailable();
   }
 
@@ -800,6 +923,12 @@ function isLeaseExpired({ missedChecks, session }: App, condition: ProcessCondit
   if (missedChecks <= leaseChecks || condition === "cpu-bound") return false;
   // A handler that's synchronously waiting on a child process or a lock also blocks its process.
   return condition !== "sleeping" || (session === undefined && missedChecks > maxAbsentChecks);
+}
+
+function attemptPoolsOf(slot: Slot | undefined): AttemptPools {
+  const sharedLimit = slot?.shared?.limit ?? 0;
+  if (slot?.own === undefined || slot.own.limit === Number.POSITIVE_INFINITY) return ["", 0, sharedLimit];
+  return [slot.group?.queue.config.key ?? "", slot.own.limit, sharedLimit];
 }
 
 function ping({ pings, sender }: Session, listener: () => void): void {

@@ -13,6 +13,7 @@ import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
 import type { LogWriter } from "../log-writer.ts";
 import { canPrefetch, PrefetchBuffer } from "../scheduling/prefetch.ts";
 import type { Slots } from "../scheduling/slots.ts";
+import type { Apps } from "./apps.ts";
 import { type Attempt, AttemptTimeouts, hasFinished, RunAttemptSpec } from "./attempt.ts";
 import type { ResultRecorder, ResultReport } from "./result-recorder.ts";
 
@@ -21,6 +22,7 @@ export interface DispatcherDeps {
   readonly logWriter: LogWriter;
   readonly clock: Clock;
   readonly runner: Runner;
+  readonly apps: Apps;
   readonly logger: Logger;
   readonly results: ResultRecorder;
   readonly notificationContext: NotificationContext;
@@ -198,11 +200,7 @@ export class Dispatcher {
     this.#finishingCount += 1;
     this.#markNotExecuting(spec.run);
     slots.free(slot);
-    if (canPrefetch(spec.definition)) {
-      const durationMs = Math.max(report.durationUs, 1) / 1_000;
-      this.prefetch.recordDuration(slot?.own, durationMs);
-      this.prefetch.recordDuration(slot?.shared, durationMs);
-    }
+    if (canPrefetch(spec.definition)) this.prefetch.recordDuration(slot, report.durationUs);
     const { record, estimatedBytes } = this.#deps.results.recordFor(spec.run, spec.fencingToken, report);
     this.#deps.logWriter.propose(record, undefined, estimatedBytes);
     this.prefetch.dispatch();

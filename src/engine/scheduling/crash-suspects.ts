@@ -36,6 +36,11 @@ export class CrashSuspects {
     this.#lanes = lanes;
   }
 
+  /** Whether no process has a suspect on probation. */
+  get isEmpty(): boolean {
+    return this.#probations.size === 0;
+  }
+
   /** Whether the run is a suspect. One crash is enough if it wouldn't survive a second. */
   has(run: Run | undefined): run is Run {
     if (run === undefined || chargedInterruptionsOf(run) === 0 || run.isSnoozed) return false;

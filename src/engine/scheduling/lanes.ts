@@ -39,6 +39,8 @@ export interface QueueState {
   runningCount: number;
   /** When one of its own limits last held up a job. */
   limitedAtMs: number;
+  /** None of its prefetched jobs has a higher priority number, apart from those that have been recalled. */
+  maxPrefetchedPriority: number;
   readonly groups: ChurnMap<string, GroupState>;
 }
 
@@ -409,6 +411,7 @@ export class Lanes {
       turn: ++this.#lastTurn,
       runningCount: 0,
       limitedAtMs: 0,
+      maxPrefetchedPriority: Number.NEGATIVE_INFINITY,
       groups: new ChurnMap(),
     };
     this.#queues.set(config.key, queue);

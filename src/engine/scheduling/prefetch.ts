@@ -10,6 +10,9 @@
  *
  * Each pool of slots has its own buffer and depth, so a full or slow queue with a `concurrency` doesn't affect the others.
  *
+ * An attached app buffers its own jobs (`runtime/attached/app-slots.ts`), so that a freed slot doesn't wait for a round trip either. We can
+ * only ask for those back, and a recalled job counts as running until it's released, because the app may have started it.
+ *
  * In this file, "job" means any run that passes `canPrefetch`.
  */
 
@@ -20,10 +23,14 @@ import { chargedInterruptionsOf, type Run } from "../../core/model/run.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
+import type { App, Apps } from "../execution/apps.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { Pool, Pools, Slot, Slots } from "./slots.ts";
 
-const maxPrefetchDepth = 512;
+/** The most jobs that a pool holds on top of its slots. */
+export const maxPrefetchDepth = 512;
+/** How much `Pool.maxDepth` recovers with each finished job. It's slow, so that few jobs are released for each one that runs. */
+const depthPerJob = 1 / 16;
 /** Prefetched jobs tend to finish together, and then one entry copies all of their payloads into the history. */
 export const maxPrefetchBytes = 1 << 20;
 /** How long `dispatch` may keep starting jobs before it yields to the event loop. */
@@ -60,6 +67,7 @@ export function canPrefetchJob(definition: TimerDefinition, run: Run | undefined
 export interface PrefetchDeps {
   readonly logWriter: LogWriter;
   readonly clock: Clock;
+  readonly apps: Apps;
   readonly slots: () => Slots;
   /** Checked when a start commits. If prefetching has been disabled since it was proposed, the job is released instead of buffered. */
   readonly canBuffer: () => boolean;
@@ -86,17 +94,17 @@ export class PrefetchBuffer {
   /** Jobs whose release is proposed but not yet committed, keyed by run ID. The log still shows them as running. */
   readonly #releasing = new ChurnMap<number, Slot>();
   #isDispatching = false;
-  /** When the current time slice ends. It spans calls to `dispatch`, because async handlers can start one another without ever yielding. */
-  #yieldAtMs: number | undefined;
+  readonly #slice: TimeSlice;
   #isPaused = false;
   /** The number of `whileDisabled` calls in progress. */
   #disabledCount = 0;
 
   constructor(deps: PrefetchDeps) {
     this.#deps = deps;
+    this.#slice = new TimeSlice(deps.clock, () => this.dispatch());
   }
 
-  /** Includes jobs with a pending release, as does `has`. */
+  /** Counts this process's jobs, including those with a pending release. */
   get size(): number {
     let size = this.#releasing.size;
     for (const buffer of this.#buffers.values()) size += buffer.size;
@@ -107,9 +115,12 @@ export class PrefetchBuffer {
   *runs(): Generator<Run> {
     for (const { run } of this.#all()) yield run;
     for (const { run } of this.#releasing.values()) if (run !== undefined) yield run;
+    for (const slot of this.#deps.slots().values()) if (slot.run !== undefined && isWaitingInApp(slot)) yield slot.run;
   }
 
+  /** Whether `runs` includes the run. */
   has(run: Run): boolean {
+    if (isWaitingInApp(this.#deps.slots().of(run))) return true;
     return this.#releasing.has(run.id) || this.#find(run) !== undefined;
   }
 
@@ -117,13 +128,22 @@ export class PrefetchBuffer {
    * Returns how many starts to commit on top of `slots` in a pool: enough to keep them busy for one log write, or to refill them after a
    * burst of short jobs, whichever is more. Jobs already in the buffer are not subtracted.
    */
-  targetDepth({ averageJobMs }: Pool, slots: number): number {
-    if (this.#disabledCount > 0) return 0;
-    const jobsPerSlot = Math.max(
-      this.#deps.logWriter.writeMs / averageJobMs,
-      averageJobMs < shortJobMs ? burstFraction : 0,
-    );
-    return Math.min(maxPrefetchDepth, Math.floor(slots * jobsPerSlot));
+  targetDepth({ averageJobMs, maxDepth }: Pool, slots: number, app?: App): number {
+    // An app that's blocked can't give jobs back, so it only gets those that it should get through quickly.
+    if (this.#disabledCount > 0 || (app !== undefined && averageJobMs >= maxPrefetchWaitMs)) return 0;
+
+    const jobsPerSlot = Math.max(this.#refillMs(app) / averageJobMs, averageJobMs < shortJobMs ? burstFraction : 0);
+    return Math.floor(Math.min(maxDepth, slots * jobsPerSlot));
+  }
+
+  /** Estimates the time from a job's result until its replacement arrives. */
+  #refillMs(app: App | undefined): number {
+    const { writeMs } = this.#deps.logWriter;
+    if (app === undefined) return writeMs;
+
+    // Each hop may have to wait for the previous batch. The margin is spent in the buffer, so it has to stay well below the expiry.
+    const latencyMs = writeMs + app.roundTripMs;
+    return latencyMs + Math.min(latencyMs, maxPrefetchWaitMs / 3);
   }
 
   /** Whether a job should go through the buffer even though these pools have a slot for it, so that it doesn't overtake earlier jobs. */
@@ -133,23 +153,26 @@ export class PrefetchBuffer {
   }
 
   /** Whether these pools can take another job. They can't while jobs are being released, because it would overtake them. */
-  hasCredit({ own, shared }: Pools): boolean {
-    return this.#releasing.size === 0 && this.#hasCredit(own) && (shared === undefined || this.#hasCredit(shared));
+  hasCredit({ own, shared }: Pools, app: App | undefined): boolean {
+    if (app === undefined && this.#releasing.size > 0) return false;
+    return (shared === undefined || this.#hasCredit(shared, app)) && this.#hasCredit(own, app);
   }
 
-  #hasCredit(pool: Pool): boolean {
+  #hasCredit(pool: Pool, app: App | undefined): boolean {
+    if (pool.recalled > 0) return false;
     if (pool.freeCount > 0) return true;
-    return pool.prefetchedBytes < maxPrefetchBytes && pool.freeCount + this.targetDepth(pool, pool.limit) > 0;
+    return pool.prefetchedBytes < maxPrefetchBytes && pool.freeCount + this.targetDepth(pool, pool.limit, app) > 0;
   }
 
-  /** `durationMs` must be positive, because `targetDepth` divides by the average. */
-  recordDuration(pool: Pool | undefined, durationMs: number): void {
-    if (pool === undefined) return;
-    const averageMs = pool.averageJobMs === Number.POSITIVE_INFINITY ? durationMs : pool.averageJobMs;
-    pool.averageJobMs = averageMs + (durationMs - averageMs) * smoothingFactor;
+  /** Call when a job finishes. */
+  recordDuration(slot: Slot | undefined, durationUs: number): void {
+    // `targetDepth` divides by the average, so it must be positive.
+    const durationMs = Math.max(durationUs, 1) / 1_000;
+    if (slot?.own !== undefined) addSample(slot.own, durationMs);
+    if (slot?.shared !== undefined) addSample(slot.shared, durationMs);
   }
 
-  /** Accepts a job whose start has just committed. */
+  /** Accepts a job for this process whose start has just committed. */
   add(run: Run, slot: Slot): void {
     const { pool } = slot;
     if (slot.isRecalled || pool === undefined || this.#disabledCount > 0 || !this.#deps.canBuffer()) {
@@ -189,7 +212,7 @@ export class PrefetchBuffer {
     const { clock, dispatch } = this.#deps;
     for (let job = this.#nextRunnable(); job !== undefined; job = this.#nextRunnable()) {
       const monotonicMs = clock.monotonicMs();
-      if (this.#isSliceOver(monotonicMs)) break;
+      if (this.#slice.isOver(monotonicMs)) break;
 
       const { run, slot, pool } = job;
       this.#take(job);
@@ -224,18 +247,6 @@ export class PrefetchBuffer {
     return undefined;
   }
 
-  /** Starts a time slice if there's none. The next one can start once the event loop has had a turn. */
-  #isSliceOver(monotonicMs: number): boolean {
-    if (this.#yieldAtMs !== undefined) return monotonicMs > this.#yieldAtMs;
-
-    this.#yieldAtMs = monotonicMs + dispatchBudgetMs;
-    this.#deps.clock.wakeAfter(0, () => {
-      this.#yieldAtMs = undefined;
-      this.dispatch();
-    });
-    return false;
-  }
-
   /** Returns the monotonic time at which `expire` is next due, or Infinity if nothing is buffered. */
   nextDeadlineMs(): number {
     let deadlineMs = Number.POSITIVE_INFINITY;
@@ -245,31 +256,43 @@ export class PrefetchBuffer {
 
   /** Releases each buffer whose oldest job has waited `maxPrefetchWaitMs`. */
   expire(monotonicMs: number): void {
-    for (const [pool, buffer] of this.#buffers) {
-      if (deadlineOf(buffer) > monotonicMs) continue;
-      // Jobs have slowed down, so the averages are stale. Discarding them turns prefetching off until the next job finishes.
-      const shared = buffer.first()?.slot.shared;
-      if (shared?.hasIdleSlot === false) shared.averageJobMs = Number.POSITIVE_INFINITY;
-      pool.averageJobMs = Number.POSITIVE_INFINITY;
-      for (const { run } of [...buffer.values()]) this.release(run);
-      // Starts that are still being written would overtake the released jobs.
-      for (const slot of this.#deps.slots().values()) if (slot.isPrefetched && slot.pool === pool) this.recall(slot);
+    for (const buffer of this.#buffers.values()) {
+      const first = buffer.first();
+      if (first === undefined || deadlineOf(buffer) > monotonicMs) continue;
+      for (const { run } of [...buffer.values()]) this.#release(run);
+      this.onExpired(first.slot);
     }
   }
 
-  releaseAll(): void {
-    for (const { run } of this.#all()) this.release(run);
+  /** Call when a job has waited too long. Recalls its whole pool, including the starts that are being written, which would overtake it. */
+  onExpired({ pool, shared }: Slot): void {
+    if (pool === undefined) return;
+
+    // Jobs have slowed down, so the averages are stale. Discarding them turns prefetching off until the next job finishes.
+    for (const each of new Set([pool, shared?.hasIdleSlot === false ? shared : pool])) {
+      each.averageJobMs = Number.POSITIVE_INFINITY;
+      each.maxDepth /= 2;
+    }
+    this.recall([...this.#deps.slots().values()].filter((slot) => slot.pool === pool));
   }
 
-  /** Releases every job and calls `action`. Until it settles, nothing is prefetched, so the log only shows a job as running if it is. */
+  /** Releases the jobs that are buffered in this process. */
+  releaseAll(): void {
+    for (const { run } of this.#all()) this.#release(run);
+  }
+
+  /** Recalls every job and calls `action`. Until it settles, nothing is prefetched, so a job that counts as waiting is so in the log too. */
   async whileDisabled<Result>(action: () => Promise<Result>): Promise<Result> {
-    const { logWriter } = this.#deps;
+    const { logWriter, apps, slots } = this.#deps;
     this.#disabledCount += 1;
     try {
-      this.releaseAll();
+      this.recallAll();
       await logWriter.caughtUp();
-      // Starts that were still being written have only now been released.
-      if (this.size > 0) await logWriter.caughtUp();
+      // Starts that were still being written have only now been released, and apps may not have answered yet.
+      if ([...slots().values()].some(({ isPrefetched }) => isPrefetched)) {
+        await apps.whenRecalled();
+        await logWriter.caughtUp();
+      }
       return await action();
     } finally {
       this.#disabledCount -= 1;
@@ -277,19 +300,32 @@ export class PrefetchBuffer {
   }
 
   /** Call when a timer is updated, since its buffered jobs may no longer be allowed to start. */
-  releaseForTimer(timerIndex: number): void {
-    if (this.#buffers.size === 0 || this.#deps.logWriter.state.timers.runningRuns.get(timerIndex) === 0) return;
-    for (const run of this.#deps.logWriter.state.runs.ofTimer(timerIndex)) this.release(run);
+  recallForTimer(timerIndex: number): void {
+    const { timers, runs } = this.#deps.logWriter.state;
+    if (timers.runningRuns.get(timerIndex) === 0) return;
+    this.recall(runs.ofTimer(timerIndex).flatMap((run) => this.#deps.slots().of(run) ?? []));
   }
 
-  /** Like `release`, for a job whose start may not have committed yet. */
-  recall(slot: Slot): void {
-    slot.isRecalled = true;
-    if (slot.run !== undefined) this.release(slot.run);
+  recallAll(): void {
+    this.recall([...this.#deps.slots().values()]);
+  }
+
+  /** Sends the prefetched jobs among these back to their lanes, from any process, even if their starts haven't committed yet. */
+  recall(slots: readonly Slot[]): void {
+    const inApps: Run[] = [];
+    for (const slot of slots) {
+      if (!slot.isPrefetched || slot.isRecalled) continue;
+      slot.markRecalled();
+      if (slot.run === undefined) continue;
+
+      if (slot.worker === 0) this.#release(slot.run);
+      else inApps.push(slot.run);
+    }
+    this.#deps.apps.recall(inApps);
   }
 
   /** Returns a job to its lane. Does nothing if it isn't buffered. */
-  release(run: Run): void {
+  #release(run: Run): void {
     const job = this.#find(run);
     if (job === undefined) return;
     this.#take(job);
@@ -325,6 +361,41 @@ export class PrefetchBuffer {
     buffer?.delete(run.token);
     if (buffer?.size === 0) this.#buffers.delete(pool);
   }
+}
+
+/** Limits how long jobs keep starting. A slice spans calls, because async handlers can start one another without ever yielding. */
+export class TimeSlice {
+  readonly #clock: Clock;
+  readonly #onNext: () => void;
+  #endsAtMs: number | undefined;
+
+  /** `onNext` is called once the event loop has had a turn, and the next slice can start. */
+  constructor(clock: Clock, onNext: () => void) {
+    this.#clock = clock;
+    this.#onNext = onNext;
+  }
+
+  /** Starts a slice if there's none. */
+  isOver(monotonicMs: number): boolean {
+    if (this.#endsAtMs !== undefined) return monotonicMs > this.#endsAtMs;
+
+    this.#endsAtMs = monotonicMs + dispatchBudgetMs;
+    this.#clock.wakeAfter(0, () => {
+      this.#endsAtMs = undefined;
+      this.#onNext();
+    });
+    return false;
+  }
+}
+
+function isWaitingInApp(slot: Slot | undefined): boolean {
+  return slot !== undefined && slot.worker !== 0 && slot.isPrefetched && !slot.isRecalled;
+}
+
+function addSample(pool: Pool, durationMs: number): void {
+  const averageMs = pool.averageJobMs === Number.POSITIVE_INFINITY ? durationMs : pool.averageJobMs;
+  pool.averageJobMs = averageMs + (durationMs - averageMs) * smoothingFactor;
+  pool.maxDepth = Math.min(maxPrefetchDepth, pool.maxDepth + depthPerJob);
 }
 
 function deadlineOf(buffer: SortedIntMap<Buffered>): number {

@@ -165,7 +165,7 @@ export class Scheduler implements SchedulerParts {
         if (outcome?.kind === "timer") this.#recordPauseWait(outcome.timerIndex);
         break;
       case Kind.TIMER_UPDATED:
-        if (outcome?.kind === "timer") this.#deps.prefetch.releaseForTimer(outcome.timerIndex);
+        if (outcome?.kind === "timer") this.#deps.prefetch.recallForTimer(outcome.timerIndex);
         break;
       case Kind.ALL_PAUSED:
       case Kind.ALL_RESUMED: {
@@ -184,12 +184,7 @@ export class Scheduler implements SchedulerParts {
   /** Call when a queue's settings or a process's tasks may have changed. */
   onQueuesChanged(): void {
     this.slots.invalidate();
-    this.recallPrefetched();
-  }
-
-  /** Sends every prefetched job back to its lane, including those whose start hasn't committed yet. */
-  recallPrefetched(): void {
-    for (const slot of this.slots.values()) if (slot.isPrefetched) this.#deps.prefetch.recall(slot);
+    this.#deps.prefetch.recallAll();
   }
 
   /** Closes a tenant's lanes when its pause starts, and reopens them when it ends. An empty `tenant` means all work. */

@@ -18,9 +18,9 @@ import type { BackPressure } from "../commands/back-pressure.ts";
 import type { Apps } from "../execution/apps.ts";
 import { CrashSuspects } from "./crash-suspects.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
-import type { PrefetchBuffer } from "./prefetch.ts";
+import { maxPrefetchDepth, type PrefetchBuffer } from "./prefetch.ts";
 import { type ConfirmStart, RateWindow, unconfirmedMs } from "./rate-window.ts";
-import { type LaneAddress, slotlessRoute, type TaskRouter } from "./task-router.ts";
+import { isTaskRoute, type LaneAddress, slotlessRoute, type TaskRouter } from "./task-router.ts";
 
 /** A limit that closes a whole queue to an executor. `payloads` is the size of its running jobs, and `slots` is its shared pool. */
 export type Gate = "globalConcurrency" | "rate" | "payloads" | "concurrency" | "slots";
@@ -31,13 +31,15 @@ export class Pool {
   /** Includes prefetched jobs, so it can exceed `limit`. */
   used = 0;
   prefetched = 0;
+  /** The prefetched jobs that are on their way back to their lanes. */
+  recalled = 0;
   /** The payload sizes of the attempts in `used`, and of those in `prefetched`. */
   payloadBytes = 0;
   prefetchedBytes = 0;
   /** An exponential moving average, for `PrefetchBuffer`. Infinity means there is no sample, which turns prefetching off. */
   averageJobMs = Number.POSITIVE_INFINITY;
-  /** No prefetched job has a higher priority number. */
-  maxPrefetchedPriority = Number.NEGATIVE_INFINITY;
+  /** Halves when prefetched jobs expire, and recovers as jobs finish. */
+  maxDepth = maxPrefetchDepth;
   /** The fencing token of the latest attempt to start executing. */
   lastToken = 0;
 
@@ -102,13 +104,20 @@ export class Slot {
   /** Marks the attempt as prefetched: its start is logged before a slot is free. */
   prefetch(priority: number): void {
     this.priority = priority;
-    if (this.own !== undefined) this.own.maxPrefetchedPriority = Math.max(this.own.maxPrefetchedPriority, priority);
+    const queue = this.group?.queue;
+    if (queue !== undefined) queue.maxPrefetchedPriority = Math.max(queue.maxPrefetchedPriority, priority);
     this.setPrefetched(true);
   }
 
   setPrefetched(isPrefetched: boolean): void {
     this.count(-1);
     this.isPrefetched = isPrefetched;
+    this.count(1);
+  }
+
+  markRecalled(): void {
+    this.count(-1);
+    this.isRecalled = true;
     this.count(1);
   }
 
@@ -138,6 +147,7 @@ export class Slot {
     if (!this.isPrefetched) return;
 
     pool.prefetched += delta;
+    if (this.isRecalled) pool.recalled += delta;
     pool.prefetchedBytes += delta * this.payloadBytes;
   }
 }
@@ -160,6 +170,8 @@ export class Slots {
   /** This process's shared pool. */
   readonly shared: Pool;
   readonly suspects: CrashSuspects;
+  /** Changes whenever the pools are rebuilt. */
+  poolsVersion = 0;
   readonly #deps: SlotsDeps;
   readonly #lanes: Lanes;
   /** Keyed by the record that starts the attempt. */
@@ -340,11 +352,11 @@ export class Slots {
 
   /** Sends the prefetched jobs of a lane's queue back to their lanes if they're less urgent than its first job. */
   recallLessUrgent({ groupState, priority, route }: Lane, prefetch: PrefetchBuffer): void {
-    const { own } = this.poolsOf(groupState.queue, 0);
-    if (own.maxPrefetchedPriority <= priority || !this.#deps.router.local.routes.includes(route)) return;
-    own.maxPrefetchedPriority = priority;
-    for (const slot of this.values())
-      if (slot.isPrefetched && slot.own === own && slot.priority > priority) prefetch.recall(slot);
+    const { queue } = groupState;
+    if (queue.maxPrefetchedPriority <= priority || (isTaskRoute(route) && !this.#deps.router.hasHandler(route))) return;
+
+    queue.maxPrefetchedPriority = priority;
+    prefetch.recall([...this.values()].filter((slot) => slot.group?.queue === queue && slot.priority > priority));
   }
 
   /** Makes the next `refresh` reread the queues' settings. */
@@ -360,6 +372,7 @@ export class Slots {
     this.#reloadRateWindows();
     const previous = this.#pools;
     this.#pools = new Map();
+    this.poolsVersion += 1;
     this.#sharedByApp.clear();
     for (const [queue, byWorker] of previous) {
       // This process's pools carry over, because they hold the prefetch statistics.

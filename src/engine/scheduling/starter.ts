@@ -3,26 +3,19 @@
 import type { Outcome } from "../../core/apply/applied.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { tenantOf } from "../../core/model/ids.ts";
-import {
-  Kind,
-  type LogRecord,
-  payloadBytesOf,
-  previousTimer,
-  recordOf,
-  type TimerCreated,
-} from "../../core/model/record.ts";
+import { type LogRecord, payloadBytesOf, previousTimer, type TimerCreated } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { oldestToRunMs } from "../../core/plan/misfire.ts";
 import type { State } from "../../core/state/state.ts";
 import { assert } from "../../primitives/assert.ts";
-import type { App } from "../execution/apps.ts";
+import { Balancer, type Candidate, freeCountOf } from "./balancer.ts";
 import type { Job } from "./job-table.ts";
-import type { Lane, QueueState } from "./lanes.ts";
+import type { Lane } from "./lanes.ts";
 import { hasTimerCapacity, overlapAllowsStart } from "./occurrences.ts";
 import { canPrefetchJob } from "./prefetch.ts";
 import type { SchedulerDeps, SchedulerParts } from "./scheduler.ts";
 import { claimRecord, dueRecord, startedRecord } from "./start-records.ts";
-import { type Executor, isTaskRoute } from "./task-router.ts";
+import { type Executor, isTaskRoute, type LaneAddress } from "./task-router.ts";
 import type { Timeline } from "./timeline.ts";
 
 /** How many jobs the scheduler may handle without starting them before it yields to the event loop. */
@@ -39,6 +32,11 @@ export class Starter {
   readonly #state: State;
   readonly #timeline: Timeline;
   readonly #canStart: () => boolean;
+  readonly #balancer: Balancer;
+  /** The lanes that no process could take in the current pass. Slots only fill up during a pass, so there's no need to ask again. */
+  readonly #closedLanes = new Set<Lane>();
+  /** The workers that stop prefetching for the current pass, because their next job needs a free slot. */
+  readonly #reservedWorkers = new Set<number>();
   #remainingSteps = 0;
   /** The most recent job that didn't start in the entry that created it, until it commits. Later jobs must not overtake it. */
   #lastWaitingJob: LogRecord | undefined;
@@ -49,14 +47,24 @@ export class Starter {
     this.#state = deps.state;
     this.#timeline = timeline;
     this.#canStart = canStart;
+    this.#balancer = new Balancer(deps.apps, parts.tasks, parts.slots);
   }
 
   /** Starts as many jobs in this process and its apps as the limits allow. Returns false if it yielded before it was done. */
   startAll(nowMs: number): boolean {
     this.#remainingSteps = maxStepsPerPump;
     while (this.#remainingSteps > 0 && this.#startNext(nowMs));
+    this.#endPass();
+
     while (this.#remainingSteps > 0 && this.#prefetchNext(nowMs));
+    this.#endPass();
     return this.#remainingSteps > 0;
+  }
+
+  #endPass(): void {
+    // Clearing a set allocates, even if it's empty.
+    if (this.#closedLanes.size > 0) this.#closedLanes.clear();
+    if (this.#reservedWorkers.size > 0) this.#reservedWorkers.clear();
   }
 
   /** Starts and returns a worker's next job, or returns undefined if it has none. Call it inside `LogWriter.inSameEntry`. */
@@ -86,77 +94,97 @@ export class Starter {
 
   /** Starts the best job that this process or an app has room for. Returns false if there's none. */
   #startNext(nowMs: number): boolean {
-    const { apps } = this.#deps;
-    const { local } = this.#parts.tasks;
-    let best = this.next(local);
-    for (const app of apps.ready) {
-      const lane = this.next(app);
-      if (lane !== undefined && this.#parts.lanes.isAhead(lane, best) && apps.isResponsive(app)) best = lane;
-    }
-    if (best === undefined) return false;
-    const executor = apps.isActive ? this.#executorFor(best) : local;
-    assert(executor !== undefined, "the executor that chose the lane can start its job");
+    this.#parts.slots.refresh();
+    const lane = this.#parts.lanes.next(this.#balancer.anyProcess, this.#canStartSomewhere);
+    if (lane === undefined) return false;
 
-    const hasJobsAhead = this.#deps.prefetch.hasJobsAhead(this.#parts.slots.poolsOf(best.groupState.queue, 0));
-    this.#start(best, executor, nowMs, hasJobsAhead && this.#canPrefetchFirst(best));
+    const candidate = this.#candidateFor(lane);
+    assert(candidate !== undefined, "an open lane has a process that can start its job");
+    const hasJobsAhead = candidate.app === undefined && this.#deps.prefetch.hasJobsAhead(candidate);
+    const isPrefetched = hasJobsAhead && this.#canPrefetchFirst(lane) && this.#canPrefetchIn(candidate, lane);
+
+    this.#balancer.takeTurn(candidate);
+    this.#start(lane, candidate.executor, nowMs, isPrefetched);
     return true;
+  }
+
+  readonly #canStartSomewhere = (lane: Lane): boolean => this.#hasCandidate(lane, this.#canStartIn);
+
+  readonly #canStartIn = (candidate: Candidate, lane: Lane): boolean =>
+    freeCountOf(candidate) > 0 && this.#isOpenTo(lane, candidate.executor);
+
+  #hasCandidate(lane: Lane, isEligible: (candidate: Candidate, lane: Lane) => boolean): boolean {
+    if (this.#closedLanes.size > 0 && this.#closedLanes.has(lane)) return false;
+    const { slots } = this.#parts;
+    const candidates = this.#candidatesOf(lane);
+
+    // Any process will do for the gates that they all share. Asking also records when a limit held up the queue.
+    const gate = candidates[0] && slots.closedGate(lane.groupState.queue, candidates[0].executor.worker);
+    if (gate === "globalConcurrency" || gate === "rate") return false;
+
+    for (const candidate of candidates) {
+      if (isEligible(candidate, lane) && this.#balancer.isResponsive(candidate)) return true;
+    }
+    // A lane that's behind a suspect opens as soon as another process takes the suspect.
+    if (candidates.length > 1 && slots.suspects.isEmpty) this.#closedLanes.add(lane);
+    return false;
+  }
+
+  #candidatesOf({ route, groupState }: Lane): readonly Candidate[] {
+    return this.#balancer.candidatesFor(route, groupState.queue);
   }
 
   /** Chooses the process for a lane's first job. One that has rejected the job's payload is the last resort, so the lane keeps moving. */
-  #executorFor(lane: Lane): Executor | undefined {
-    const { lanes, slots } = this.#parts;
-    const { route, groupState } = lane;
-    const rejectedBy = this.#deps.rejections.of(lanes.peek(lane).run);
-    const isAllowed = (worker: number): boolean => !slots.suspects.blocks(lane, worker);
+  #candidateFor(lane: Lane): Candidate | undefined {
+    const candidates = this.#candidatesOf(lane);
+    if (candidates.length === 1) return candidates[0];
 
-    const untried =
-      rejectedBy && this.#leastBusy(route, groupState.queue, (worker) => isAllowed(worker) && !rejectedBy.has(worker));
-    return untried ?? this.#leastBusy(route, groupState.queue, isAllowed);
+    const rejectedBy = this.#deps.rejections.of(this.#parts.lanes.peek(lane).run);
+    const untried = rejectedBy && candidates.filter(({ executor }) => !rejectedBy.has(executor.worker));
+    const canStart = (candidate: Candidate): boolean => this.#canStartIn(candidate, lane);
+    return (untried && this.#balancer.leastBusy(untried, canStart)) ?? this.#balancer.leastBusy(candidates, canStart);
   }
 
-  /** Of the processes that can start a job on this route, returns the one with the most free slots, preferring this one in a tie. */
-  #leastBusy(route: string, queue: QueueState, isAllowed?: (worker: number) => boolean): Executor | undefined {
-    const { apps } = this.#deps;
-    const { slots } = this.#parts;
-    const freeCountOf = ({ routes, worker }: Executor): number => {
-      if (!routes.includes(route) || slots.closedGate(queue, worker) !== undefined) return 0;
-      return isAllowed?.(worker) === false ? 0 : slots.freeCountOf(queue, worker);
-    };
-
-    let best: App | undefined;
-    let mostFree = freeCountOf(this.#parts.tasks.local);
-    for (const app of apps.ready) {
-      const freeCount = freeCountOf(app);
-      // Apps that share this process's slots always tie.
-      const isLessBusy = freeCount > mostFree || (freeCount === mostFree && app.busyCount < (best?.busyCount ?? 0));
-      if (isLessBusy && apps.isResponsive(app)) [best, mostFree] = [app, freeCount];
-    }
-    return best ?? (mostFree > 0 ? this.#parts.tasks.local : undefined);
-  }
-
-  /** Starts this process's next job before it has a slot. Returns false if it shouldn't. See `PrefetchBuffer`. */
+  /** Starts the best job that a process has prefetch credit for, before it has a slot. Returns false if there's none. See `PrefetchBuffer`. */
   #prefetchNext(nowMs: number): boolean {
-    const { local } = this.#parts.tasks;
-    const lane = this.#parts.lanes.next(local, this.#hasPrefetchCredit);
-    if (lane === undefined || !this.#canPrefetchFirst(lane)) return false;
-    this.#start(lane, local, nowMs, true);
+    const lane = this.#parts.lanes.next(this.#balancer.anyProcess, this.#hasCreditSomewhere);
+    if (lane === undefined) return false;
+
+    const candidates = this.#candidatesOf(lane);
+    const canPrefetch = (each: Candidate): boolean => this.#hasCredit(each, lane) && this.#canPrefetchIn(each, lane);
+    const candidate = this.#canPrefetchFirst(lane) ? this.#balancer.leastBusy(candidates, canPrefetch) : undefined;
+    if (candidate === undefined) {
+      for (const each of candidates) if (this.#hasCredit(each, lane)) this.#reservedWorkers.add(each.executor.worker);
+      return true;
+    }
+
+    this.#balancer.takeTurn(candidate);
+    this.#start(lane, candidate.executor, nowMs, true);
     return true;
   }
 
-  readonly #hasPrefetchCredit = (lane: Lane): boolean => {
-    const { queue } = lane.groupState;
-    const gate = this.#parts.slots.closedGate(queue, 0);
+  readonly #hasCreditSomewhere = (lane: Lane): boolean => this.#hasCandidate(lane, this.#hasCredit);
+
+  readonly #hasCredit = (candidate: Candidate, lane: Lane): boolean => {
+    const { app, executor } = candidate;
+    if (!this.#deps.prefetch.hasCredit(candidate, app) || this.#reservedWorkers.has(executor.worker)) return false;
+
     // A job that's only waiting for a shared slot is never passed over, or prefetched jobs would keep it from ever getting one.
-    const isEligible = gate === "slots" || (gate === "concurrency" && this.#canPrefetchFirst(lane));
-    return isEligible && this.#deps.prefetch.hasCredit(this.#parts.slots.poolsOf(queue, 0));
+    const gate = this.#parts.slots.closedGate(lane.groupState.queue, executor.worker);
+    return gate === "slots" || (gate === "concurrency" && this.#canPrefetchFirst(lane));
   };
 
+  /** Supervised apps share their slots with each other and this process, so none of them can tell on its own when one is free. */
+  #canPrefetchIn({ app, executor }: Candidate, lane: Lane): boolean {
+    const sharesSlots = app?.isOwn ?? this.#candidatesOf(lane).some((other) => other.app?.isOwn);
+    return !sharesSlots && !this.#parts.slots.suspects.isRunningIn(executor.worker);
+  }
+
   #canPrefetchFirst(lane: Lane): boolean {
-    const hasRate = lane.groupState.queue.config.rate !== undefined;
-    if (hasRate || !this.#parts.tasks.isLocalOnly(lane.route)) return false;
+    if (lane.groupState.queue.config.rate !== undefined) return false;
+
     const { timerIndex, run } = this.#parts.lanes.peek(lane);
-    const { suspects } = this.#parts.slots;
-    if (suspects.has(run) || suspects.isRunningIn(0)) return false;
+    if (this.#deps.rejections.of(run) !== undefined || this.#parts.slots.suspects.has(run)) return false;
     return canPrefetchJob(this.#deps.defaults.of(timerIndex).definition, run);
   }
 
@@ -226,29 +254,32 @@ export class Starter {
   onStartSettled(record: LogRecord, outcome: Outcome | undefined): void {
     const slot = this.#parts.slots.settle(record, outcome?.kind === "run" ? outcome : undefined);
     if (slot === undefined) return;
-    if (slot.run !== undefined && slot.isPrefetched) this.#deps.prefetch.add(slot.run, slot);
+    if (slot.run !== undefined && slot.isPrefetched && slot.worker === 0) this.#deps.prefetch.add(slot.run, slot);
     if (slot.run === undefined) this.#timeline.unblockRuns(slot.timerIndex);
   }
 
   // Starting work in the entry that creates it, which saves a write
 
-  /** Starts a job if it's the one that this process would start next anyway. Call it right after proposing `created`. */
+  /** Starts a job if it's the one that a process would start next anyway. Call it right after proposing `created`. */
   onJobCreated(definition: TimerDefinition, created: TimerCreated, nowMs: number, mayStart = true): void {
     const { target, jitterMs } = definition;
     const { 1: id, 4: dueMs, 7: group } = created;
     const isOnTime = jitterMs === 0 && dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
     const areOthersWaiting =
-      this.#lastWaitingJob !== undefined || this.#timeline.isMemoryFull || this.#parts.slots.suspects.isRunningIn(0);
+      this.#lastWaitingJob !== undefined || this.#timeline.isMemoryFull || !this.#parts.slots.suspects.isEmpty;
     const isFirst = mayStart && !areOthersWaiting && this.#canStart() && this.#timeline.nextDueMs > nowMs;
-    if (isOnTime && isFirst && target.kind === "task" && this.next(this.#parts.tasks.local) === undefined) {
+
+    // A cancelled ID may still have a run.
+    if (isOnTime && isFirst && target.kind === "task" && this.#state.timers.indexOf(id) === undefined) {
       const address = { route: target.task, tenant: tenantOf(id), group: group || undefined, isNotification: false };
-      const queue = this.#parts.lanes.queueAt(address);
-      const isOpen = this.#parts.lanes.isOpenAt(address) && this.#parts.slots.closedGate(queue, 0) === undefined;
-      const isLocal = queue.config.rate === undefined && this.#parts.tasks.isLocalOnly(target.task);
-      // A cancelled ID may still have a run.
-      if (isOpen && isLocal && this.#state.timers.indexOf(id) === undefined) {
-        const record = recordOf(Kind.RUN_DUE, previousTimer, dueMs, 0, 0, 2);
-        this.#parts.slots.reserve(record, address, -1, 0, payloadBytesOf(created));
+      const candidate = this.#candidateAt(address);
+      const hasRate = this.#parts.lanes.queueAt(address).config.rate !== undefined;
+      if (candidate !== undefined && !hasRate && this.next(candidate.executor) === undefined) {
+        const { worker } = candidate.executor;
+        const due = { timer: previousTimer, scheduledAtMs: dueMs, nextAtMs: 0, missedCount: 0 };
+        const record = dueRecord(due, 2, worker, 0);
+        this.#balancer.takeTurn(candidate);
+        this.#parts.slots.reserve(record, address, -1, worker, payloadBytesOf(created));
         this.#deps.logWriter.propose(record);
         return;
       }
@@ -266,11 +297,24 @@ export class Starter {
         ? hasTimerCapacity(this.#state, timerIndex, definition)
         : this.#state.timers.liveRuns.get(timerIndex) === 0 && !this.#timeline.isOccurrenceInFlight(timerIndex);
     if (!mayStart) return undefined;
-    this.#parts.slots.refresh();
-    const address = this.#parts.tasks.addressOf(timerIndex);
-    return this.#parts.lanes.isOpenAt(address)
-      ? this.#leastBusy(address.route, this.#parts.lanes.queueAt(address))
-      : undefined;
+
+    const candidate = this.#candidateAt(this.#parts.tasks.addressOf(timerIndex));
+    if (candidate !== undefined) this.#balancer.takeTurn(candidate);
+    return candidate?.executor;
+  }
+
+  /** Chooses the process for a job that isn't in a lane. Returns undefined if a gate is closed to all of them. */
+  #candidateAt(address: LaneAddress): Candidate | undefined {
+    const { lanes, slots } = this.#parts;
+    slots.refresh();
+    if (!lanes.isOpenAt(address)) return undefined;
+
+    const queue = lanes.queueAt(address);
+    const candidates = this.#balancer.candidatesFor(address.route, queue);
+    return this.#balancer.leastBusy(
+      candidates,
+      ({ executor }) => slots.closedGate(queue, executor.worker) === undefined,
+    );
   }
 
   /** Takes a slot for a start that the caller is about to propose, in the process that `pickExecutorForNewRun` returned. */

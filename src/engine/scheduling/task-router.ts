@@ -146,11 +146,6 @@ export class TaskRouter {
     return target.kind === "task" ? target.task : undefined;
   }
 
-  /** Whether this process is the only one that the scheduler can send a route's jobs to. HTTP workers may still poll for them. */
-  isLocalOnly(route: string): boolean {
-    return this.local.routes.includes(route) && !this.#deps.apps.ready.some(({ routes }) => routes.includes(route));
-  }
-
   /** Whether this process or an attached app has a handler for the task. */
   hasHandler(task: string): boolean {
     const { runner, apps } = this.#deps;

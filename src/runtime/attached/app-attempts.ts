@@ -15,6 +15,7 @@ import {
   malformedMessageError,
   parseAbortReason,
   parseIntegerField,
+  parsePoolsField,
   parseStringField,
   ReceivedAttemptSpec,
   resultMessage,
@@ -45,6 +46,7 @@ import { processName } from "../../system/process/process-name.ts";
 import { systemClock, toDate } from "../../system/system.ts";
 import { Conditions, resolvesWithin } from "../../system/waiting.ts";
 import { createAppId } from "./app-processes.ts";
+import { AppSlots } from "./app-slots.ts";
 
 /** The longest that shutdown waits for an engine to record the final results. */
 const recordTimeoutMs = 10_000;
@@ -85,6 +87,7 @@ export class AppAttempts {
   readonly #clock: Clock;
   readonly #realClock: Clock;
   readonly #timeouts: AttemptTimeouts;
+  readonly #slots: AppSlots;
   /** Keyed by fencing token. */
   readonly #executing = new ChurnMap<number, Attempt>();
   /** Results that aren't in the log yet, keyed by fencing token. */
@@ -105,11 +108,23 @@ export class AppAttempts {
     this.id = id;
     this.#clock = clock;
     this.#realClock = realClock;
+    this.#slots = new AppSlots({
+      clock: realClock,
+      start: (spec) => {
+        this.#report(FromApp.STARTED, spec);
+        this.#start(spec);
+        this.#arm();
+      },
+      onExpired: (spec) => this.#report(FromApp.EXPIRED, spec),
+    });
     this.#timeouts = new AttemptTimeouts({
       clock,
       logger,
       onResult: (attempt, report) => this.#onResult(attempt, report),
-      onOverdue: (attempt) => this.#reportOverdue(attempt),
+      onOverdue: ({ spec }) => {
+        this.#report(FromApp.OVERDUE, spec);
+        this.#updateSharedSlot(spec);
+      },
       onLateResult: (attempt) => {
         if (this.#abandoned.delete(attempt)) this.#reportAbandoned(attempt, false);
       },
@@ -147,15 +162,19 @@ export class AppAttempts {
     const sender = new MessageSender(link, this.#realClock);
     const lastReadMs = this.#realClock.monotonicMs();
     const engineLink: EngineLink = { sender, source, runner: { start }, lastReadMs, unconfirmed: undefined };
+    this.#releasePrefetched();
     this.#engineLink = engineLink;
     for (const attempt of this.#abandoned) this.#reportAbandoned(attempt, true);
     for (const result of this.#results.values()) sender.send(result);
-    for (const attempt of this.#executing.values()) if (attempt.phase === "overdue") this.#reportOverdue(attempt);
+    for (const attempt of this.#executing.values())
+      if (attempt.phase === "overdue") this.#report(FromApp.OVERDUE, attempt.spec);
     for (const [spec, id] of this.#awaitedIds) this.#reportAwaiting(spec, id);
-    link.onMessages((messages) => this.#onMessages(engineLink, messages));
+    // A batch may recall a job that an earlier message in it would start.
+    link.onMessages((messages) => this.#slots.whilePaused(() => this.#onMessages(engineLink, messages)));
     link.onClose(() => {
       if (this.#engineLink !== engineLink) return;
       this.#engineLink = undefined;
+      this.#releasePrefetched();
       this.onUnsentResults(this.results);
       this.#checkWaiters();
     });
@@ -193,6 +212,7 @@ export class AppAttempts {
 
   /** Aborts every attempt. If one succeeds without reading its signal, its result still counts. */
   abortAll(reason: AbortReason): void {
+    this.#releasePrefetched();
     for (const attempt of [...this.#executing.values()]) this.#timeouts.abort(attempt, reason);
     this.#arm();
   }
@@ -210,6 +230,7 @@ export class AppAttempts {
   }
 
   async #stopAfter(timeoutMs: number): Promise<readonly string[]> {
+    this.#releasePrefetched();
     if (await resolvesWithin(this.#realClock, this.whenIdle(), timeoutMs)) return [];
     const aborted = [...this.#executing.values()];
     this.abortAll("shutdown");
@@ -277,9 +298,20 @@ export class AppAttempts {
     if (this.#engineLink !== engineLink) return;
     switch (message[0]) {
       case ToApp.START: {
-        const attempt = this.#timeouts.create(new ReceivedAttemptSpec(message));
-        this.#executing.set(attempt.spec.fencingToken, attempt);
-        this.#timeouts.execute(attempt, engineLink.runner);
+        const spec = new ReceivedAttemptSpec(message);
+        if (spec.isPrefetched) this.#slots.add(spec, engineLink.lastReadMs);
+        else {
+          this.#slots.startJobsAhead(spec.pools);
+          this.#start(spec);
+        }
+        break;
+      }
+      case ToApp.RECALL:
+        this.#releasePrefetched(message.slice(1).map(parseIntegerField));
+        break;
+      case ToApp.POOLS: {
+        const token = parseIntegerField(message[1]);
+        if (this.#executing.has(token)) this.#slots.occupy(token, parsePoolsField(message[2]));
         break;
       }
       case ToApp.STOP: {
@@ -302,10 +334,39 @@ export class AppAttempts {
     }
   }
 
+  #start(spec: ReceivedAttemptSpec): void {
+    if (this.#engineLink === undefined) return;
+
+    const attempt = this.#timeouts.create(spec);
+    this.#executing.set(spec.fencingToken, attempt);
+    this.#slots.occupy(spec.fencingToken, spec.pools);
+    this.#timeouts.execute(attempt, this.#engineLink.runner);
+  }
+
+  /** Gives back the jobs that haven't started. If there's no connection, the next engine releases them because they aren't in `tokens`. */
+  #releasePrefetched(tokens = this.#slots.bufferedTokens): void {
+    for (const token of tokens) {
+      const spec = this.#slots.take(token);
+      if (spec !== undefined) this.#report(FromApp.RELEASED, spec);
+    }
+  }
+
+  #updateSharedSlot(spec: StoppableSpec): void {
+    const attempt = this.#executing.get(spec.fencingToken);
+    if (attempt === undefined) return;
+
+    this.#slots.setSharedSlotReleased(spec.fencingToken, attempt.phase === "overdue" || this.#awaitedIds.has(spec));
+    // Don't start a handler from inside another one's call to `finished()`.
+    inMicrotask(() => this.#slots.dispatch());
+  }
+
   #drop(token: number): void {
-    const attempt = this.#results.delete(token) ? undefined : this.#executing.get(token);
+    if (this.#results.delete(token) || this.#slots.take(token) !== undefined) return;
+
+    const attempt = this.#executing.get(token);
     if (attempt === undefined) return;
     this.#executing.delete(token);
+    this.#slots.free(token);
     this.#timeouts.drop(attempt, "lost");
   }
 
@@ -320,6 +381,9 @@ export class AppAttempts {
     this.#results.set(spec.fencingToken, result);
     if (this.#engineLink === undefined) this.onUnsentResults([result]);
     else this.#engineLink.sender.send(result);
+
+    this.#slots.free(spec.fencingToken);
+    this.#slots.dispatch();
     this.#checkWaiters();
   }
 
@@ -327,8 +391,8 @@ export class AppAttempts {
     this.#engineLink?.sender.send([FromApp.AWAITING, runNumber, fencingToken, id ?? null]);
   }
 
-  #reportOverdue({ spec }: Attempt): void {
-    this.#engineLink?.sender.send([FromApp.OVERDUE, spec.runNumber, spec.fencingToken]);
+  #report(kind: number, { runNumber, fencingToken }: StoppableSpec): void {
+    this.#engineLink?.sender.send([kind, runNumber, fencingToken]);
   }
 
   #reportAbandoned({ spec }: Attempt, isExecuting: boolean): void {
@@ -383,6 +447,7 @@ export class AppAttempts {
       if (id === undefined) this.#awaitedIds.delete(spec);
       else this.#awaitedIds.set(spec, id);
       this.#reportAwaiting(spec, id);
+      this.#updateSharedSlot(spec);
     },
     progress: (spec, progress, atMs) => {
       this.#sendOutput(FromApp.PROGRESS, spec, atMs, [progress]);

@@ -92,7 +92,7 @@ test("an app's error keeps all its fields, and an idle app receives retries and 
   is(lastEvent(rig), "RUN_SUCCEEDED 1");
 });
 
-test("routes each run to the process with the most free slots, preferring the local one on a tie", async () => {
+test("routes each run to the process with the most free slots, taking turns on a tie", async () => {
   const rig = new EngineRig({ concurrency: 2 });
   const workloads = [0, 1, 2].map(() => new Work(rig, 1_000)) as [Work, Work, Work];
   const options = { every: "1d", overlap: "allow" } as const;

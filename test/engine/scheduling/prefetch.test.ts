@@ -7,6 +7,7 @@ import { formatRunId, type Run } from "../../../src/core/model/run.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
+import type { Apps } from "../../../src/engine/execution/apps.ts";
 import type { LogWriter } from "../../../src/engine/log-writer.ts";
 import {
   dispatchBudgetMs,
@@ -235,6 +236,7 @@ test("yields to the event loop once the dispatch budget is spent", () => {
   };
   const prefetch = new PrefetchBuffer({
     logWriter: {} as LogWriter,
+    apps: {} as Apps,
     clock: clock as unknown as Clock,
     slots: () => ({}) as Slots,
     canBuffer: () => true,

@@ -1,0 +1,221 @@
+/** Prefetching in attached apps, and how jobs are spread over processes. */
+
+import { equal, is, ok } from "uvu/assert";
+import { clearQueue } from "../../../src/api/jobs/change-jobs.ts";
+import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
+import { Kind } from "../../../src/core/model/record.ts";
+import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
+import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { EventHub } from "../../../src/engine/events/event-hub.ts";
+import { maxPrefetchWaitMs } from "../../../src/engine/scheduling/prefetch.ts";
+import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { RigApp, type RigAppOptions } from "../../support/rig-app.ts";
+import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
+
+const test = suite("prefetching in apps");
+
+const jobIds = Array.from({ length: 30 }, (_, n) => `job-${n}`);
+
+interface Setup {
+  /** Default: two slots. */
+  readonly app?: RigAppOptions;
+  readonly limits?: QueueLimitOptions;
+  readonly job?: object;
+}
+
+/** Starts an app on a backlog of jobs that take `workMs`, after showing the engine a 1 ms job and a 5 ms write. The log is left held. */
+async function startBacklog(workMs: number, setup: Setup = {}) {
+  const rig = new EngineRig({ concurrency: 2 });
+  const app = await RigApp.start(rig, setup.app ?? { concurrency: 2 });
+  const work = new Work(rig, workMs);
+  app.task("work", (context) => (context.timerId === "quick" ? rig.sleep(1) : work.run(context)), setup.limits);
+  await rig.add("quick", { task: "work", after: 0 });
+  await rig.clock.advance(2);
+
+  rig.log.isHeld = true;
+  for (const id of jobIds) void rig.schedule(id, { ...setup.job, task: "work", after: 0 });
+  await rig.clock.advance(5);
+  for (let write = 0; write < 2; write++) {
+    rig.log.commit();
+    await rig.clock.settle();
+  }
+  return { rig, app, work };
+}
+
+/** Like `startBacklog`, but checks that jobs were prefetched, and releases the log. */
+async function startPrefetching(workMs: number, setup?: Setup) {
+  const started = await startBacklog(workMs, setup);
+  ok(started.rig.engine.apps.prefetchedCountOf(started.app.app) >= 10);
+  started.rig.log.release();
+  return started;
+}
+
+function idsOf({ contexts }: Work): string[] {
+  return contexts.map(({ timerId }) => timerId);
+}
+
+function queryContextOf({ engine, commands, runHistory }: EngineRig) {
+  return { engine, commands, history: runHistory, events: new EventHub({ has: () => false, emit: () => undefined }) };
+}
+
+function enqueue({ engine, clock }: EngineRig, id: string, options: object = {}) {
+  const job = parseJobRegistration(id, { task: "work", ...options }, engine.recurrences, clock.nowMs());
+  return new Jobs(engine).enqueue([job]);
+}
+
+/** Lets the backlog finish, and checks that every job ran once, in order, and on its first attempt. */
+async function assertDrainsInOrder(rig: EngineRig, work: Work, slots = 2): Promise<void> {
+  await rig.clock.advance("10s");
+  equal([idsOf(work), work.peakExecuting], [jobIds, slots]);
+  ok(work.contexts.every(({ attempt }) => attempt === 1));
+  assertLogVerifies(rig.store.entries());
+}
+
+for (const [name, setup] of Object.entries({
+  shared: {},
+  "a queue's": { app: {}, limits: { concurrency: 2 } },
+  "both kinds of": { limits: { concurrency: 3 } },
+})) {
+  test(`an app refills ${name} slots without hearing from the engine`, async () => {
+    const { rig, app, work } = await startBacklog(1, setup);
+    app.halt("sleeping");
+    await rig.clock.advance(9);
+    is(work.contexts.length, 20);
+
+    await app.wake();
+    rig.log.release();
+    await assertDrainsInOrder(rig, work);
+  });
+}
+
+test("doesn't prefetch at-most-once or rate-limited jobs, or for an app that shares its slots", async () => {
+  const rate = "100/s";
+  for (const setup of [{ job: { retry: false } }, { limits: { rate } }, { app: { isOwn: true } }]) {
+    const { rig } = await startBacklog(50, setup);
+    is(rig.engine.data.runningCount, 2);
+  }
+});
+
+test("jobs that wait too long go back in order", async () => {
+  const { rig, work } = await startPrefetching(2 * maxPrefetchWaitMs, { limits: { concurrency: 1 } });
+  await rig.clock.advance(maxPrefetchWaitMs);
+  is(rig.engine.data.runningCount, 1);
+  await assertDrainsInOrder(rig, work, 1);
+});
+
+test("an app that's cut off doesn't start jobs that have waited too long", async () => {
+  const { rig, app, work } = await startPrefetching(2 * maxPrefetchWaitMs);
+  app.halt("sleeping");
+  await rig.clock.advance("1s");
+  is(work.contexts.length, 2);
+
+  await app.wake();
+  await assertDrainsInOrder(rig, work);
+});
+
+test("prefetched jobs count as waiting, and clearing the queue cancels them", async () => {
+  const { rig, work } = await startPrefetching(30);
+  await rig.clock.advance(30);
+  const { running, waiting } = await getQueue(queryContextOf(rig), { queue: "work" });
+  const { changedCount } = await rig.settle(clearQueue(queryContextOf(rig), { queue: "work" }));
+  await rig.clock.advance("1s");
+  equal([running, waiting, changedCount, work.contexts.length], [2, 26, 26, 4]);
+});
+
+test("clearing a queue doesn't wait indefinitely for a blocked app", async () => {
+  const { rig, app } = await startPrefetching(60_000);
+  app.halt("cpu-bound");
+  const cleared = clearQueue(queryContextOf(rig), { queue: "work" });
+  await rig.clock.advance("3s");
+  is((await cleared).changedCount, jobIds.length - app.app.runCount);
+});
+
+test("a cancelled job is recalled, or aborted if it has started in the meantime", async () => {
+  const { rig, app, work } = await startPrefetching(30);
+  app.halt("sleeping");
+  await rig.clock.advance(30);
+  for (const id of ["job-2", "job-4"]) await rig.settle(rig.commands.cancel(id, true));
+  await app.wake();
+  ok(work.contexts[2]?.signal.aborted);
+
+  await rig.clock.advance("1s");
+  equal(idsOf(work), jobIds.toSpliced(4, 1));
+});
+
+test("a higher-priority job overtakes prefetched jobs", async () => {
+  const { rig, work } = await startPrefetching(30);
+  await rig.settle(enqueue(rig, "urgent", { priority: -1 }));
+  await rig.clock.advance("1s");
+  equal(idsOf(work), jobIds.toSpliced(2, 0, "urgent"));
+});
+
+test("a job that coalesces keeps its place, and gets the new payload", async () => {
+  const { rig, work } = await startPrefetching(30);
+  await rig.settle(enqueue(rig, "job-3", { unique: "waiting", payload: "new" }));
+  await assertDrainsInOrder(rig, work);
+  is(work.contexts[3]?.payload, "new");
+});
+
+for (const [name, stop] of Object.entries<(rig: EngineRig, app: RigApp) => unknown>({
+  "a pause": ({ engine }) => engine.logWriter.submit([Kind.ALL_PAUSED, "", 0, ""]),
+  "draining the app": ({ engine }, { app }) => engine.apps.drain(app),
+  "stopping the task": ({ engine }, { app }) => engine.apps.removeHandlers(app, ["work"]),
+  "draining the engine": ({ engine }) => engine.step("drain"),
+})) {
+  test(`${name} recalls prefetched jobs`, async () => {
+    const { rig, app, work } = await startPrefetching(30);
+    stop(rig, app);
+    await rig.clock.advance(40);
+    equal([work.contexts.length, rig.engine.data.runningCount], [2, 0]);
+  });
+}
+
+for (const isFailover of [false, true]) {
+  test(`a ${isFailover ? "failover" : "reconnect"} costs prefetched jobs nothing`, async () => {
+    const { rig, app, work } = await startPrefetching(30);
+    app.cut();
+    if (isFailover) rig.restart();
+    await rig.clock.advance(40);
+    await app.connect();
+    await assertDrainsInOrder(rig, work);
+  });
+}
+
+test("another process takes over the jobs of an app that crashes", async () => {
+  const { rig, app } = await startPrefetching(30);
+  app.kill();
+  const other = new Work(rig, 1);
+  rig.task("work", other.run);
+  await rig.clock.advance("1m");
+  equal(idsOf(other).sort(), jobIds.toSorted());
+});
+
+test("an attempt that started before its queue had a limit counts toward it", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  app.task("work", new Work(rig, 60_000).run);
+  await rig.settle(enqueue(rig, "long"));
+
+  const work = new Work(rig, 1);
+  app.task("work", work.run, { concurrency: 8 });
+  await rig.settle(Promise.all(jobIds.map((id) => enqueue(rig, id))));
+  await rig.clock.advance(1);
+  ok(rig.engine.apps.prefetchedCountOf(app.app) > 0);
+  await assertDrainsInOrder(rig, work, 7);
+});
+
+test("idle processes take turns", async () => {
+  const rig = new EngineRig({ concurrency: 64 });
+  const order: number[] = [];
+  const processes = [rig, await RigApp.start(rig), await RigApp.start(rig)];
+  for (const [index, each] of processes.entries()) each.task("work", () => void order.push(index));
+
+  for (const id of jobIds.slice(0, 6)) {
+    await rig.settle(enqueue(rig, id));
+    await rig.clock.advance(1);
+  }
+  equal(order, [0, 1, 2, 0, 1, 2]);
+});
+
+test.run();
