@@ -27,6 +27,7 @@ import { workload as backlog } from "./workloads/backlog.ts";
 import { workload as drain } from "./workloads/drain.ts";
 import { workload as enqueue } from "./workloads/enqueue.ts";
 import { workload as failover } from "./workloads/failover.ts";
+import { workload as fleet } from "./workloads/fleet.ts";
 import { workload as idleCluster } from "./workloads/idle-cluster.ts";
 import { workload as jobs } from "./workloads/jobs.ts";
 import { workload as latency } from "./workloads/latency.ts";
@@ -35,6 +36,7 @@ import { workload as payloads10Kb } from "./workloads/payloads-10kb.ts";
 import { workload as pool } from "./workloads/pool.ts";
 import { workload as queues } from "./workloads/queues.ts";
 import { workload as replicas } from "./workloads/replicas.ts";
+import { workload as scaling } from "./workloads/scaling.ts";
 import { workload as startup } from "./workloads/startup.ts";
 
 const workloads = [
@@ -46,6 +48,8 @@ const workloads = [
   startup,
   failover,
   replicas,
+  scaling,
+  fleet,
   queues,
   pool,
   backlog,

@@ -18,6 +18,8 @@ export interface Context {
   readonly redisPorts: Readonly<Record<"always" | "everysec", number>>;
   /** Multiplies counts and durations. It's 1 except in a smoke test. */
   readonly scale: number;
+  /** Overrides the number of slots in Kron and Graphile Worker. */
+  readonly concurrency?: number;
 }
 
 export interface Workload {

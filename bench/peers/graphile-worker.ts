@@ -1,4 +1,4 @@
-import { concurrency, type OpenPeer } from "./peer.ts";
+import { concurrency as defaultConcurrency, type OpenPeer } from "./peer.ts";
 
 /** The subset of Graphile Worker's API that we use. */
 interface GraphileWorker {
@@ -12,7 +12,7 @@ interface GraphileWorker {
   run(options: object): Promise<unknown>;
 }
 
-export const openGraphileWorker: OpenPeer = async ({ postgresUrl }, load) => {
+export const openGraphileWorker: OpenPeer = async ({ postgresUrl, concurrency = defaultConcurrency }, load) => {
   const { Logger, makeWorkerUtils, run } = load<GraphileWorker>("graphile-worker");
   const options = { connectionString: postgresUrl, logger: new Logger(() => () => undefined) };
   const utils = await makeWorkerUtils(options);

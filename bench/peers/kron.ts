@@ -3,8 +3,9 @@ import { Kron } from "../../test/support/shipped.ts";
 import type { OpenPeer, Payload } from "./peer.ts";
 
 export function openKron(storage: "disk" | "postgres"): OpenPeer {
-  return async ({ directory, postgresUrl }) => {
-    const kron = new Kron(storage === "disk" ? { dataDir: join(directory, "data") } : { store: postgresUrl });
+  return async ({ directory, postgresUrl, concurrency }) => {
+    const location = storage === "disk" ? { dataDir: join(directory, "data") } : { store: postgresUrl };
+    const kron = new Kron({ ...location, concurrency });
     await kron.start();
     return {
       add: (payload) => kron.enqueue("job", payload),

@@ -24,7 +24,7 @@ export class Services {
   static async start(directory: string): Promise<Services> {
     if (findProgram("redis-server") === undefined)
       throw new Error("Redis isn't installed (on Debian: apt-get install redis-server)");
-    const services = new Services(directory, await PostgresServer.start());
+    const services = new Services(directory, await PostgresServer.start("max_connections=400"));
     try {
       for (const policy of ["always", "everysec"] as const) await services.#startRedis(policy);
     } catch (error) {

@@ -32,6 +32,9 @@ export function renderGoals(results: Results | undefined): string {
     ...["drain", "payloads-2kb", "payloads-10kb"].map((name) => medianOf(name, "kron", "delay")),
   );
   const slowdown = medianOf("backlog", "group", "roundTrip") / medianOf("backlog", "none", "roundTrip");
+  const scalingOf = (column: string, baseRow = "kron-postgres", baseColumn = "one"): number =>
+    medianOf("scaling", "kron-postgres", column) / medianOf("scaling", baseRow, baseColumn);
+  const fleetCost = medianOf("fleet", "40", "cpu") / medianOf("fleet", "2", "cpu");
   const goals: readonly Goal[] = [
     ["Draining, relative to the best of BullMQ, Graphile Worker, and pg-boss", "at least", 2.5, "×", speedup],
     ...payloadGoals(2, 1.5),
@@ -48,6 +51,10 @@ export function renderGoals(results: Results | undefined): string {
       percentOf("thread", "piscina", "pool"),
     ],
     ["Event loop delay during CPU-bound jobs, p99", "at most", 20, " ms", medianOf("pool", "thread", "delay")],
+    ["10 ms jobs on two replicas, relative to one", "at least", 1.8, "×", scalingOf("two")],
+    ["10 ms jobs on four replicas, relative to one", "at least", 3.5, "×", scalingOf("four")],
+    ["Four replicas, relative to Graphile Worker", "at least", 1, "×", scalingOf("four", "graphile-worker", "four")],
+    ["Leader CPU per job with 40 replicas, relative to 2", "at most", 1.5, "×", fleetCost],
     ["Round trip behind a saturated group, relative to an empty queue", "at most", 1, "×", slowdown],
     ["`counts()` with a million waiting jobs", "at most", 1, " ms", medianOf("backlog", "million", "counts")],
     ["`clear()` of 100,000 jobs", "at most", 1_000, " ms", medianOf("backlog", "group", "clear")],

@@ -6,8 +6,7 @@ export const workload: Workload = {
   name: "replicas",
   title: "Replicas",
   description: `Processes share a backlog on PostgreSQL, each with a concurrency of 64. Replicas add slots for jobs that wait on I/O. They
-slow down empty jobs, because one leader records every start and result. Here they also compete with each other and the database for cores.
-Kron only prefetches for a task that runs in a single process, so with jobs this short, a second replica may not pay for itself.`,
+don't speed up empty jobs, because one leader records every start and result. Here they also compete with each other and the database for cores.`,
   columns: {
     empty: { title: "Empty jobs", unit: "/s" },
     io: { title: "10 ms jobs", unit: "/s" },
