@@ -55,6 +55,7 @@ export type {
   IssueSubject,
   ResolvedIssue,
 } from "./core/health/health.ts";
+export type { IssueReport } from "./core/health/issue-report.ts";
 export type { Isolation, OverlapPolicy } from "./core/model/definition.ts";
 export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/model/notification.ts";
 export type { AttemptOutcome, RunOutcome, Termination } from "./core/model/outcome.ts";
@@ -100,6 +101,7 @@ export type { ChangeResult, ScheduleResult, TriggerResult } from "./engine/comma
 export type { RetryResult, RunCancelResult } from "./engine/commands/run-commands.ts";
 export type {
   ClockEvent,
+  HealthEvent,
   JobEvent,
   JobFailureEvent,
   KronEvents,

@@ -246,28 +246,4 @@ test("reports missed occurrences after a simulated suspend", async () => {
   await kron.shutdown();
 });
 
-test("warns within a minute about runs waiting for a slot or a task, like the real clock", async () => {
-  const clock = new VirtualClock("2026-01-01T00:00:00Z");
-  const kron = new Kron({ clock, dataDir: directory(), concurrency: 1 });
-  const reports: string[] = [];
-  kron.on("warning", ({ code }) => reports.push(`${code} ${new Date(clock.nowMs()).toISOString()}`));
-  let release = (): void => undefined;
-  const hang = () =>
-    new Promise<void>((resolve) => {
-      release = resolve;
-    });
-  await kron.schedule("hangs", { every: "1h" }, hang);
-  await kron.schedule("backup", { every: "2h" }, () => undefined);
-  await kron.start();
-  await clock.advance("1d");
-  await kron.enqueue("remind");
-  await clock.advance("1d");
-  assert.equal(reports, [
-    "KRON_SLOTS_EXHAUSTED 2026-01-01T02:01:00.000Z",
-    "KRON_TASK_MISSING 2026-01-02T00:00:10.000Z",
-  ]);
-  release();
-  await kron.shutdown();
-});
-
 test.run();

@@ -138,7 +138,7 @@ export function formatEventLine({ type, event }: PrintableEvent, zone: DisplayZo
   const fields = eventFields(event);
   const { atMs, timerId } = fields;
   const time = typeof atMs === "number" ? formatLocalTime(atMs, zone, true) : "";
-  const tone = /FAILED|DEAD|LOST|TIMED_OUT|ERROR|WARNING|DROPPED/.test(type) ? "bad" : "strong";
+  const tone = /FAILED|DEAD|LOST|TIMED_OUT|ERROR|WARNING|DROPPED|OPENED|ESCALATED/.test(type) ? "bad" : "strong";
   const parts = [time.padEnd(timeWidth), output.colored(tone, type.padEnd(typeWidth))];
   if (typeof timerId === "string") parts.push(printable(timerId));
   parts.push(formatEventDetail(fields));
@@ -166,7 +166,7 @@ export function formatEventDetail(fields: Readonly<Record<string, unknown>>): st
   if (typeof deltaMs === "number") parts.push(`by ${deltaMs} ms`);
   if (typeof fraction === "number") parts.push(`${Math.round(fraction * 100)}%`);
   if (fields.data !== undefined) parts.push(truncateText(formatJson(fields.data), maxEventDetailLength));
-  for (const text of [message, note])
+  for (const text of [message, note, isPlainObject(fields.issue) && fields.issue.message])
     if (typeof text === "string") parts.push(truncateText(text, maxEventDetailLength));
   if (isPlainObject(error)) {
     parts.push(truncateText(`${String(error.name)}: ${String(error.message)}`, maxEventDetailLength));

@@ -27,5 +27,5 @@ export default defineConfig({
     },
   },
   // Replaces MAILTO.
-  notify: [{ command: ["mail", "-s", "Kron alert", "root"] }],
+  notify: [{ on: ["dead", "missed", "late"], command: ["mail", "-s", "Kron alert", "root"] }],
 });

@@ -35,7 +35,8 @@ import { LogWriter, type LogWriterListener } from "./log-writer.ts";
 import { AlertScheduler, type AlertSchedulerDeps } from "./maintenance/alert-scheduler.ts";
 import { ClockMonitor } from "./maintenance/clock-monitor.ts";
 import { FinishedTimers } from "./maintenance/finished-timers.ts";
-import { StallWarnings } from "./maintenance/stall-warnings.ts";
+import { HealthSchedule } from "./maintenance/health-schedule.ts";
+import { MisfireLog } from "./maintenance/misfire-log.ts";
 import { QueueRegistry } from "./queue-registry.ts";
 import { OrphanDeadlines } from "./scheduling/orphan-deadlines.ts";
 import { maxUnloggedDelayMs } from "./scheduling/rate-window.ts";
@@ -129,6 +130,7 @@ export class Engine implements LogWriterListener {
   readonly events: EventSink;
   readonly finishedTimers: FinishedTimers;
   readonly clockMonitor: ClockMonitor;
+  readonly healthSchedule: HealthSchedule;
   readonly notificationContext: NotificationContext = {
     zoneOf: (name) => this.recurrences.findZone(name),
     queueOf: (task, tenant) => this.queues.of(task, tenant).name,
@@ -138,7 +140,7 @@ export class Engine implements LogWriterListener {
   #workerRegistry: WorkerRegistry;
   #alerts: AlertScheduler | undefined;
   #logInfo: Omit<EngineLog, "log"> = { runtimeId: "" };
-  readonly #stallWarnings: StallWarnings;
+  readonly #misfires: MisfireLog;
   readonly #stranded: StrandedAttempts;
   #state: EngineState = "new";
   readonly #maxWakeMs: number;
@@ -232,12 +234,8 @@ export class Engine implements LogWriterListener {
     );
     this.#scheduler = this.#createScheduler();
     this.#stranded = new StrandedAttempts(this, options.runner);
-    this.#stallWarnings = new StallWarnings({
-      ...options,
-      apps: this.apps,
-      orphanDeadlines: this.orphanDeadlines,
-      canRun: (timerIndex) => this.canRun(timerIndex),
-    });
+    this.#misfires = new MisfireLog(options.logger);
+    this.healthSchedule = new HealthSchedule(options.clock, () => this.rearm());
   }
 
   #createScheduler(): Scheduler {
@@ -396,7 +394,7 @@ export class Engine implements LogWriterListener {
     this.#alerts = new AlertScheduler(this.logWriter, this.#options);
     const { data } = this;
     this.clockMonitor.onBecomeLeader(this.scheduler);
-    this.#stallWarnings.ignoreWaitsBefore(this.clock.nowMs());
+    this.healthSchedule.reset();
     this.workerRegistry.start();
     this.apps.lead();
     for (const run of data.runs.values()) {
@@ -514,6 +512,7 @@ export class Engine implements LogWriterListener {
   onRunnersChanged(timerIndexes: Iterable<number>): void {
     if (this.#state === "following") return;
     for (const timerIndex of timerIndexes) this.scheduler.timeline.onRunnersChanged(timerIndex);
+    this.healthSchedule.onActivity();
     this.rearm();
   }
 
@@ -545,8 +544,9 @@ export class Engine implements LogWriterListener {
       if (!isFollowing && outcome.kind === "accepted") {
         this.workerRegistry.applied(record);
       }
-      if (!isFollowing) this.#stallWarnings.applied(entry[0], record, outcome, this.scheduler.tasks);
-      if (record[0] === Kind.RUN_LOST || record[0] === Kind.RUN_LEASE_EXPIRED) this.#logLost(record, outcome);
+      if (!isFollowing && record[0] === Kind.RUN_MISSED && outcome.kind === "timer")
+        this.#misfires.onMissed(this.data, record, outcome.timerIndex);
+      if (record[0] === Kind.RUN_LOST || record[0] === Kind.RUN_LEASE_EXPIRED) this.#onLost(record, outcome);
       emitRecord(events, this.data, entry[0], record, outcome);
     }
     // 3. Evict old timers. This must reach the log before the results of the runs that step 4 starts.
@@ -572,10 +572,13 @@ export class Engine implements LogWriterListener {
     for (const timerIndex of applied.timerIndexes) this.scheduler.timeline.arm(timerIndex);
     this.#alerts?.applied(entry, applied);
     this.clockMonitor.onApplied();
+    this.healthSchedule.onActivity();
   }
 
-  #logLost({ 4: retryAtMs, 6: error }: RunFailed, outcome: Outcome): void {
+  #onLost({ 4: retryAtMs, 6: error }: RunFailed, outcome: Outcome): void {
     if (outcome.kind !== "run") return;
+    this.healthSchedule.onAttemptLost();
+
     const [, reason] = error;
     const fields = {
       timerId: this.data.timers.idOf(outcome.timerIndex),
@@ -676,6 +679,7 @@ export class Engine implements LogWriterListener {
   /** Call when the runner gains or loses a task, or when anything about a queue changes. */
   onTasksChanged(): void {
     this.queues.invalidate();
+    this.healthSchedule.onActivity();
     this.#stranded.watchAll();
     this.scheduler.onQueuesChanged();
     this.wakeSoon();
@@ -706,19 +710,13 @@ export class Engine implements LogWriterListener {
     this.#cancelWake = undefined;
     this.#wakeAtMonotonicMs = Number.POSITIVE_INFINITY;
     const monotonicMs = this.clock.monotonicMs();
-    if (
-      this.#stallWarnings.scanForMissingHandlers(
-        this.scheduler.tasks,
-        this.scheduler.timeline.expireOrphanDeadlines(monotonicMs),
-      )
-    )
-      this.wakeSoon();
+    this.scheduler.timeline.expireOrphanDeadlines(monotonicMs);
     if (this.data.format < maxFormat && this.isInService) this.#upgradeFormat(monotonicMs);
     if (this.isInService) this.finishedTimers.syncWithHistory();
     this.dispatcher.expire(monotonicMs);
     if (this.#state !== "following") this.workerRegistry.expire(monotonicMs);
     this.#pump();
-    if (this.isInService) this.#stallWarnings.check(this.scheduler, this.clock.nowMs());
+    if (this.isInService) this.healthSchedule.pump(monotonicMs);
   }
 
   /** Upgrades the log to the newest format that all of its readers support. */
@@ -734,8 +732,7 @@ export class Engine implements LogWriterListener {
   }
 
   #pump(): void {
-    if (this.#state !== "following" && this.clockMonitor.check(this.scheduler))
-      this.#stallWarnings.ignoreWaitsBefore(this.clock.nowMs());
+    if (this.#state !== "following" && this.clockMonitor.check(this.scheduler)) this.healthSchedule.reset();
     const nowMs = this.clock.nowMs();
     this.#activeAlerts?.pump(nowMs);
     if (this.isInService) this.queues.pump(nowMs);
@@ -770,19 +767,11 @@ export class Engine implements LogWriterListener {
       this.workerRegistry.nextDeadlineMs(),
       this.clockMonitor.nextDeadlineMs,
       this.scheduler.nextGateOpensAtMs(),
+      this.isInService ? this.healthSchedule.nextDeadlineMs : Number.POSITIVE_INFINITY,
     );
     const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, this.orphanDeadlines.nextDeadlineMs());
     const deadlineInMs = deadlineMs - this.clock.monotonicMs();
-    this.#wakeIn(Math.max(0, Math.min(dueInMs, deadlineInMs, this.#stallWarningInMs(), this.#maxWakeMs)));
-  }
-
-  /**
-   * Returns the delay until the next stall warning. Only needed with a clock that reports steps, since otherwise we wake often enough
-   * anyway.
-   */
-  #stallWarningInMs(): number {
-    if (this.#removeJumpListener === undefined || !this.isInService) return Number.POSITIVE_INFINITY;
-    return this.#stallWarnings.nextReportMs(this.scheduler) - this.clock.nowMs();
+    this.#wakeIn(Math.max(0, Math.min(dueInMs, deadlineInMs, this.#maxWakeMs)));
   }
 
   #wakeIn(delayMs: number): void {

@@ -38,13 +38,6 @@ export const ERROR_CODES = {
    */
   KRON_BACKUP_FAILED: "a backup couldn't be written or restored",
   /**
-   * - **When**: Logged and emitted as a `warning` event a few seconds after startup. Callbacks don't survive their process, so after a
-   *   restart, a one-time timer created in a request handler stays `orphaned` until the app schedules it again.
-   * - **What to do**: Schedule callback timers every time your app starts. For jobs that must survive a restart, use a
-   *   [task](docs/guide/background-jobs.md), or a `module`, `command`, or `http` target.
-   */
-  KRON_CALLBACK_MISSING: "timers are waiting for a callback that no process has registered",
-  /**
    * - **When**: A request was cancelled, for example because a command was interrupted. It's also a handler's abort reason when its
    *   run is cancelled or replaced.
    * - **What to do**: Nothing. The request may still have taken effect.
@@ -369,15 +362,6 @@ export const ERROR_CODES = {
    */
   KRON_SHUTDOWN_TIMEOUT: "handlers were still running when the shutdown timed out",
   /**
-   * - **When**: Logged and emitted as a `warning` event once a run has waited a minute for a slot. The message names the processes that are
-   *   full, if only some are, and says if a stalled write is the cause. The affected timers are in the `waiting` state. It's also reported
-   *   when a queue is deadlocked, because its running jobs are waiting in `finished()` for jobs that need their slots.
-   * - **What to do**: Use `kron timer runs` to see the running attempts, and `kron timer cancel --run` to stop one. Set a `timeout`, and pass
-   *   `context.signal` along. If the runs are meant to be long, raise `concurrency`. To break a deadlock, move the awaited jobs to another
-   *   queue.
-   */
-  KRON_SLOTS_EXHAUSTED: "long runs are holding slots that other runs are waiting for",
-  /**
    * - **When**: At startup, or when a command reads the files. You also get it if damaged history hides a finished job, or the payload
    *   that `retry` needs, or if the backup that you're restoring is damaged.
    * - **What to do**: Run `kron doctor` to see which files are usable, then restore the latest backup with `kron restore`. Instead of
@@ -419,13 +403,6 @@ export const ERROR_CODES = {
    */
   KRON_STORE_UNUSABLE:
     "the driver, the tables, or a privilege is missing, the schema has other tables, or the database may lose committed changes",
-  /**
-   * - **When**: Logged and emitted as a `warning` event within a minute, or immediately if the name looks like a typo of an existing task.
-   *   These timers are `orphaned`, or `waiting` on a server, where workers come and go. Another tenant's workers don't count.
-   * - **What to do**: Call `kron.task(name, …)` every time your app starts, or start a [worker](docs/guide/workers.md) that registers the
-   *   task. The waiting jobs will then run.
-   */
-  KRON_TASK_MISSING: "timers are waiting for a task that no process has registered",
   /**
    * - **When**: `schedule()` or `enqueue()` would exceed the limit on timers and jobs.
    * - **What to do**: Cancel the timers you no longer need. A single timer that you `trigger()` with different payloads can often replace

@@ -19,7 +19,10 @@ const failingJob = { command: [process.execPath, "-e", "process.exit(3)"], after
 
 /** Starts a process that batches notifications for an hour, so it sends one only when it's triggered. */
 async function start(args: readonly string[], hook: HookServer, cwd: string): Promise<KronProcess> {
-  writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, batchWindow: "1h" }] }));
+  writeFileSync(
+    join(cwd, "kron.config.json"),
+    JSON.stringify({ notify: [{ on: ["dead", "recovered"], http: hook.url, batchWindow: "1h" }] }),
+  );
   const first = new KronProcess(args, { cwd });
   await until(() => /ready|listening/.test(first.stdout + first.stderr), "the process is ready");
   return first;
@@ -74,7 +77,10 @@ test("a store's new leader resends an in-flight notification with the same idemp
   const hook = await HookServer.start();
   const next = stores.createFactory()();
   const cwd = scratchDirectory();
-  writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, batchWindow: 0 }] }));
+  writeFileSync(
+    join(cwd, "kron.config.json"),
+    JSON.stringify({ notify: [{ on: ["dead", "recovered"], http: hook.url, batchWindow: 0 }] }),
+  );
   const first = new KronProcess(["runtime", "start", "--store", `${stores.url}?schema=${stores.schema}`], { cwd });
   await first.waitForStderr(/ready/);
   await next.start();

@@ -28,7 +28,7 @@ test("two replicas report a dead job once, using the attached replica's rules", 
   const dataDir = freshDirectory();
   const replicas = [
     createKron({ dataDir }),
-    createKron({ dataDir, notify: [{ http: hook.url, batchWindow: 0 }] }),
+    createKron({ dataDir, notify: [{ on: ["dead", "recovered"], http: hook.url, batchWindow: 0 }] }),
   ] as const;
   const deadJobs: DeadJob[] = [];
   for (const [index, kron] of replicas.entries()) {
@@ -63,7 +63,7 @@ test("a rule whose variable isn't set causes a warning at every start", async ()
 test("notification rules and failing state survive a snapshot", async () => {
   const hook = await HookServer.start();
   const dataDir = freshDirectory();
-  const first = createKron({ dataDir, notify: [{ http: hook.url, batchWindow: 0 }] });
+  const first = createKron({ dataDir, notify: [{ on: ["dead", "recovered"], http: hook.url, batchWindow: 0 }] });
   await first.schedule("t", { every: "1h", retry: false }, failCharge);
   await first.start();
   await (await first.trigger("t")).finished();
@@ -91,7 +91,7 @@ test("a failing webhook's URL never appears in a view, log or error", async () =
   const kron = createKron({
     dataDir,
     notify: [
-      { http: hook.url, batchWindow: 0 },
+      { on: ["dead", "recovered"], http: hook.url, batchWindow: 0 },
       { on: ["late"], command: ["sh", "-c", `false ${hook.url}`] },
     ],
     logger: { debug: log, info: log, warn: log, error: log },
@@ -122,7 +122,7 @@ test("a failing webhook's URL never appears in a view, log or error", async () =
 });
 
 test("a dead notification keeps its text when it's retried", async () => {
-  const kron = createKron({ notify: [{ task: "page", batchWindow: 0 }] });
+  const kron = createKron({ notify: [{ on: ["dead", "recovered"], task: "page", batchWindow: 0 }] });
   const texts: string[] = [];
   kron.task<Notification>("page", ({ payload }) => {
     if (texts.push(payload.text) === 1) throw new NonRetriableError("Pager is unreachable");

@@ -2,6 +2,7 @@
 
 import { overlapPolicies, type ScheduleSpec } from "../../src/core/model/definition.ts";
 import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
+import { notifyEvents } from "../../src/core/model/notification.ts";
 import type { Termination } from "../../src/core/model/outcome.ts";
 import { CancelMode, JobIntent, Kind, type LogRecord } from "../../src/core/model/record.ts";
 import { recordFields } from "../../src/core/model/record-shape.ts";
@@ -44,7 +45,7 @@ type ProgressKind =
   | typeof Kind.RUN_LOST
   | typeof Kind.RUN_CANCELLED;
 const runKinds = kinds.filter((kind) => kind >= Kind.RUN_DUE && kind < Kind.WORKER_REGISTERED);
-const rules = parseNotify([{ task: "alert", batchWindow: 5, repeat: 50 }]);
+const rules = parseNotify([{ task: "alert", on: notifyEvents, batchWindow: 5, repeat: 50 }]);
 const task = { kind: "task", task: "mail" } as const;
 
 /** Draws choices from a fixed list of numbers, so fast-check can shrink a log by shrinking the list. */
@@ -219,6 +220,25 @@ export class RandomRecords {
         return [kind, []];
       case Kind.SYNC_MARKED:
         return [kind, [[`t${draw.below(3)}`, `config${draw.below(2)}`, draw.below(2) === 0 ? "" : "f00d", ""]]];
+      case Kind.ISSUE_OPENED:
+      case Kind.ISSUE_ESCALATED:
+      case Kind.ISSUE_DOWNGRADED:
+      case Kind.ISSUE_CLEARED:
+        return [
+          kind,
+          `i${draw.below(2)}`,
+          "runtime",
+          "disk-low",
+          draw.below(2) === 0 ? 0 : 1,
+          1,
+          "",
+          "",
+          "",
+          "",
+          "",
+          "Low",
+          "",
+        ];
       case Kind.NODE_LOST:
       case Kind.NODE_RECOVERED:
       case Kind.NODE_REMOVED:

@@ -1,6 +1,7 @@
 /** The schema of the `health` response. */
 
 import { type Health, healthCheckNames } from "../../core/health/health.ts";
+import type { IssueReport } from "../../core/health/issue-report.ts";
 import { array, instant, integer, nullable, number, object, oneOf, optional, type Schema, string } from "./schema.ts";
 
 const severities = ["critical", "warning"] as const;
@@ -44,6 +45,14 @@ const issue = object({
   limitBytes: optional(integer()),
   rule: optional(integer("The position of a failing `notify` rule")),
 });
+
+/** An `IssueReport`. */
+export const issueReport = object({
+  ...identity,
+  jobState: optional(string("The state of the jobs that the issue is about")),
+  message: string("A human-readable description of the problem, or of the recovery"),
+  nextStep: optional(string("What to do about it")),
+}) as Schema<unknown> as Schema<IssueReport>;
 
 /** A `Health`. */
 export const health = object({

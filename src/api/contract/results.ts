@@ -4,6 +4,7 @@
  * The timer, run and history views are in `core/views/views.ts`, because the engine creates them.
  */
 
+import type { IssueReport } from "../../core/health/issue-report.ts";
 import type { HistoryGaps } from "../../core/model/history.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import type { Termination } from "../../core/model/outcome.ts";
@@ -259,7 +260,7 @@ export interface TestNotification {
 // Events that a server streams to clients. Each client reads at its own pace, and gets a count of any events it missed.
 
 /** The event types that the API reports. */
-export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker" | "pause" | "queue" | "node">;
+export type ApiEventType = TypesOf<"timer" | "run" | "missed" | "worker" | "pause" | "queue" | "node" | "health">;
 
 /** A durable event. */
 export interface ApiEvent {
@@ -296,6 +297,8 @@ export interface ApiEvent {
   readonly by?: string;
   /** The cluster node that the event is about. */
   readonly node?: string;
+  /** The health issue that the event is about. */
+  readonly issue?: IssueReport;
   /** The worker that the event is about, or that holds the run. */
   readonly workerId?: string;
   readonly fencingToken?: number;

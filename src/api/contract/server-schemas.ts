@@ -1,6 +1,7 @@
 /** HTTP request and response schemas for the server and its cluster. */
 
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
+import { issueReport } from "./health-schemas.ts";
 import { maxTimers, operations } from "./operations.ts";
 import {
   anything,
@@ -64,6 +65,7 @@ export const event = object({
   lastAtMs: optional(instant()),
   termination: optional(string()),
   node: optional(string()),
+  issue: optional(issueReport),
   workerId: optional(string()),
   fencingToken: optional(integer()),
 });

@@ -1,13 +1,13 @@
 /**
- * Implements `health`: collects the facts, and passes them to the rules in `core/health`.
+ * Collects the facts, and passes them to the rules in `core/health`, both for `health` requests and on the leader's own schedule.
  *
  * Facts are collected for all tenants at once, so concurrent callers share the work. A healthy system costs one scan of the timers, and a
  * read of the history's new dead runs. Recent runs are read only for tasks and timers that look unhealthy.
  */
 
-import { assessHealth, noTrackedIssues, type TrackedIssues, updateTrackedIssues } from "../../core/health/assess.ts";
-import type { HealthFacts, RuntimeFacts, Workload } from "../../core/health/facts.ts";
-import type { Health, HealthCheckName } from "../../core/health/health.ts";
+import { assessHealth, noTrackedIssues } from "../../core/health/assess.ts";
+import type { HealthFacts, Workload } from "../../core/health/facts.ts";
+import type { Health } from "../../core/health/health.ts";
 import { needsRecentRuns } from "../../core/health/rules.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
@@ -15,8 +15,8 @@ import { lookupId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { queueKey } from "../../core/policy/queue.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import type { Engine } from "../../engine/engine.ts";
-import type { CancelWait } from "../../ports.ts";
-import { systemClock } from "../../system/system.ts";
+import type { HealthOutlook } from "../../engine/maintenance/health-schedule.ts";
+import type { Scheduler } from "../../engine/scheduling/scheduler.ts";
 import type { InputOf } from "../contract/operations.ts";
 import {
   type Aggregate,
@@ -25,8 +25,9 @@ import {
   IncrementalAggregate,
   withFirstRequestDeadline,
 } from "../dashboard/aggregates.ts";
-import { scanAllTimers } from "../dashboard/groups.ts";
+import { scanTimers } from "../handlers/scan-timers.ts";
 import { jobCountsOf } from "../queues/job-counts.ts";
+import { IssueTracker } from "./issue-tracker.ts";
 import { RunSample } from "./run-sample.ts";
 import { type HealthContext, knownQueuesOf, listTaskProcesses, pauseFactsOf, runtimeFactsOf } from "./runtime-facts.ts";
 import { WorkloadScan } from "./workload-scan.ts";
@@ -40,19 +41,41 @@ const maxMaybeDeadTimers = 200;
 
 /** Keeps a result well within the 30 seconds after which the dashboard stops trusting it, however slow the scan. */
 const maxScanTtlMs = 10_000;
-/** How often open issues are rechecked when there are no requests. */
-const recheckIntervalMs = 60_000;
-/** Time alone doesn't clear these checks, so there's no need to repeat them until the state changes. */
-const clearedByWrites: ReadonlySet<HealthCheckName> = new Set(["dead-jobs", "hung-runs", "pauses", "missed-runs"]);
+/** How long a scheduled round may read the history. The next one continues where it stopped. */
+const scheduledWaitMs = 10_000;
 
 const monitors = new WeakMap<Engine, HealthMonitor>();
 
 /** Runs the health checks on this node's state. A cluster's follower only gets here if it couldn't forward the request to the leader. */
 export async function checkHealth(context: HealthContext, input: InputOf<"health">): Promise<Health> {
   const waitMs = parseDuration(input.wait ?? 2_000, "wait", { minMs: 0, maxMs: 4_000 });
-  const monitor = monitors.get(context.engine) ?? new HealthMonitor(context.engine);
-  monitors.set(context.engine, monitor);
-  return monitor.check(context, input.tenant === undefined ? undefined : input.tenant || null, new Deadline(waitMs));
+  const tenant = input.tenant === undefined ? undefined : input.tenant || null;
+  return monitorOf(context.engine).check(context, tenant, new Deadline(waitMs));
+}
+
+/** Runs a round of the leader's scheduled checks, and reports what has changed. Rejects on a disk or database error. */
+export function watchHealth(context: HealthContext): Promise<HealthOutlook> {
+  return monitorOf(context.engine).watch(context);
+}
+
+function monitorOf(engine: Engine): HealthMonitor {
+  const monitor = monitors.get(engine) ?? new HealthMonitor(engine);
+  monitors.set(engine, monitor);
+  return monitor;
+}
+
+/** The result of a pass over the timers. */
+interface Scan extends ReturnType<WorkloadScan["finish"]> {
+  readonly nowMs: number;
+  readonly outlook: HealthOutlook;
+  /** Scans are numbered as they start. */
+  readonly number: number;
+  /** Identifies the leader's term in which the scan started, if any. */
+  readonly term: Scheduler | undefined;
+}
+
+function termOf(engine: Engine): Scheduler | undefined {
+  return engine.isInService ? engine.scheduler : undefined;
 }
 
 /** The last time a job died, by task. It counts even if the job has since been retried, dismissed, or removed. */
@@ -75,11 +98,10 @@ class HealthMonitor {
   #samples = new Map<string, { readonly sample: RunSample; refreshedAtMs: number }>();
   /** By history row. Null means that a user's change caused the miss. */
   #misses = new Map<number, Miss | null>();
-  #issues: TrackedIssues = noTrackedIssues;
-  /** The log index of the newest scan that `#issues` reflects. Concurrent requests may finish out of order. */
-  #issuesLogIndex = 0;
-  #lastCheck: (Pick<RuntimeFacts, "role" | "sinceMs"> & { readonly atMs: number }) | undefined;
-  #cancelRecheck: CancelWait | undefined;
+  readonly #trackers = new WeakMap<Scheduler, IssueTracker>();
+  #scanCount = 0;
+  /** The newest scan that a tracker has seen. Scans are cached, and may finish out of order. */
+  #trackedScan = 0;
 
   constructor({ clock }: Engine) {
     const sinceMs = clock.nowMs() - thresholds.maxWindowMs;
@@ -90,13 +112,44 @@ class HealthMonitor {
     const { engine } = context;
     const pendingScan = cachedScan(engine, null, ["health"], () => this.#scan(context), maxScanTtlMs);
     const scan = await withFirstRequestDeadline(engine, null, ["health"], pendingScan, deadline);
+    const facts = await this.#collectFacts(context, scan, deadline);
+    return assessHealth(facts, this.#track(engine, scan, facts)?.issues ?? noTrackedIssues, tenant);
+  }
+
+  async watch(context: HealthContext): Promise<HealthOutlook> {
+    const { engine } = context;
+    const scan = await this.#scan(context);
+    const facts = await this.#collectFacts(context, scan, new Deadline(scheduledWaitMs));
+    const tracker = this.#track(engine, scan, facts);
+
+    const isClear = tracker?.issues.open.length === 0 && facts.areDeathsKnown && facts.pauses.length === 0;
+    return { ...scan.outlook, isIdle: scan.outlook.isIdle && isClear };
+  }
+
+  /** Updates the leader's issues, unless the facts are out of date. Returns undefined if this engine isn't leading. */
+  #track(engine: Engine, scan: Scan | undefined, facts: HealthFacts): IssueTracker | undefined {
+    const term = termOf(engine);
+    if (term === undefined || facts.runtime.role !== "leading") return undefined;
+
+    const tracker = this.#trackers.get(term) ?? new IssueTracker(engine);
+    this.#trackers.set(term, tracker);
+    // A process that's shutting down has given up its handlers, which isn't an outage.
+    if (scan?.term === term && scan.number >= this.#trackedScan && !engine.isWindingDown) {
+      this.#trackedScan = scan.number;
+      tracker.update(facts);
+    }
+    return tracker;
+  }
+
+  async #collectFacts(context: HealthContext, scan: Scan | undefined, deadline: Deadline): Promise<HealthFacts> {
+    const { engine } = context;
     const areDeathsKnown = await this.#deaths.catchUp(context, deadline.halfway());
     const nowMs = scan?.nowMs ?? engine.clock.nowMs();
     const processes = listTaskProcesses(context);
     const workloads = scan && this.#withDeaths(engine, scan.workloads, nowMs);
     await this.#addRecentRuns(context, workloads ?? [], nowMs, deadline);
     for (const workload of workloads ?? []) workload.hasProcess &&= !areAllUnresponsive(processes, workload);
-    const facts: HealthFacts = {
+    return {
       nowMs,
       runtime: runtimeFactsOf(context, processes),
       pauses: pauseFactsOf(engine),
@@ -105,54 +158,14 @@ class HealthMonitor {
       tenants: scan?.tenants ?? [],
       queues: knownQueuesOf(engine),
     };
-    if (scan !== undefined && scan.appliedIndex >= this.#issuesLogIndex) {
-      this.#updateIssues(facts);
-      this.#issuesLogIndex = scan.appliedIndex;
-    }
-    this.#scheduleRecheck(new WeakRef(context));
-    return assessHealth(facts, this.#issues, tenant);
   }
 
-  #updateIssues(facts: HealthFacts): void {
-    const { role, sinceMs } = facts.runtime;
-    const last = this.#lastCheck;
-    // A node can't tell when its issues cleared while another node was leading, or while no checks were running.
-    const isContinuous =
-      last?.role === role &&
-      last.sinceMs === sinceMs &&
-      (role === "leading" || facts.nowMs - last.atMs <= recheckIntervalMs);
-    this.#issues = updateTrackedIssues(facts, isContinuous ? this.#issues : noTrackedIssues);
-    this.#lastCheck = { role, sinceMs, atMs: facts.nowMs };
-  }
-
-  /**
-   * Repeats the checks while any issue is open, so that it's resolved at the right time even with no requests. Holds the context weakly,
-   * so that a stopped engine can be garbage collected.
-   */
-  #scheduleRecheck(weakContext: WeakRef<HealthContext>): void {
-    this.#cancelRecheck?.();
-    if (this.#issues.open.length === 0 || this.#lastCheck?.role !== "leading") return;
-    const recheck = (): void => {
-      const context = weakContext.deref();
-      if (context?.engine.isInService !== true) return;
-      const isUnchanged = context.engine.data.appliedIndex === this.#issuesLogIndex;
-      if (isUnchanged && this.#issues.open.every(({ check }) => clearedByWrites.has(check)))
-        this.#scheduleRecheck(weakContext);
-      else {
-        this.check(context, undefined, new Deadline(0)).catch((err: unknown) => {
-          context.engine.logger.debug({ err }, "Failed to repeat the health checks");
-          this.#scheduleRecheck(weakContext);
-        });
-      }
-    };
-    this.#cancelRecheck = systemClock().wakeAfter(recheckIntervalMs, recheck, false);
-  }
-
-  async #scan(context: HealthContext) {
+  async #scan(context: HealthContext): Promise<Scan> {
     const { engine, history } = context;
-    const { timers, tombstones, appliedIndex } = engine.data;
+    const { timers, tombstones } = engine.data;
+    const origin = { number: ++this.#scanCount, term: termOf(engine) };
     const scan = new WorkloadScan(engine);
-    await scanAllTimers(context, (timerIndex) => scan.visit(timerIndex));
+    await scanTimers(engine.data, (timerIndex) => scan.visit(timerIndex), { isCheap: true });
     await this.#addMisses(context, scan);
     for (const reference of scan.maybeDead.slice(0, maxMaybeDeadTimers)) {
       const timerId = timers.idOf(timers.resolve(reference) ?? -1);
@@ -165,7 +178,7 @@ class HealthMonitor {
       await jobCounts.read(history, () => scan.nowMs);
       for (const failures of jobCounts.evictedFailures) scan.addEvicted(failures);
     }
-    return { ...scan.finish(), nowMs: scan.nowMs, appliedIndex };
+    return { ...scan.finish(), ...origin, nowMs: scan.nowMs, outlook: scan.outlook };
   }
 
   /** Looks up why occurrences were missed. Those that a user caused, by pausing or changing a timer, aren't issues. */

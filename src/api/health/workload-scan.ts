@@ -15,7 +15,7 @@ import { formatRunId, limitsOf, type Run } from "../../core/model/run.ts";
 import { parseProcess } from "../../core/model/run-details.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
-import { statusOf } from "../../core/views/timer-status.ts";
+import { statusOf, type TimerStatus } from "../../core/views/timer-status.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { getOrCreate, increment } from "../dashboard/aggregates.ts";
 import { isAlive } from "../dashboard/groups.ts";
@@ -72,6 +72,8 @@ interface TenantDraft extends TenantFacts {
 /** Accumulates workloads. Call `visit` for each timer, look up `missed` and `maybeDead` in the history, and then call `finish`. */
 export class WorkloadScan {
   readonly nowMs: number;
+  /** See `HealthOutlook`. This only accounts for the timers. */
+  readonly outlook = { isIdle: true, nextDueMs: Number.POSITIVE_INFINITY };
   /** The references of timers whose latest occurrence was missed, by its history row. Only the row has the reason. */
   readonly missed = new Map<number, number>();
   /** The references of timers whose last finished run may be dead, but was followed by an occurrence that didn't run. */
@@ -98,6 +100,7 @@ export class WorkloadScan {
     const task = target.kind === "task" ? this.#taskOf(tenant, target.task) : undefined;
     const isJob = task !== undefined && isOneShot(definition);
     const [phase, dueMs] = statusOf(state, timerIndex, this.nowMs);
+    this.#updateOutlook(timerIndex, phase, dueMs);
     if (task !== undefined) this.#visitTask(task, timerIndex, phase === "waiting" ? dueMs : undefined);
     if (!isJob) this.#visitTimer(tenant, timerIndex, task === undefined && phase === "waiting" ? dueMs : undefined);
     else if (phase === "dead") this.#addDead(task, timerIndex, timers.lastFinishedAtMs.get(timerIndex));
@@ -173,6 +176,15 @@ export class WorkloadScan {
       workloads: drafts.map(({ workload }) => workload),
       tenants: tenants.map(({ tenant, timerCount, omitted }) => ({ tenant, timerCount, omitted })),
     };
+  }
+
+  #updateOutlook(timerIndex: number, phase: TimerStatus[0], dueMs: number): void {
+    const { outlook } = this;
+    const { liveRuns, expectedMs } = this.#state.timers;
+    if (phase === "waiting" || liveRuns.get(timerIndex) > 0) outlook.isIdle = false;
+    // A timer whose run was cancelled can still become late.
+    else if (phase === "scheduled" && expectedMs.get(timerIndex) !== 0) outlook.isIdle = false;
+    if (phase !== "paused" && dueMs > this.nowMs) outlook.nextDueMs = Math.min(outlook.nextDueMs, dueMs);
   }
 
   #visitTask(draft: Draft, timerIndex: number, dueMs: number | undefined): void {

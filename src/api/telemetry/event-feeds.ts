@@ -27,7 +27,7 @@ export type JournalEvent =
   | { readonly kind: "event"; readonly index: number; readonly event: LoggedEvent }
   | { readonly kind: "dropped"; readonly firstIndex: number; readonly lastIndex: number };
 
-type LoggedEvent = KronEvents["run" | "missed" | "timer" | "worker" | "pause" | "queue" | "node"][0];
+type LoggedEvent = KronEvents["run" | "missed" | "timer" | "worker" | "pause" | "queue" | "node" | "health"][0];
 
 /** The entries to replay, with both ends included. */
 export interface ReplayRange {
@@ -264,7 +264,7 @@ function cachedView(event: RingEvent): ApiEvent {
 
 function isWanted({ tenant, types, name }: EventsQuery, event: ApiEvent): boolean {
   if (types !== undefined && !types.includes(event.type)) return false;
-  if (name !== undefined && event.timerId !== name) return false;
+  if (name !== undefined && (event.issue ?? event).timerId !== name) return false;
   const isForAll = event.tenant === null && (eventTypes[event.type] === "pause" || event.queue !== undefined);
   return tenant === undefined || event.tenant === tenant || isForAll;
 }

@@ -22,7 +22,16 @@ const maxRingBytes = 16 * 1024 * 1024;
 const maxLogFieldsBytes = 16 * 1024;
 
 /** The events that have a `position`, which are the ones served over HTTP. */
-export const positionedNames: readonly EventName[] = ["run", "missed", "timer", "worker", "pause", "queue", "node"];
+export const positionedNames: readonly EventName[] = [
+  "run",
+  "missed",
+  "timer",
+  "worker",
+  "pause",
+  "queue",
+  "node",
+  "health",
+];
 
 /** A buffered event, shared by all cursors. */
 export interface RingEvent {

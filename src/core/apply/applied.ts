@@ -1,5 +1,4 @@
 import type { KronErrorCode } from "../../primitives/errors.ts";
-import type { NotifiedTimer } from "../model/notification.ts";
 import { previousTimer } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
 import type { State } from "../state/state.ts";
@@ -40,8 +39,6 @@ export interface Applied {
   readonly evictable: number[];
   /** Indexes of jobs that `apply` created without a record. See `apply-alerts.ts`. */
   createdJobs?: number[];
-  /** Timers that have become late. */
-  late?: NotifiedTimer[];
 }
 
 /** A record's context while it changes one timer. */

@@ -297,14 +297,12 @@ function restartExpectWindows({ state, atMs }: ApplyContext, [, tenant]: AllResu
 }
 
 function reportLate(context: ApplyContext, timerIndex: number): void {
-  const { state, applied } = context;
+  const { state } = context;
   const { expectMs } = state.definitionOf(timerIndex);
   const subject = alertSubjectOf(state, timerIndex, expectedSinceMs(state, timerIndex));
   const timer = { ...subject.timer, ...(expectMs && { withinMs: expectMs }) };
   state.changes.touch(timerIndex);
   state.timers.expectedMs.set(timerIndex, reportedLate);
-  applied.late = applied.late ?? [];
-  applied.late.push(timer);
   report(context, { event: "late", ...subject, timer });
 }
 

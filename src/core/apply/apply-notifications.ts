@@ -1,10 +1,10 @@
 /**
  * Turns the problems that `apply-alerts.ts` detects into notification jobs, and reports their recovery.
  *
- * A *subject* is what gets a line in a message: a timer, all of a tenant's jobs for one task, or a cluster node. A *group* is a series of
- * notifications about up to `maxSubjects` subjects that share a rule, an event, and a cause. Its first notification waits for the rule's
- * `batchWindow`, and later ones are `repeat` apart. Until the limit on groups is reached, a new subject starts another group rather than
- * waiting for a repeat.
+ * A *subject* is what gets a line in a message: a timer, all of a tenant's jobs for one task, a health issue, or a cluster node.
+ * A *group* is a series of notifications about up to `maxSubjects` subjects that share a rule, an event, and a cause.
+ * Its first notification waits for the rule's `batchWindow`, and later ones are `repeat` apart. Until the limit on groups is reached, a new
+ * subject starts another group rather than waiting for a repeat.
  *
  * Invariants:
  * - Rules don't share groups or incidents, so one rule can't delay another.
@@ -31,8 +31,8 @@ import { errorPattern } from "./error-pattern.ts";
 
 /** The upper limit for a rule's `batchWindow` and `repeat`. */
 export const maxRuleIntervalMs = 86_400_000;
-/** A task has recovered once no attempt has failed for this long after a success. */
-const taskRecoveryMs = 60_000;
+/** A task has recovered once no attempt has failed for this long after a success, and an issue once it has stayed clear. */
+const recoveryMs = 60_000;
 /** The longest interval between checks for whether a problem has been delivered, so that its recovery can follow. */
 const maxDeliveryCheckMs = 300_000;
 /** Per group, which keeps a message readable. */
@@ -61,13 +61,13 @@ export interface AlertEvent extends Pick<NotificationFacts, "error" | "reason"> 
 }
 
 /** Reports a problem to the rules that subscribe to it, and tracks it for those that also subscribe to recoveries. */
-export function report(context: ApplyContext, alert: AlertEvent): void {
+export function report(context: ApplyContext, alert: AlertEvent, rules = context.state.alerts.rules): void {
   const { state, atMs } = context;
   const { alerts } = state;
   // A late or slow job shares its task's line in a message, but recovers by finishing.
   const isFailure = alert.event === "dead" || alert.event === "missed";
   const subject = isFailure ? subjectOf(alert.timer) : timerSubjectOf(alert.timer);
-  for (const { entry, sends, tracks } of selectRules(state, alert)) {
+  for (const { entry, sends, tracks } of selectRules(rules, alert)) {
     const [, rule, ruleKey] = entry;
     const incidentKey = `${ruleKey} ${subject}`;
     const previous = alerts.incidents.get(incidentKey);
@@ -75,8 +75,11 @@ export function report(context: ApplyContext, alert: AlertEvent): void {
     const hasReplaced =
       isNewIncident && withdrawRecovery(context, ruleKey, subject, sends ? factsOf(context, rule, alert) : undefined);
     const isAfterRecovery = isNewIncident && subject === subjectOf(alert.timer);
+    // An issue that returns before its recovery is reported is still the same outage.
+    const isKnown = previous?.severity === "critical" || previous?.severity === alert.event;
+    const severity = isKnown ? previous?.severity : alert.timer.issue?.severity;
     const { dueMs, isRelapse } =
-      sends && !hasReplaced
+      sends && !hasReplaced && !isKnown
         ? addToNotification(context, entry, alert, isAfterRecovery)
         : { dueMs: 0, isRelapse: hasReplaced };
     if (!tracks) continue;
@@ -86,6 +89,7 @@ export function report(context: ApplyContext, alert: AlertEvent): void {
       notifiedAtMs: Math.max(previous?.notifiedAtMs ?? 0, dueMs),
       afterToken: isFailure ? state.recordCount : (previous?.afterToken ?? 0),
       holdMs: previous?.holdMs ?? (isRelapse ? repeatMs : 0),
+      ...(severity && { severity }),
     });
   }
 }
@@ -98,12 +102,12 @@ interface SelectedRule {
 }
 
 /** Skips a rule if an earlier one already sends the same events to the same channel, at least as soon. */
-function selectRules({ alerts }: State, { event, timer }: AlertEvent): SelectedRule[] {
+function selectRules(rules: readonly ChannelRule[], { event, timer }: AlertEvent): SelectedRule[] {
   const selected: SelectedRule[] = [];
-  for (const entry of alerts.rules) {
+  for (const entry of rules) {
     const [channel, [, on, batchWindowMs, repeatMs, match]] = entry;
     const sends = on.includes(event);
-    const tracks = on.includes("recovered") && (sends || on.length === 1);
+    const tracks = on.includes("recovered") && (sends || (on.length === 1 && timer.issue === undefined));
     if (!(sends || tracks) || !matchesRule(match, timer)) continue;
     const isRedundant = selected.some((earlier) => {
       const [earlierChannel, [, , earlierBatchWindowMs, earlierRepeatMs]] = earlier.entry;
@@ -132,7 +136,8 @@ function subjectOf(timer: NotifiedTimer): string {
   return timer.isTask ? `task ${lookupId(timer.tenant ?? null, "")}${timer.task}` : timerSubjectOf(timer);
 }
 
-function timerSubjectOf({ tenant, timerId, isNode }: NotifiedTimer): string {
+function timerSubjectOf({ tenant, timerId, isNode, issue }: NotifiedTimer): string {
+  if (issue !== undefined) return `issue ${issue.key}`;
   return isNode ? `node ${timerId}` : `timer ${lookupId(tenant ?? null, timerId)}`;
 }
 
@@ -143,13 +148,14 @@ export function markRecovering(
   context: ApplyContext,
   alert: Pick<AlertEvent, "timer" | "isOneOff">,
   token: number,
+  rules = context.state.alerts.rules,
 ): void {
   const { state, atMs } = context;
-  for (const [key, incident] of incidentsOf(state, alert.timer)) {
+  for (const [key, incident] of incidentsOf(state, alert.timer, rules)) {
     if (incident.recovery !== undefined || token <= incident.afterToken) continue;
-    const quietMs = Math.max(incident.holdMs, alert.timer.isTask ? taskRecoveryMs : 0);
+    const quietMs = Math.max(incident.holdMs, alert.timer.isTask || alert.timer.issue ? recoveryMs : 0);
     const recoveredAtMs = Math.max(atMs + quietMs, Math.min(incident.notifiedAtMs + 1_000, atMs + maxRuleIntervalMs));
-    const timer = { ...alert.timer, sinceMs: incident.sinceMs };
+    const timer = { ...alert.timer, sinceMs: alert.timer.issue?.sinceMs ?? incident.sinceMs };
     state.alerts.recordIncident(key, { ...incident, recovery: { ...alert, timer, atMs: recoveredAtMs } });
   }
 }
@@ -166,9 +172,13 @@ export function closeIncidents({ state }: ApplyContext, timer: NotifiedTimer): v
   for (const [key] of incidentsOf(state, timer)) state.alerts.incidents.delete(key);
 }
 
-function* incidentsOf({ alerts }: State, timer: NotifiedTimer): Generator<[key: string, incident: Incident]> {
+function* incidentsOf(
+  { alerts }: State,
+  timer: NotifiedTimer,
+  rules = alerts.rules,
+): Generator<[key: string, incident: Incident]> {
   const subject = subjectOf(timer);
-  for (const [, { 4: match }, ruleKey] of alerts.rules) {
+  for (const [, { 4: match }, ruleKey] of rules) {
     const key = `${ruleKey} ${subject}`;
     const incident = alerts.incidents.get(key);
     if (incident !== undefined && matchesRule(match, timer)) yield [key, incident];

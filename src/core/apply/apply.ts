@@ -42,6 +42,7 @@ import { type Accepted, type Applied, invalidId, type Outcome, type Rejection, r
 import { applyDeadlines, hasAlerts, updateAlerts } from "./apply-alerts.ts";
 import { applyClock, applyClockCorrected, trackProvisional } from "./apply-clock.ts";
 import { evictTimers, removeTimer } from "./apply-eviction.ts";
+import { applyIssue, applyRules } from "./apply-issues.ts";
 import { applyNode } from "./apply-nodes.ts";
 import { applyQueue } from "./apply-queue.ts";
 import { applyRun, leaseToWorker, startAttempt, unknownWorker } from "./apply-run.ts";
@@ -301,11 +302,14 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       state.queueStarts.move(queueKey, claimedAtMs, atMs, rateWindowMs);
       return accepted;
     }
-    case Kind.RULES_DECLARED: {
-      const [, source, rules] = record;
-      state.alerts.declare(source, rules);
+    case Kind.RULES_DECLARED:
+      applyRules({ state, atMs, applied }, record);
       return accepted;
-    }
+    case Kind.ISSUE_OPENED:
+    case Kind.ISSUE_ESCALATED:
+    case Kind.ISSUE_DOWNGRADED:
+    case Kind.ISSUE_CLEARED:
+      return applyIssue({ state, atMs, applied }, record);
     case Kind.DEADLINES_PASSED:
       applyDeadlines({ state, atMs, applied }, record);
       return accepted;

@@ -1,8 +1,9 @@
 /** Runs the health rules, reduces their findings to one issue per cause, and tracks which issues open and clear. */
 
 import type { Tenant } from "../model/ids.ts";
-import { dayMs } from "../time/units.ts";
-import { formatIssue } from "./describe.ts";
+import { dayMs, minuteMs } from "../time/units.ts";
+import { redactErrorText } from "../views/redact-text.ts";
+import { describeIssue, formatIssue } from "./describe.ts";
 import { factsOfTenant, type HealthFacts } from "./facts.ts";
 import {
   type Health,
@@ -13,14 +14,12 @@ import {
   type IssueSubject,
   type ResolvedIssue,
 } from "./health.ts";
+import type { IssueReport } from "./issue-report.ts";
 import { type Finding, type RuleInput, rules } from "./rules.ts";
-
-/** An issue that was open when the checks last ran. */
-export type OpenIssue = Omit<ResolvedIssue, "resolvedAtMs">;
 
 /** The open and recently resolved issues for all tenants, carried over from one assessment to the next. */
 export interface TrackedIssues {
-  readonly open: readonly OpenIssue[];
+  readonly open: readonly IssueReport[];
   /** Newest first. */
   readonly resolved: readonly ResolvedIssue[];
 }
@@ -31,7 +30,10 @@ export const noTrackedIssues: TrackedIssues = { open: [], resolved: [] };
 const maxListed = 100;
 /** How many timers get their own issue for each check and tenant. */
 const maxTimerIssues = 10;
+/** Critical issues get twice this limit, so that warnings can't crowd them out. */
 const maxTracked = 1_000;
+/** How long a new leader may need to see for itself that work isn't getting done. */
+const takeoverMs = 5 * minuteMs;
 
 type KeyedFinding = Finding & { readonly key: string; readonly check: HealthCheckName };
 
@@ -40,6 +42,8 @@ interface Evaluation {
   /** The checks that had all the facts they needed. */
   readonly complete: ReadonlySet<HealthCheckName>;
   readonly findings: readonly KeyedFinding[];
+  /** The findings that are neither suppressed nor symptoms, before any are folded into a summary. */
+  readonly causes: readonly KeyedFinding[];
   /** The findings to report, most urgent first. */
   readonly issues: readonly KeyedFinding[];
 }
@@ -78,29 +82,66 @@ export function assessHealth(allFacts: HealthFacts, tracked: TrackedIssues, tena
 }
 
 /**
- * Updates the tracked issues from every tenant's facts. Returns `tracked` itself if no issue has opened, cleared, or become critical. An
- * issue clears only when a complete check no longer finds it, so it stays open while it's suppressed, pending, or hidden by its root cause.
+ * Updates the tracked issues from every tenant's facts. An issue clears only when a complete check no longer finds it, so it stays open while
+ * it's suppressed, pending, or hidden by its root cause.
  */
 export function updateTrackedIssues(facts: HealthFacts, tracked: TrackedIssues): TrackedIssues {
-  const { complete, findings, issues } = evaluate(facts, tracked);
+  const { nowMs } = facts;
+  const { complete, findings, causes } = evaluate(facts, tracked);
+  // During a rolling upgrade, an issue may come from a check that this version doesn't have.
+  const canImprove = (issue: IssueReport): boolean =>
+    (complete.has(issue.check) || !healthCheckNames.includes(issue.check)) && !awaitsSuccess(issue, facts);
+
   const found = new Set(findings.map(({ key }) => key));
-  const cleared = new Set(tracked.open.filter(({ key, check }) => complete.has(check) && !found.has(key)));
+  const cleared = new Set(tracked.open.filter((issue) => !found.has(issue.key) && canImprove(issue)));
   const open = new Map(tracked.open.flatMap((issue) => (cleared.has(issue) ? [] : [[issue.key, issue] as const])));
-  let hasChanged = cleared.size > 0;
-  for (const { key, check, kind, severity, sinceMs, tenant, queue, task, timerId } of issues) {
-    const before = open.get(key);
-    const isNew = before === undefined && open.size < maxTracked && kind !== "more-timers";
-    const isWorse = before?.severity === "warning" && severity === "critical";
-    if (!isNew && !isWorse) continue;
-    const subject = { tenant, ...(queue && { queue }), ...(task && { task }), ...(timerId && { timerId }) };
-    open.set(key, { key, check, kind, sinceMs, ...subject, ...before, severity });
-    hasChanged = true;
+
+  for (const finding of causes) {
+    const before = open.get(finding.key);
+    const isCritical = finding.severity === "critical";
+    if (before === undefined && open.size >= maxTracked * (isCritical ? 2 : 1)) continue;
+    if (before?.severity === "critical" && !isCritical && !canImprove(before)) continue;
+    open.set(finding.key, reportOf(finding, Math.min(finding.sinceMs, before?.sinceMs ?? nowMs), nowMs));
   }
-  if (!hasChanged) return tracked;
-  const resolved = [...Array.from(cleared, (issue) => ({ ...issue, resolvedAtMs: facts.nowMs })), ...tracked.resolved];
+
+  const resolved = Array.from(cleared, ({ message, nextStep, jobState, ...issue }) => ({
+    ...issue,
+    resolvedAtMs: nowMs,
+  }));
   return {
     open: [...open.values()],
-    resolved: resolved.filter(({ resolvedAtMs }) => facts.nowMs - resolvedAtMs < dayMs).slice(0, maxTracked),
+    resolved: [...resolved, ...tracked.resolved]
+      .filter(({ resolvedAtMs }) => nowMs - resolvedAtMs < dayMs)
+      .slice(0, maxTracked),
+  };
+}
+
+/** A restart hides an outage for a few minutes, by ending hung attempts and restarting grace periods. Only a success proves that it's over. */
+function awaitsSuccess(issue: IssueReport, { nowMs, runtime, workloads = [] }: HealthFacts): boolean {
+  const isInherited = issue.severity === "critical" && issue.sinceMs < runtime.sinceMs;
+  if (!isInherited || nowMs - runtime.sinceMs >= takeoverMs) return false;
+
+  return workloads.some(
+    ({ tenant, task, timerId, lastSuccessMs }) =>
+      tenant === issue.tenant && task === issue.task && timerId === issue.timerId && lastSuccessMs < runtime.sinceMs,
+  );
+}
+
+function reportOf(finding: KeyedFinding, sinceMs: number, nowMs: number): IssueReport {
+  const { key, check, kind, severity, tenant, queue, task, timerId, filter } = finding;
+  const subject = { tenant, ...(queue && { queue }), ...(task && { task }), ...(timerId && { timerId }) };
+  const message = redactErrorText(formatIssue(finding, nowMs));
+  const { nextStep } = describeIssue(finding, nowMs);
+  return {
+    key,
+    check,
+    kind,
+    severity,
+    sinceMs,
+    ...subject,
+    ...(filter && { jobState: filter.state }),
+    message,
+    nextStep,
   };
 }
 
@@ -154,7 +195,7 @@ function evaluate(facts: HealthFacts, tracked: TrackedIssues): Evaluation {
     findings.filter(({ isSuppressed }) => !isSuppressed),
     facts,
   );
-  return { checks, complete, findings, issues: collapseTimerIssues(causes, facts).sort(byUrgency) };
+  return { checks, complete, findings, causes, issues: collapseTimerIssues(causes, facts).sort(byUrgency) };
 }
 
 function keyOf(finding: IssueSubject & Pick<Finding, "kind"> & { names?: readonly string[]; rule?: number }): string {

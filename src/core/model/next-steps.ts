@@ -1,6 +1,7 @@
 /** What a notification tells its reader to do next: the dashboard page to open, and the commands to retry what failed. */
 
 import { shellQuote } from "../../text/shell.ts";
+import type { IssueReport } from "../health/issue-report.ts";
 import { lookupId, type Tenant } from "./ids.ts";
 import type { NotificationFacts, NotifiedTimer } from "./notification.ts";
 
@@ -13,14 +14,28 @@ export function dashboardRoute(
   if (timer === undefined) return route("overview");
   if (timers.every(({ isNode }) => isNode)) return route("processes");
   if (timers.length > 1) return route("overview");
+  if (timer.issue !== undefined) return issueRoute(timer.issue, event === "recovered");
+
   const { timerId, tenant, task = "", runId, isTask } = timer;
   if (!isTask)
     return runId === undefined ? route("timer", timerId, { tenant }) : route("run", timerId, { run: runId, tenant });
   if (count === 1 && event !== "recovered") return route("job", timerId, { tenant });
   const queue = queueOf(task, tenant ?? null);
   if (event !== "dead") return route("queue", queue, { tenant });
-  const filter = queue === task ? undefined : `task:${/\s/.test(task) ? `"${task}"` : task}`;
-  return route("queue", queue, { state: "dead", q: filter, tenant });
+  return route("queue", queue, { state: "dead", q: taskQuery(task, queue), tenant });
+}
+
+function issueRoute(issue: IssueReport, hasRecovered: boolean): string {
+  const { timerId, queue, task, jobState } = issue;
+  const tenant = issue.tenant ?? undefined;
+  if (timerId !== undefined) return route("timer", timerId, { tenant });
+  if (queue === undefined) return route("overview", undefined, { tenant });
+  if (hasRecovered) return route("queue", queue, { tenant });
+  return route("queue", queue, { state: jobState, q: task && taskQuery(task, queue), tenant });
+}
+
+function taskQuery(task: string, queue: string): string | undefined {
+  return queue === task ? undefined : `task:${/\s/.test(task) ? `"${task}"` : task}`;
 }
 
 function route(screen: string, id?: string, query: Readonly<Record<string, string | undefined>> = {}): string {

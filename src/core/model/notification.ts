@@ -7,6 +7,7 @@
 
 import { formatCount, formatShortDuration } from "../../text/format.ts";
 import { truncateWithEllipsis } from "../apply/error-pattern.ts";
+import type { IssueReport } from "../health/issue-report.ts";
 import { formatInstant } from "../time/instant.ts";
 import type { Zone } from "../time/zone.ts";
 import { decodeValue, type EncodedValue } from "../values/encoded-value.ts";
@@ -20,10 +21,21 @@ import { type MissReason, missReasons } from "./record.ts";
 import type { Run } from "./run.ts";
 
 /** An event that a notification rule can subscribe to. */
-export type NotifyEvent = "dead" | "missed" | "late" | "slow" | "node-lost" | "quorum-lost" | "recovered";
+export type NotifyEvent =
+  | "critical"
+  | "warning"
+  | "dead"
+  | "missed"
+  | "late"
+  | "slow"
+  | "node-lost"
+  | "quorum-lost"
+  | "recovered";
 
 /** Every `NotifyEvent`. */
 export const notifyEvents: readonly NotifyEvent[] = [
+  "critical",
+  "warning",
   "dead",
   "missed",
   "late",
@@ -32,6 +44,9 @@ export const notifyEvents: readonly NotifyEvent[] = [
   "quorum-lost",
   "recovered",
 ];
+
+/** The events of a rule without `on`. It leaves out the ones about single runs, so that an outage isn't reported twice. */
+export const defaultNotifyEvents: readonly NotifyEvent[] = ["critical", "node-lost", "quorum-lost", "recovered"];
 
 /**
  * Where rules were declared: in `new Kron()`, or in the configuration of a runtime, supervisor, or server. Each source replaces only its
@@ -42,7 +57,7 @@ export type RuleSource = "application" | "configuration";
 /** The ID prefix for notification jobs. */
 export const notificationPrefix = "kron:notify:";
 
-/** A timer, job, or cluster node mentioned in a notification. Times are in epoch milliseconds. */
+/** A timer, job, health issue, or cluster node mentioned in a notification. Times are in epoch milliseconds. */
 export interface NotifiedTimer {
   readonly timerId: string;
   readonly tenant?: string;
@@ -61,6 +76,8 @@ export interface NotifiedTimer {
   readonly isTask?: true;
   /** Set if this entry is about a cluster node. `timerId` is then the node's name. */
   readonly isNode?: true;
+  /** Set if this entry is about a health issue. `timerId` is then its timer, task, or queue, or else its kind. */
+  readonly issue?: IssueReport;
   /** How many times it happened, if more than once. */
   readonly count?: number;
   /** For `dead`, this entry's first error, if it differs from the notification's. */
@@ -84,7 +101,7 @@ export interface Notification {
   readonly firstAtMs: number;
   /** When it last happened. */
   readonly lastAtMs: number;
-  /** One entry per timer, task, or node, up to 20. */
+  /** One entry per timer, task, issue, or node, up to 20. */
   readonly timers: readonly NotifiedTimer[];
   /** Set if `timers` was truncated. */
   readonly hasMoreTimers?: true;
@@ -143,6 +160,8 @@ function redactError<Facts extends { readonly error?: ErrorInfo }>(facts: Facts)
 
 /** Headline endings for a single timer, for several jobs of one task, and for a mixed list. */
 const headlines: Readonly<Record<NotifyEvent, readonly [single: string, jobs: string, many: string]>> = {
+  critical: ["", "", "critical issues"],
+  warning: ["", "", "warnings"],
   dead: ["has failed", "have failed", "runs have failed"],
   missed: ["did not run", "did not run", "runs were missed"],
   late: ["is late", "are late", "runs are late"],
@@ -182,6 +201,7 @@ function formatNotification(facts: NotificationFacts, zoneOf: ZoneOf): string {
 function singleLines(event: NotifyEvent, count: number, timer: NotifiedTimer, zoneOf: ZoneOf): string[] {
   const [single, jobs] = headlines[event];
   const detail = detailOf(event, timer, zoneOf);
+  if (timer.issue !== undefined) return [issueLine(event, timer.issue), timer.issue.nextStep ?? [], detail].flat();
   if (count === 1) return [`${labelOf(event, timer)} ${single}`, detail];
   if (!timer.isTask) return [`${labelOf(event, timer)} ${single} ${formatCount(count)} times`, `first: ${detail}`];
   return [`${jobsLabel(timer, count)} ${jobs}`, `first: ${timer.timerId}, ${detail}`];
@@ -191,6 +211,8 @@ function listLines(event: NotifyEvent, count: number, timers: readonly NotifiedT
   const isNodeRecovery = event === "recovered" && timers.every(({ isNode }) => isNode);
   const many = isNodeRecovery ? "cluster nodes have recovered" : headlines[event][2];
   const lineOf = (timer: NotifiedTimer): string => {
+    if (timer.issue !== undefined) return issueLine(event, timer.issue);
+
     const { count: timerCount = 1, isTask, error } = timer;
     const ownError =
       error === undefined
@@ -202,6 +224,11 @@ function listLines(event: NotifyEvent, count: number, timers: readonly NotifiedT
     return `${labelOf(event, timer)}, ${formatCount(timerCount)} times, first: ${detail}`;
   };
   return [`${formatCount(count)} ${many}`, ...timers.map(lineOf)];
+}
+
+function issueLine(event: NotifyEvent, { message, nextStep, tenant }: IssueReport): string {
+  const isDowngrade = event === "recovered" && nextStep !== undefined;
+  return `[${isDowngrade ? "no longer critical" : event}]${tenantSuffix(tenant ?? undefined)} ${message}`;
 }
 
 function formatError({ name, message }: ErrorInfo): string {
@@ -231,6 +258,8 @@ function detailOf(event: NotifyEvent, timer: NotifiedTimer, zoneOf: ZoneOf): str
   const expected =
     withinMs === undefined ? "did not start on time" : `no success within ${formatShortDuration(withinMs)}`;
   return {
+    critical: `since ${since}`,
+    warning: `since ${since}`,
     dead: `due ${since}, ${runId}`,
     missed: `due ${since}`,
     late: `due ${since}, ${expected}`,

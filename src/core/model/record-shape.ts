@@ -231,6 +231,21 @@ const format1Specs = {
 
 const format2Failure = [...failure, "wasStopped?: flag"] as const;
 
+const issue = [
+  "key: text",
+  "check: text",
+  "issueKind: text",
+  "critical: flag",
+  "sinceMs: time",
+  "tenant: text",
+  "queue: text",
+  "task: text",
+  "timerId: text",
+  "jobState: text",
+  "message: text",
+  "nextStep: text",
+] as const;
+
 const format2Specs: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> } = {
   ...format1Specs,
   RUN_FAILED: format2Failure,
@@ -240,6 +255,10 @@ const format2Specs: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> } 
   RUNTIME_STARTED: [...format1Specs.RUNTIME_STARTED, "unsynced?: flag"],
   RATE_START_DELAYED: ["queueKey: text", "rateWindowMs: count", "claimedAtMs: time"],
   CLOCK_CORRECTED: ["sinceMs: time", "fromMs: time", "toMs: time"],
+  ISSUE_OPENED: issue,
+  ISSUE_ESCALATED: issue,
+  ISSUE_DOWNGRADED: issue,
+  ISSUE_CLEARED: issue,
   CALL_RECORDED: [
     "client: text",
     "sequence: count",

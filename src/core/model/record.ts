@@ -102,6 +102,10 @@ export const Kind = {
   RATE_START_DELAYED: 64,
   RULES_DECLARED: 70,
   DEADLINES_PASSED: 71,
+  ISSUE_OPENED: 72,
+  ISSUE_ESCALATED: 73,
+  ISSUE_DOWNGRADED: 74,
+  ISSUE_CLEARED: 75,
   TOKEN_CREATED: 80,
   TOKEN_REVOKED: 81,
   TOKENS_IMPORTED: 82,
@@ -548,6 +552,26 @@ export type NodeChanged = readonly [
   kind: typeof Kind.NODE_LOST | typeof Kind.NODE_RECOVERED | typeof Kind.NODE_REMOVED,
   node: string,
 ];
+/** The leader's health checks found that an issue has opened, changed severity, or cleared. See `IssueReport`. Unset fields are "". */
+export type IssueChanged = readonly [
+  kind:
+    | typeof Kind.ISSUE_OPENED
+    | typeof Kind.ISSUE_ESCALATED
+    | typeof Kind.ISSUE_DOWNGRADED
+    | typeof Kind.ISSUE_CLEARED,
+  key: string,
+  check: string,
+  issueKind: string,
+  critical: 0 | 1,
+  sinceMs: number,
+  tenant: string,
+  queue: string,
+  task: string,
+  timerId: string,
+  jobState: string,
+  message: string,
+  nextStep: string,
+];
 
 /** Any log record. */
 export type LogRecord =
@@ -606,6 +630,7 @@ export type LogRecord =
   | TokensImported
   | SyncMarked
   | NodeChanged
+  | IssueChanged
   | DeadlinesPassed;
 
 /** The record types for the given kind names. */

@@ -4,7 +4,7 @@ import { describe } from "../../primitives/describe.ts";
 import { maxRuleIntervalMs } from "../apply/apply-notifications.ts";
 import { oneShotMisfire, type TargetSpec } from "../model/definition.ts";
 import { encodeDefinition } from "../model/definition-codec.ts";
-import { type NotifyEvent, notifyEvents } from "../model/notification.ts";
+import { defaultNotifyEvents, type NotifyEvent, notifyEvents } from "../model/notification.ts";
 import type { NotifyRule } from "../model/record.ts";
 import type { RetryPolicy } from "../model/retry.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
@@ -13,7 +13,7 @@ import { parseHeaders, parseTarget, parseTaskName, parseUrl, parseWebhookUrl } f
 
 /** One `notify` rule: the events to report, and exactly one of `http`, `command`, or `task` to deliver them to. */
 export interface NotifyOptions {
-  /** The events to report. Defaults to all of them. */
+  /** The events to report. Defaults to `critical`, `node-lost`, `quorum-lost`, and `recovered`. */
   readonly on?: readonly NotifyEvent[] | undefined;
   /** A webhook URL, or `"${env:NAME}"` to read it from an environment variable. */
   readonly http?: string | undefined;
@@ -73,7 +73,7 @@ function parseRule(value: unknown, label: string): NotifyRule {
   if (!isPlainObject(value))
     throw optionError(label, `Expected ${label} to be a plain object, got ${describeSafely(value)}`, example);
   const raw = validateOptions(value, label, `${label}.`, names);
-  const { on = notifyEvents, batchWindow = 10_000, repeat = 900_000, match, name, format, dashboardUrl } = raw;
+  const { on = defaultNotifyEvents, batchWindow = 10_000, repeat = 900_000, match, name, format, dashboardUrl } = raw;
   const target = parseChannel(raw, label);
   const definition = encodeDefinition({
     schedule: { kind: "at" },

@@ -1,6 +1,8 @@
 /** The notification state, apart from the notification jobs themselves. Only `apply` modifies it. See `apply-alerts.ts`. */
 
 import { stableHash } from "../../primitives/hash.ts";
+import type { HealthSeverity } from "../health/health.ts";
+import type { IssueReport } from "../health/issue-report.ts";
 import type { TimerDefinition } from "../model/definition.ts";
 import { decodeDefinition } from "../model/definition-codec.ts";
 import type { NotificationFacts, NotifiedTimer } from "../model/notification.ts";
@@ -31,6 +33,8 @@ export interface Incident {
   readonly afterToken: number;
   /** How long it must go without a failure after a success. Nonzero after a relapse, so that flapping doesn't flood the channel. */
   readonly holdMs: number;
+  /** For a health issue, the highest severity that has been reported. */
+  readonly severity?: HealthSeverity;
   /** Set after a success: the subject to report as recovered, and when. */
   readonly recovery?: { readonly timer: NotifiedTimer; readonly isOneOff: boolean; readonly atMs: number };
 }
@@ -52,6 +56,7 @@ export type AlertLists = readonly [
   longestMs: readonly (readonly [task: string, ms: number])[],
   slowRuns: readonly number[],
   failingChannels: readonly (readonly [channel: string, sinceMs: number])[],
+  issues?: readonly IssueReport[],
 ];
 
 /** The limit on tracked incidents, and separately on tasks with a recorded longest run. */
@@ -69,6 +74,8 @@ export class Alerts {
   readonly groups = new Map<string, NotificationGroup>();
   /** Keyed by rule and subject, least recently updated first. */
   readonly incidents = new Map<string, Incident>();
+  /** The open health issues, by key. */
+  readonly issues = new Map<string, IssueReport>();
   /** The duration of each task's longest successful job. For timers, this is a column in the timer table. */
   readonly longestMs = new Map<string, number>();
   /** Live runs that were reported as slow. */
@@ -132,19 +139,21 @@ export class Alerts {
   /** Returns undefined if there's no alert state. */
   lists(): AlertLists | undefined {
     const { groups, incidents, longestMs, slowRuns } = this;
-    const lists: AlertLists = [
+    const lists = [
       [...this.#bySource],
       [...groups],
       [...incidents],
       [...longestMs],
       [...slowRuns],
       [...this.#failingSinceMs],
-    ];
+    ] as const;
+    if (this.issues.size > 0) return [...lists, [...this.issues.values()]];
     return lists.some(({ length }) => length > 0) ? lists : undefined;
   }
 
   /** Restores the result of `lists`. */
-  restore([rules, groups, incidents, longestMs, slowRuns, failingChannels]: AlertLists): void {
+  restore([rules, groups, incidents, longestMs, slowRuns, failingChannels, issues = []]: AlertLists): void {
+    for (const issue of issues) this.issues.set(issue.key, issue);
     for (const [source, sourceRules] of rules) this.declare(source, sourceRules);
     for (const [key, group] of groups) this.groups.set(key, group);
     for (const [key, incident] of incidents) this.recordIncident(key, incident);

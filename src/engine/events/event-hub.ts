@@ -86,6 +86,7 @@ export function typeOfEvent(name: EventName, event: KronEvents[EventName][0]): E
     case "pause":
     case "queue":
     case "node":
+    case "health":
       return (event as KronEvents[typeof name][0]).type;
     case "clock":
       return "CLOCK_STEPPED";

@@ -1,6 +1,7 @@
 /** Builds events from applied records, so an event never reports something that could still be lost. */
 
 import type { Applied, Outcome } from "../../core/apply/applied.ts";
+import { type IssueReport, issueOf } from "../../core/health/issue-report.ts";
 import { type RunSubject, subjectOf } from "../../core/model/attempt-info.ts";
 import { splitScopedId, tenantOf } from "../../core/model/ids.ts";
 import { copyDetails } from "../../core/model/logged-error.ts";
@@ -162,6 +163,15 @@ export interface NodeEvent {
   readonly atMs: number;
 }
 
+/** A health issue opened, became critical (`ISSUE_ESCALATED`), became a warning (`ISSUE_DOWNGRADED`), or cleared. */
+export interface HealthEvent {
+  readonly type: TypesOf<"health">;
+  /** The issue's tenant, if any. */
+  readonly tenant?: string;
+  readonly atMs: number;
+  readonly issue: IssueReport;
+}
+
 /** The wall clock jumped relative to the monotonic clock, because it was set or the machine was suspended. */
 export interface ClockEvent {
   /** When the jump was detected, according to the new time. */
@@ -220,6 +230,8 @@ export interface KronEvents {
   queue: [event: QueueEvent];
   /** A cluster node was lost, or a lost node has come back or been removed. */
   node: [event: NodeEvent];
+  /** A health issue opened, changed severity, or cleared. */
+  health: [event: HealthEvent];
   /** The wall clock was set, or the machine was suspended. */
   clock: [event: ClockEvent];
   /** A handler or module wrote a line with `log`. */
@@ -230,7 +242,7 @@ export interface KronEvents {
   writable: [isWritable: boolean];
   /** Kron hit a fatal error and no longer accepts changes. If there's no listener, the error is logged rather than thrown. */
   error: [error: KronError];
-  /** Something needs attention, such as a missing handler or a failed CLI socket. Kron keeps running. */
+  /** Something needs attention, such as a failed CLI socket. Kron keeps running. */
   warning: [error: KronError];
   /** A client requested a shutdown, which is now starting. Use this to close your app's own resources. */
   shutdown: [event: ShutdownEvent];
@@ -366,6 +378,14 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
     case Kind.NODE_REMOVED: {
       const [kind, node] = record;
       sink.emit("node", { type: kindName(kind), node, atMs });
+      break;
+    }
+    case Kind.ISSUE_OPENED:
+    case Kind.ISSUE_ESCALATED:
+    case Kind.ISSUE_DOWNGRADED:
+    case Kind.ISSUE_CLEARED: {
+      const issue = issueOf(record);
+      sink.emit("health", { type: kindName(record[0]), ...(issue.tenant && { tenant: issue.tenant }), atMs, issue });
       break;
     }
     case Kind.CLOCK_STEPPED: {

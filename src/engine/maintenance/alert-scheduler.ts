@@ -42,8 +42,6 @@ export interface AlertSchedulerDeps {
 const maxPerRecord = 1_000;
 /** No run is reported as slow for this long after startup. Its process may be gone, which we won't know until its lease expires. */
 const startupGraceMs = 60_000;
-/** The maximum number of late timers to log per entry. */
-const maxLoggedTimers = 10;
 
 /** Replaces a source's rules, unless they're unchanged. */
 export function declareRules(logWriter: LogWriter, source: RuleSource, rules: readonly NotifyRule[]): void {
@@ -120,9 +118,6 @@ export class AlertScheduler {
     }
     for (const timerIndex of applied.timerIndexes) this.#armTimer(timerIndex);
     for (const run of applied.runs) this.#armRun(run);
-    for (const { timerId, tenant } of applied.late?.slice(0, maxLoggedTimers) ?? []) {
-      this.#deps.logger.warn({ timerId, tenant }, `${timerId}: late; no successful run by the expected time`);
-    }
   }
 
   /** Returns the wall-clock time at which `pump` next has work. */

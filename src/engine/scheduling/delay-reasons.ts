@@ -6,7 +6,7 @@ import { formatPause, type Pause } from "../../core/state/pauses.ts";
 import type { State } from "../../core/state/state.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import { quote } from "../../primitives/describe.ts";
-import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState, type RouteLanes } from "./lanes.ts";
+import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
 import type { Gate, Slots } from "./slots.ts";
 import { isTaskRoute, type LaneAddress, type TaskRouter } from "./task-router.ts";
 
@@ -73,20 +73,6 @@ export function closedProcessGates({ tasks, slots }: Gates, queue: QueueState, a
   return (["payloads", "concurrency", "slots"] as const).filter((gate) =>
     workers.some((worker) => slots.isClosed(gate, queue, worker)),
   );
-}
-
-/** Of a process's routes that are only waiting for a shared slot, returns the one with the oldest job. */
-export function oldestAwaitingSlot(
-  { lanes, slots }: Gates,
-  { routes, worker }: { readonly routes: readonly string[]; readonly worker: number },
-): RouteLanes | undefined {
-  let oldest: RouteLanes | undefined;
-  for (const route of lanes.routes()) {
-    if (route.open.first === undefined || !routes.includes(route.route)) continue;
-    const isOlder = oldest === undefined || lanes.oldestDueMsOf(route) < lanes.oldestDueMsOf(oldest);
-    if (isOlder && slots.closedGate(route.queue, worker) === "slots") oldest = route;
-  }
-  return oldest;
 }
 
 /** Returns the queues in which a limit is used up by handlers that are all waiting in `finished()` for jobs that need the same limit. */

@@ -68,8 +68,6 @@ interface TenantLanes extends HeapItem {
   readonly parent: RouteLanes;
   readonly open: Heap<Lane>;
   count: number;
-  /** The due time of the job that last made it non-empty. */
-  sinceMs: number;
   isPaused: boolean;
 }
 
@@ -179,7 +177,7 @@ export class Lanes {
 
   /** Adds a job, or moves it if it's already in a lane. `rank` breaks ties between equal due times. */
   add(timerIndex: number, run: Run | undefined, dueMs: number, rank: number): Lane {
-    const lane = this.#laneFor(this.#router.addressOf(timerIndex), dueMs);
+    const lane = this.#laneFor(this.#router.addressOf(timerIndex));
     const { parent: tenant } = lane;
     // Count it first, so that its group isn't dropped and keeps its turn.
     lane.count += 1;
@@ -327,12 +325,6 @@ export class Lanes {
     return index?.byQueue.reduce((sum, { count }) => sum + count, 0) ?? 0;
   }
 
-  /** Yields the tenants that have jobs on a route, each with its job count and the time its backlog started. */
-  *tenantsOf(route: string): Generator<readonly [tenant: Tenant, count: number, sinceMs: number]> {
-    for (const [tenant, { count, sinceMs }] of this.#routes.get(route)?.byTenant ?? [])
-      if (count > 0) yield [tenant, count, sinceMs];
-  }
-
   /** Counts a queue's due jobs without scanning them. For a single tenant, finding the oldest does take a scan. */
   backlogOf(queueName: string, scope?: TenantScope): Backlog {
     let count = 0;
@@ -375,11 +367,10 @@ export class Lanes {
     return isPaused && (!isNotification || isHeld(this.#router.queueOf(route, tenant)));
   }
 
-  #laneFor(address: LaneAddress, dueMs: number): Lane {
+  #laneFor(address: LaneAddress): Lane {
     const parent = this.#tenantLanesFor(address);
     const groupState = this.#groupFor(parent.parent.queue, address);
     for (const lane of groupState.lanes) if (lane.parent === parent) return lane;
-    if (parent.count === 0) parent.sinceMs = dueMs;
     const { route, tenant, group, isNotification } = address;
     // biome-ignore format: one line for the address, and one for the lane's own fields
     const lane: Lane = {
@@ -426,7 +417,7 @@ export class Lanes {
       index.byQueue.push(parent);
     }
     const isPaused = this.#router.isPaused(config, tenant);
-    const lanes = { parent, open: new Heap(this.#isBefore), count: 0, sinceMs: 0, isPaused, position: -1 };
+    const lanes = { parent, open: new Heap(this.#isBefore), count: 0, isPaused, position: -1 };
     index.byTenant.set(tenant, lanes);
     this.#sweepCountdown -= 1;
     return lanes;

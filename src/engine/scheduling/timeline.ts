@@ -232,11 +232,9 @@ export class Timeline {
 
   /**
    * Handles expired orphan deadlines. A timer that still has no callback is orphaned, and if it's recurring, its occurrences are missed.
-   * Returns whether any expired.
    */
-  expireOrphanDeadlines(monotonicMs: number): boolean {
+  expireOrphanDeadlines(monotonicMs: number): void {
     const { orphanDeadlines } = this.#deps;
-    const hasExpired = orphanDeadlines.nextDeadlineMs() <= monotonicMs;
     for (
       let expired = orphanDeadlines.takeExpired(monotonicMs);
       expired !== undefined;
@@ -245,7 +243,6 @@ export class Timeline {
       if (expired !== "all") this.arm(expired);
       else this.#armOrphans();
     }
-    return hasExpired;
   }
 
   #armOrphans(): void {

@@ -146,7 +146,7 @@ export class EngineHost {
     const isBusy = createBusyCheck(engine, opened.callbacks);
     const isWriting = (): boolean =>
       journal.pendingCount > 0 || snapshots.isBusy || this.history.catchingUp !== undefined;
-    this.#stopWatching = clock.onIdle?.(() => !isBusy() && !isWriting());
+    this.#stopWatching = clock.onIdle?.(() => !isBusy() && !isWriting() && !engine.healthSchedule.isChecking);
   }
 
   /** Locks and recovers `directory`, and starts its engine. Rejects with any journal or snapshot error. */

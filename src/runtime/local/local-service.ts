@@ -6,11 +6,15 @@ import type { AppService } from "../../api/workers/app-service.ts";
 import { logFieldsOf, subjectOf } from "../../core/model/attempt-info.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import { type EventSink, emitProgress } from "../../engine/events/events.ts";
+import type { HealthOutlook } from "../../engine/maintenance/health-schedule.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import type { Disk, Logger } from "../../ports.ts";
 import type { OutputSink } from "../../runners/callback-context.ts";
+import { lazily } from "../../system/process/package-files.ts";
 import { systemClock, toDate } from "../../system/system.ts";
 import type { EngineHost } from "./engine-host.ts";
+
+const importHealth = lazily(() => import("../../api/health/health-monitor.ts"));
 
 /** What the engine's mode (embedded, supervisor or server) provides. */
 export interface LocalServiceOptions extends Pick<AttachOptions, AppListener> {
@@ -30,12 +34,12 @@ export interface LocalServiceOptions extends Pick<AttachOptions, AppListener> {
   readonly onServing?: (apps: AppService) => void;
 }
 
-/** Creates the `ServedRuntime` for an engine host. */
+/** Creates the `ServedRuntime` for an engine host, and schedules its health checks. */
 export function createLocalService(host: EngineHost, options: LocalServiceOptions): Required<ServedRuntime> {
   const { engine, commands, history, snapshots, uuid, output } = host;
   const { dataDir, mode, events, isOwn, onReady, onBlocked } = options;
   let appService: AppService | undefined;
-  return {
+  const service: Required<ServedRuntime> = {
     dataDir,
     uuid,
     mode,
@@ -71,6 +75,20 @@ export function createLocalService(host: EngineHost, options: LocalServiceOption
       },
     },
   };
+
+  engine.healthSchedule.start(() => runHealthChecks(service));
+  return service;
+}
+
+async function runHealthChecks(service: ServedRuntime): Promise<HealthOutlook> {
+  try {
+    return await (await importHealth()).watchHealth(service);
+  } catch (err) {
+    // A shutdown or failover closes the history, even if the checks are reading it.
+    if (service.engine.isInService)
+      service.engine.logger.warn({ err }, "Cannot run the health checks. Kron will retry");
+    return { isIdle: false, nextDueMs: Number.POSITIVE_INFINITY };
+  }
 }
 
 /** Creates a sink that emits handlers' log lines and progress as events, and also writes the lines to `logger`. */

@@ -1,9 +1,6 @@
 /** `kron.health()` on a virtual clock. `test/core/health` covers the thresholds. */
 
-import { createHook } from "node:async_hooks";
-import { mock } from "node:test";
 import * as assert from "uvu/assert";
-import { WorkloadScan } from "../../../src/api/health/workload-scan.ts";
 import type { HealthIssue } from "../../../src/core/health/health.ts";
 import { Kron, type KronOptions } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
@@ -144,31 +141,5 @@ test("issues survive a restart, and checks that need a runtime stay pending whil
   );
   await withLab(async ({ expect }) => void (await expect(...issues)), lab);
 });
-
-test("open issues are still rechecked after one recheck fails", () =>
-  withLab(async ({ kron, clock, expect }) => {
-    await kron.schedule("import", { every: "10m", retry: false }, () => Promise.reject(new Error("No space")));
-    await clock.advance("10m");
-    // Rechecks use the system clock, which ignores fake timers, so capture its timeouts and fire them by hand.
-    const timeouts: { _idleTimeout?: number; _onTimeout?: () => void }[] = [];
-    const hook = createHook({
-      init: (_id, type, _by, resource) => type === "Timeout" && timeouts.push(resource),
-    }).enable();
-    try {
-      await expect("critical dead-timer import");
-      await kron.cancel("import");
-      const visit = mock.method(WorkloadScan.prototype, "visit", () => {
-        throw new Error("The scan failed");
-      });
-      for (const count of [1, 2]) {
-        for (const timeout of timeouts.splice(0)) if (timeout._idleTimeout === 60_000) timeout._onTimeout?.();
-        await new Promise(setImmediate);
-        assert.is(visit.mock.callCount(), count);
-      }
-    } finally {
-      hook.disable();
-      mock.reset();
-    }
-  }));
 
 test.run();

@@ -185,7 +185,7 @@ test("a client that disconnects before its feed starts leaves no listener behind
 test("every event type maps to a kron.on() event name", () => {
   const names = new Set(Object.values(eventTypes));
   equal([...names].sort(), [
-    ...["clock", "error", "log", "missed", "node", "pause", "progress", "queue"],
+    ...["clock", "error", "health", "log", "missed", "node", "pause", "progress", "queue"],
     ...["run", "shutdown", "timer", "warning", "worker", "writable"],
   ]);
 });

@@ -136,7 +136,11 @@ test("import restores every pending timer and passes doctor", () => {
 
 test("an export taken while a notification is pending can be imported", async () => {
   const dataDir = fresh();
-  const app = new Kron({ dataDir, logger: false, notify: [{ task: "page", batchWindow: "1h" }] });
+  const app = new Kron({
+    dataDir,
+    logger: false,
+    notify: [{ on: ["dead", "recovered"], task: "page", batchWindow: "1h" }],
+  });
   app.task("page", noop);
   await app.start();
   await app.schedule("failing", { every: "1h", retry: false }, () => Promise.reject(new Error("boom")));

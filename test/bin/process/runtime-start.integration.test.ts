@@ -143,14 +143,6 @@ test("overdue runs use the edited config after a restart", async () => {
   }
 });
 
-test("logs each warning once", async () => {
-  const run = start(createFixture({ timers: { print: { every: "1h", task: "print" } } }));
-  await run.waitForStderr(/No process has a handler for task/);
-  run.child.kill("SIGTERM");
-  await run.exited();
-  assert.is(run.stderr.match(/No process has a handler for task/g)?.length, 1);
-});
-
 test("logs compact lines with priorities for journald", async () => {
   const run = start(createFixture({ timers: { bad: { after: "1ms", command: ["false"], retry: false } } }), {
     KRON_LOG_FORMAT: "journal",

@@ -1,8 +1,9 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
-import type { DeadJob, Notification } from "../../../src/core/model/notification.ts";
+import { issueRecord } from "../../../src/core/health/issue-report.ts";
+import { type DeadJob, type Notification, notifyEvents } from "../../../src/core/model/notification.ts";
 import { maxPayloadBytes } from "../../../src/core/model/payload.ts";
-import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
+import { type IssueChanged, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import type { NotifyOptions } from "../../../src/core/options/notify-options.ts";
 import { Alerts } from "../../../src/core/state/alerts.ts";
 import { digest } from "../../../src/core/state/digest.ts";
@@ -14,6 +15,7 @@ import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("notifications");
 const http = "https://hooks.example/s3cret";
+const on = notifyEvents;
 const nightly = { cron: "0 2 * * *", retry: false } as const;
 const never = (): Promise<void> => new Promise(() => undefined);
 
@@ -24,7 +26,7 @@ class Rig extends EngineRig {
   hook: "responds" | "fails" | "hangs" = "responds";
 
   static with(rule: NotifyOptions = {}, options: RigOptions = {}): Rig {
-    return new Rig({ notify: [{ http, ...rule }], ...options });
+    return new Rig({ notify: [{ http, on, ...rule }], ...options });
   }
 
   override start(): void {
@@ -234,8 +236,10 @@ test("a flood of failed one-time timers doesn't crowd out a recurring timer or a
 
 test("a slow rule delays neither the alerts nor the recoveries of another", async () => {
   for (const other of [http, `${http}/2`]) {
-    const digestRule = { http, name: "digest", batchWindow: "1h" };
-    const rig = new Rig({ notify: [digestRule, { http: other, name: "pager", batchWindow: 0, match: ["payroll"] }] });
+    const digestRule = { http, on, name: "digest", batchWindow: "1h" };
+    const rig = new Rig({
+      notify: [digestRule, { http: other, on, name: "pager", batchWindow: 0, match: ["payroll"] }],
+    });
     await rig.mail("m", "down");
     await rig.add("payroll", { after: 0, retry: false }, failWith("down"));
     await rig.add("payroll", { after: "1m" });
@@ -406,7 +410,6 @@ test("`expect` reports a timer once when it doesn't succeed in time, whatever th
   await rig.clock.advance("5h");
   assert.equal(rig.lines, ["04:00:10 late 4 slow,dies,no-process,hangs", "04:01:10 recovered 1 slow"]);
   assert.match(rig.sent[0]?.text ?? "", "slow: due 2026-01-01 02:00:00 UTC, no success within 2h");
-  assert.ok(rig.warnings.includes("dies: late; no successful run by the expected time"));
   await rig.clock.advance("1d");
   assert.equal(rig.lines.slice(2), ["04:00:10 late 1 slow", "04:01:10 recovered 1 slow"]);
   rig.assertConsistent();
@@ -549,7 +552,7 @@ test("notifies each channel once, for the events and timers that its rules match
     { http: `${http}/2`, name: "recoveries", on: ["recovered"], match: ["other"] },
     { http: `${http}/3`, name: "late", on: ["late", "recovered"] },
   ];
-  const rig = new Rig({ notify });
+  const rig = new Rig({ notify: notify.map((rule) => ({ on, ...rule })) });
   for (const id of ["bill:a", "other"]) await rig.add(id, { after: 0, retry: false }, failWith("down"));
   await rig.mail("m", "down");
   await rig.add("other", { after: 0 });
@@ -562,7 +565,12 @@ test("notifies each channel once, for the events and timers that its rules match
 });
 
 test("a failure creates one job per channel, plus one for onDead", async () => {
-  const rig = new Rig({ notify: [{ http }, { http: `${http}/2` }] });
+  const rig = new Rig({
+    notify: [
+      { http, on },
+      { http: `${http}/2`, on },
+    ],
+  });
   await rig.mail("m", "down", { onDead: "escalate" });
   await rig.clock.advance("1m");
   assert.equal([rig.lines, rig.jobCount], [["00:00:10 dead 1 m", "00:00:10 dead 1 m"], 3]);
@@ -570,11 +578,11 @@ test("a failure creates one job per channel, plus one for onDead", async () => {
 });
 
 test("a job's `expect` overrides its task's, and removing the option turns alerts off", async () => {
-  const rig = new Rig();
+  const rig = Rig.with({ on: ["late"] });
   rig.engine.taskDefaults.set("nobody", { expect: { within: "1h" } });
   await rig.enqueue("own", { task: "nobody", expect: { within: "1m" } });
   await rig.enqueue("inherited", { task: "nobody" });
-  const lateIds = () => rig.warnings.filter((line) => line.includes(": late;")).map((line) => line.split(":")[0]);
+  const lateIds = () => rig.sent.map(({ timers }) => timers[0]?.timerId);
   await rig.clock.advance("59m");
   assert.equal(lateIds(), ["own"]);
   await rig.clock.advance("2m");
@@ -695,8 +703,35 @@ test("a hanging webhook doesn't delay timers, and notifications don't need a fre
   assert.equal(rig.lines, ["00:00:21 dead 1 u", "00:00:25 dead 1 t"]);
 });
 
+test("each rule hears once about an issue that's duplicated, flaps, and improves in steps", async () => {
+  const identity = { key: "k", check: "runtime", kind: "backlog-limit", tenant: null, sinceMs: 1 } as const;
+  const steps: readonly (readonly [IssueChanged[0], "critical" | "warning", wait: string])[] = [
+    [Kind.ISSUE_OPENED, "warning", "30m"],
+    [Kind.ISSUE_OPENED, "warning", "30m"],
+    [Kind.ISSUE_ESCALATED, "critical", "1h"],
+    [Kind.ISSUE_CLEARED, "critical", "30s"],
+    [Kind.ISSUE_OPENED, "critical", "59m30s"],
+    [Kind.ISSUE_DOWNGRADED, "warning", "1h"],
+    [Kind.ISSUE_CLEARED, "warning", "1h"],
+    [Kind.ISSUE_CLEARED, "warning", "1h"],
+  ];
+  const play = async (rule: NotifyOptions): Promise<string[]> => {
+    const rig = Rig.with(rule);
+    for (const [change, severity, wait] of steps) {
+      rig.engine.logWriter.propose(issueRecord(change, { ...identity, severity, message: "Full", nextStep: "Wait" }));
+      await rig.clock.advance(wait);
+    }
+    rig.assertConsistent();
+    return rig.sent.map(({ time, event }) => `${time} ${event}`);
+  };
+
+  assert.equal(await play({ on: undefined }), ["01:00:10 critical", "03:01:10 recovered"]);
+  assert.equal(await play({ on }), ["00:00:10 warning", "01:00:10 critical", "04:01:10 recovered"]);
+  assert.equal(await play({ on: ["dead", "recovered"] }), []);
+});
+
 test("a dead notification doesn't trigger another notification", async () => {
-  const rig = new Rig({ notify: [{ task: "alert" }] });
+  const rig = new Rig({ notify: [{ task: "alert", on }] });
   const texts: string[] = [];
   rig.task("alert", ({ payload }) => {
     texts.push((payload as Notification).text);

@@ -4,6 +4,7 @@ import { equal, is, ok } from "uvu/assert";
 import type { Claim } from "../../../src/api/contract/work-api.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { findDeadlocks } from "../../../src/engine/scheduling/delay-reasons.ts";
 import { lendSlotUntil } from "../../../src/runners/callback.ts";
 import type { Callback } from "../../../src/runners/callback-context.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
@@ -281,14 +282,14 @@ for (const where of ["this process", "an app"]) {
   });
 
   for (const limit of ["concurrency", "groupConcurrency"]) {
-    test(`warns when handlers in ${where} use up ${limit} while waiting for their own queue`, async () => {
+    test(`finds a deadlock when handlers in ${where} use up ${limit} while waiting for their own queue`, async () => {
       const rig = new EngineRig();
       (await createProcess(rig)).task("work", createHandlers().parent, { [limit]: 1 });
       await enqueue(rig, { id: "a", task: "work" }, { id: "a-child", task: "work" });
       await rig.clock.advance("5m");
       equal(
-        rig.eventsOf("warning").map(({ code, details }) => [code, details]),
-        [["KRON_SLOTS_EXHAUSTED", { queue: "work" }]],
+        Array.from(findDeadlocks(rig.engine.scheduler, rig.engine.data), ({ config }) => config.name),
+        ["work"],
       );
     });
   }

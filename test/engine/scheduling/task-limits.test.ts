@@ -172,13 +172,6 @@ test("a tenant's workers neither run nor limit other tenants' jobs", async () =>
   const { engine } = rig;
   const reasons = ["c", scopedId("acme", "b")].map((id) => engine.scheduler.delayedBy(findTimer(engine.data, id)));
   assert.equal(reasons, ['no process handles task "mail"', "rate 1/1h"]);
-  await rig.clock.advance("12s");
-  rig.engine.wakeSoon();
-  await rig.clock.advance("1s");
-  assert.equal(
-    rig.eventsOf("warning").map(({ message }) => message),
-    ['No process that serves timers without a tenant has a handler for task "mail", so 2 timers cannot run'],
-  );
   const work = new Work(rig, 100);
   rig.task("mail", work.run);
   await rig.clock.advance("1s");

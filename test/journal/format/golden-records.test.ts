@@ -274,6 +274,13 @@ const entries: Entry[] = [
   [8_000, [Kind.CLOCK_CORRECTED, 0, 6_000, 8_000]],
   [8_001, [Kind.TIMER_CREATED, "deployed", oneShot, 8_001, 8_001, null], [Kind.RUN_DUE, -1, 8_001, 0, 0, 1]],
   [8_002, [Kind.RUN_LOST, 1_121, 1_121, 5, 8_002, 0, error, null, 1, 1]],
+  [9_000, [Kind.ISSUE_OPENED, "k", "hung-runs", "hung", 0, 8_000, "acme", "q", "t", "id", "running", "Hung", "Fix"]],
+  [9_001, [Kind.ISSUE_ESCALATED, "k", "hung-runs", "hung", 1, 8_000, "acme", "q", "t", "id", "running", "Hung", "Fix"]],
+  [
+    9_002,
+    [Kind.ISSUE_DOWNGRADED, "k", "hung-runs", "hung", 0, 8_000, "acme", "q", "t", "id", "running", "Hung", "Fix"],
+  ],
+  [9_003, [Kind.ISSUE_CLEARED, "k", "hung-runs", "hung", 0, 8_000, "acme", "q", "t", "id", "running", "Hung", "Fix"]],
 ];
 
 async function write(): Promise<SimDisk> {

@@ -22,7 +22,7 @@ async function createOriginal() {
   const root = scratchDirectory();
   const hook = await HookServer.start();
   const [original, copy] = [join(root, "original"), join(root, "copy")];
-  const notify = [{ http: hook.url, batchWindow: "1h" }];
+  const notify = [{ on: ["dead", "recovered"], http: hook.url, batchWindow: "1h" }] as const;
   const monitored = { every: "1h", task: "import", heartbeat: hook.url, payload: { n: 1 } };
   const kron = createApp({ dataDir: original, notify });
   await kron.schedule("monitored", monitored);
@@ -107,7 +107,7 @@ test("a copy doesn't retry a delivery that was failing", async () => {
   const root = scratchDirectory();
   const original = createApp({
     dataDir: join(root, "original"),
-    notify: [{ http: "http://127.0.0.1:1/", batchWindow: 0 }],
+    notify: [{ on: ["dead", "recovered"], http: "http://127.0.0.1:1/", batchWindow: 0 }],
   });
   await original.start();
   await original.enqueue("import");
@@ -127,7 +127,7 @@ test("a copy doesn't send the failures that piled up behind a failing delivery",
   const root = scratchDirectory();
   const original = createApp({
     dataDir: join(root, "original"),
-    notify: [{ http: "http://127.0.0.1:1/", batchWindow: 0 }],
+    notify: [{ on: ["dead", "recovered"], http: "http://127.0.0.1:1/", batchWindow: 0 }],
   });
   await original.start();
   await original.enqueue("import");

@@ -1,0 +1,73 @@
+/**
+ * Turns the leader's verdicts into log lines and records, from which `apply` derives events and notifications.
+ *
+ * A new leader starts from the issues in the state, so it doesn't report them again. It then keeps its own copy, so that an issue is logged
+ * even if the problem is that nothing can be written.
+ */
+
+import { noTrackedIssues, type TrackedIssues, updateTrackedIssues } from "../../core/health/assess.ts";
+import { describeResolved } from "../../core/health/describe.ts";
+import type { HealthFacts } from "../../core/health/facts.ts";
+import { type IssueReport, issueChangeOf, issueOf, issueRecord } from "../../core/health/issue-report.ts";
+import { type IssueChanged, Kind, kindName } from "../../core/model/record.ts";
+import type { Engine } from "../../engine/engine.ts";
+
+/** Per update. Log lines are written synchronously, so too many would block other work. */
+const maxLoggedChanges = 20;
+const estimatedRecordBytes = 2_048;
+
+/** The open and resolved issues of one leader's term. */
+export class IssueTracker {
+  issues: TrackedIssues;
+  readonly #engine: Engine;
+  #proposedCount = 0;
+
+  constructor(engine: Engine) {
+    this.#engine = engine;
+    this.issues = { ...noTrackedIssues, open: [...engine.data.alerts.issues.values()] };
+  }
+
+  /** Reports the issues that have opened, changed severity, or cleared. Whatever can't be written is retried by the next update. */
+  update(facts: HealthFacts): void {
+    const { data, logWriter } = this.#engine;
+    const before = this.issues.open;
+    this.issues = updateTrackedIssues(facts, this.issues);
+    this.#log(changesBetween(before, this.issues.open, facts.nowMs));
+
+    if (this.#proposedCount > 0 || !logWriter.isWritable) return;
+    for (const record of changesBetween([...data.alerts.issues.values()], this.issues.open, facts.nowMs)) {
+      this.#proposedCount += 1;
+      logWriter.propose(record, () => void this.#proposedCount--, estimatedRecordBytes);
+    }
+  }
+
+  #log(changes: readonly IssueChanged[]): void {
+    const { logger } = this.#engine;
+    for (const record of changes.slice(0, maxLoggedChanges)) {
+      const [change] = record;
+      const { key, severity, message, nextStep } = issueOf(record);
+      // A recovery is a warning too, so that a log that shows the problem also shows its end.
+      const level = severity === "critical" && change !== Kind.ISSUE_CLEARED ? "error" : "warn";
+      logger[level]({ type: kindName(change), issue: key, ...(nextStep && { hint: nextStep }) }, message);
+    }
+
+    if (changes.length > maxLoggedChanges)
+      logger.warn({ count: changes.length }, "Too many health issues have changed to log them all. Run `kron health`");
+  }
+}
+
+function changesBetween(before: readonly IssueReport[], after: readonly IssueReport[], nowMs: number): IssueChanged[] {
+  const remaining = new Map(before.map((issue) => [issue.key, issue]));
+  const records: IssueChanged[] = [];
+  for (const issue of after) {
+    const change = issueChangeOf(remaining.get(issue.key)?.severity, issue.severity);
+    if (change !== undefined) records.push(issueRecord(change, issue));
+    remaining.delete(issue.key);
+  }
+
+  for (const { nextStep, ...issue } of remaining.values()) {
+    const message = describeResolved({ ...issue, resolvedAtMs: nowMs });
+    records.push(issueRecord(Kind.ISSUE_CLEARED, { ...issue, message }));
+  }
+  return records;
+}

@@ -1,0 +1,47 @@
+/** The part of `apply` that tracks which health issues are open, and sends notifications about them. */
+
+import { type IssueReport, issueChangeOf, issueOf } from "../health/issue-report.ts";
+import { type IssueChanged, Kind, type RulesDeclared } from "../model/record.ts";
+import { type Accepted, type Rejection, rejected } from "./applied.ts";
+import { type AlertEvent, type ApplyContext, markRecovering, report } from "./apply-notifications.ts";
+
+/** Applies one issue record. A stale one is rejected, so each change is reported once, whichever leaders notice it. */
+export function applyIssue(context: ApplyContext, record: IssueChanged): Accepted | Rejection {
+  const { alerts, recordCount } = context.state;
+  const [change] = record;
+  const issue = issueOf(record);
+  const before = alerts.issues.get(issue.key);
+  const isCleared = change === Kind.ISSUE_CLEARED;
+  if (change !== issueChangeOf(before?.severity, isCleared ? undefined : issue.severity))
+    return rejected("KRON_CONFLICT", "the issue's status has already been recorded");
+
+  if (isCleared) alerts.issues.delete(issue.key);
+  else alerts.issues.set(issue.key, issue);
+
+  if (change === Kind.ISSUE_OPENED || change === Kind.ISSUE_ESCALATED) report(context, alertOf(issue));
+  else {
+    // A downgrade ends the outage, except for the rules that also follow warnings.
+    const rules = alerts.rules.filter(([, [, on]]) => isCleared || !on.includes("warning"));
+    markRecovering(context, subjectOf(issue), recordCount, rules);
+  }
+  return { kind: "accepted" };
+}
+
+/** Replaces a source's rules, and tells the new ones about the issues that are already open. */
+export function applyRules(context: ApplyContext, [, source, rules]: RulesDeclared): void {
+  const { alerts } = context.state;
+  const knownKeys = new Set(alerts.rules.map(([, , ruleKey]) => ruleKey));
+  alerts.declare(source, rules);
+
+  const added = alerts.rules.filter(([, , ruleKey]) => !knownKeys.has(ruleKey));
+  for (const issue of alerts.issues.values()) report(context, alertOf(issue), added);
+}
+
+function alertOf(issue: IssueReport): AlertEvent {
+  return { event: issue.severity, ...subjectOf(issue) };
+}
+
+function subjectOf(issue: IssueReport): Pick<AlertEvent, "timer" | "isOneOff"> {
+  const { tenant, queue, task, timerId = task ?? queue ?? issue.kind, sinceMs } = issue;
+  return { timer: { timerId, ...(tenant && { tenant }), ...(task && { task }), sinceMs, issue }, isOneOff: false };
+}

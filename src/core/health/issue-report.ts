@@ -1,0 +1,60 @@
+/** What the log stores about a health issue, and what events and notifications say about it. */
+
+import { type IssueChanged, Kind } from "../model/record.ts";
+import type { HealthCheckName, HealthIssue, HealthSeverity, IssueFilter, IssueSubject } from "./health.ts";
+
+/** A health issue, as of when it opened, changed severity, or cleared. `kron.health()` has its current details, under the same `key`. */
+export interface IssueReport extends IssueSubject {
+  /** Identifies the issue for as long as it's open. */
+  readonly key: string;
+  readonly check: HealthCheckName;
+  readonly kind: HealthIssue["kind"];
+  readonly severity: HealthSeverity;
+  /** When the problem began, in epoch milliseconds. */
+  readonly sinceMs: number;
+  /** The state of the jobs that the issue is about, if any. */
+  readonly jobState?: IssueFilter["state"];
+  /** A human-readable description of the problem and its cause, or of the recovery. The wording may change between versions. */
+  readonly message: string;
+  /** What to do about it. Absent once the issue has cleared. */
+  readonly nextStep?: string;
+}
+
+/** Returns the kind of record that takes an issue from one severity to another, if they differ. Undefined means that it isn't open. */
+export function issueChangeOf(
+  from: HealthSeverity | undefined,
+  to: HealthSeverity | undefined,
+): IssueChanged[0] | undefined {
+  if (from === to) return undefined;
+  if (from === undefined) return Kind.ISSUE_OPENED;
+  if (to === undefined) return Kind.ISSUE_CLEARED;
+  return to === "critical" ? Kind.ISSUE_ESCALATED : Kind.ISSUE_DOWNGRADED;
+}
+
+/** Builds the record for a change to an issue. */
+export function issueRecord(change: IssueChanged[0], issue: IssueReport): IssueChanged {
+  const { key, check, kind, severity, sinceMs, tenant, queue, task, timerId, jobState, message, nextStep = "" } = issue;
+  const critical = severity === "critical" ? 1 : 0;
+  const subject = [tenant ?? "", queue ?? "", task ?? "", timerId ?? "", jobState ?? ""] as const;
+  const text = [message.toWellFormed(), nextStep.toWellFormed()] as const;
+  return [change, key, check, kind, critical, Math.floor(sinceMs), ...subject, ...text];
+}
+
+/** The inverse of `issueRecord`. */
+export function issueOf(record: IssueChanged): IssueReport {
+  const [, key, check, kind, critical, sinceMs, tenant, queue, task, timerId, jobState, message, nextStep] = record;
+  return {
+    key,
+    check: check as HealthCheckName,
+    kind: kind as HealthIssue["kind"],
+    severity: critical === 1 ? "critical" : "warning",
+    sinceMs,
+    tenant: tenant || null,
+    ...(queue && { queue }),
+    ...(task && { task }),
+    ...(timerId && { timerId }),
+    ...(jobState && { jobState: jobState as IssueFilter["state"] }),
+    message,
+    ...(nextStep && { nextStep }),
+  };
+}
