@@ -28,6 +28,7 @@ import { workload as drain } from "./workloads/drain.ts";
 import { workload as enqueue } from "./workloads/enqueue.ts";
 import { workload as failover } from "./workloads/failover.ts";
 import { workload as fleet } from "./workloads/fleet.ts";
+import { workload as health } from "./workloads/health.ts";
 import { workload as idleCluster } from "./workloads/idle-cluster.ts";
 import { workload as jobs } from "./workloads/jobs.ts";
 import { workload as latency } from "./workloads/latency.ts";
@@ -54,6 +55,7 @@ const workloads = [
   pool,
   backlog,
   jobs,
+  health,
   idleCluster,
 ];
 const measurementTimeoutMs = 75_000;

@@ -8,7 +8,7 @@ export type Sample = Readonly<Record<string, number>>;
 export interface Column {
   readonly title: string;
   /** Higher is better for `/s`, and lower for the rest. */
-  readonly unit: "/s" | "ms" | "MB" | "";
+  readonly unit: "/s" | "ms" | "MB" | "%" | "";
 }
 
 /** The environment for one measurement. The directory, the database, and both Redis servers start out empty. */

@@ -73,6 +73,7 @@ export function renderGoals(results: Results | undefined): string {
       " ms",
       medianOf("failover", "suspended", "failover"),
     ],
+    ["Health checks with a million jobs waiting", "at most", 1, "% of a core", medianOf("health", "million", "cpu")],
     ["An idle node's memory above Node.js alone", "at most", 40, " MB", medianOf("idle-cluster", "node", "memory")],
     [
       "Files written by an idle node",

@@ -1,0 +1,29 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Workload } from "../workload.ts";
+import { startWithBacklog } from "./queues.ts";
+
+/** Long enough for the backlog's checkpoint and garbage collection to finish. */
+const settleMs = 20_000;
+/** One round of checks, at full scale. */
+const measureMs = 30_000;
+
+export const workload: Workload = {
+  name: "health",
+  title: "Continuous health checks",
+  description: `A rate limit lets one job start every 10 seconds, which keeps the health checks at their shortest interval. The CPU time is the
+whole process's, over one interval.`,
+  columns: { cpu: { title: "Share of one core", unit: "%" } },
+  rows: { million: "1,000,000 waiting jobs" },
+  maxRounds: 1,
+  budgetSeconds: 70,
+  async measure(_, context) {
+    const kron = await startWithBacklog(context, 1_000_000 * context.scale, () => ({}));
+    kron.task("work", { rate: "1/10s" }, () => undefined);
+    await sleep(settleMs * context.scale);
+
+    const before = process.cpuUsage();
+    await sleep(measureMs * context.scale);
+    const { user, system } = process.cpuUsage(before);
+    return { cpu: (100 * (user + system)) / (1_000 * measureMs * context.scale) };
+  },
+};
