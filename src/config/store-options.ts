@@ -2,9 +2,7 @@
 
 import {
   isPlainObject,
-  type NetworkAddress,
   optionError,
-  parseAddress,
   parseNonEmptyString,
   type RawOptions,
   validateOptions,
@@ -27,10 +25,6 @@ export interface StoreOptions {
   readonly schema?: string | undefined;
   /** How long the leader can go without a heartbeat before another process replaces it, from 1 second to 1 hour. Default: 10 seconds. */
   readonly lease?: DurationInput | undefined;
-  /** The address to listen on for the other processes. Default: a free port on the interface that reaches the database. */
-  readonly listen?: string | undefined;
-  /** The address that other processes should connect to, if it differs from `listen`. */
-  readonly advertise?: string | undefined;
   /**
    * A name shared by all of your app's processes. Kron warns if two different apps use the same schema. Default: the name in
    * `package.json`.
@@ -51,26 +45,22 @@ export interface StoreSettings {
   /** Whether Kron may create its tables alongside others. False if the schema came from `?schema=`, which may be meant for Prisma. */
   readonly mayShareSchema: boolean;
   readonly leaseMs: number;
-  readonly listen: NetworkAddress | undefined;
-  readonly advertise: NetworkAddress | undefined;
   readonly application: string | undefined;
 }
 
 /** The hint for a schema that may belong to the application. */
 export const ownSchemaHint = "Give Kron its own schema by adding kron_schema=kron to the URL's query string";
 
-const names: ReadonlySet<string> = new Set(["url", "pool", "schema", "lease", "listen", "advertise", "application"]);
+const names: ReadonlySet<string> = new Set(["url", "pool", "schema", "lease", "application"]);
 const outboxNames: ReadonlySet<string> = new Set(["url", "pool", "schema"]);
 
 /** Parses the `store` option. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
 export function parseStore(value: unknown): StoreSettings {
   const raw = isPlainObject(value) ? value : { url: value };
-  const { lease = "10s", listen, advertise, application, ...database } = validateOptions(raw, "store", "store.", names);
+  const { lease = "10s", application, ...database } = validateOptions(raw, "store", "store.", names);
   return {
     ...parseDatabase("store", database),
     leaseMs: parseDuration(lease, "store.lease", { minMs: 1_000, maxMs: 3_600_000 }),
-    listen: listen === undefined ? undefined : parseAddressOption(listen, "store.listen"),
-    advertise: advertise === undefined ? undefined : parseAddressOption(advertise, "store.advertise"),
     application: application === undefined ? undefined : parseNonEmptyString(application, "store.application", 200),
   };
 }
@@ -124,8 +114,4 @@ function parseSchema(option: string, value: unknown, hint?: string): string {
     `Expected ${option}.schema to contain only a-z, 0-9, and _, and not to start with a digit or pg_, got "${schema}"`,
     hint,
   );
-}
-
-function parseAddressOption(value: unknown, option: string): NetworkAddress {
-  return parseAddress(parseNonEmptyString(value, option), option, "For example, 10.0.0.1:7381");
 }

@@ -2,7 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 import { realpathSync } from "node:fs";
-import { connect, type Socket } from "node:net";
+import { connect } from "node:net";
 import type { Clock, Link } from "../ports.ts";
 import { codeOf, isKronError, KronError } from "../primitives/errors.ts";
 import { inMicrotask } from "../primitives/microtask.ts";
@@ -14,7 +14,7 @@ import {
   type LinkExchange,
   type StreamExchange,
 } from "./client-session.ts";
-import { Connection } from "./connection.ts";
+import { Connection, type IpcSocket } from "./connection.ts";
 import { findEndpoint, type IpcEndpoint, isPrivateDirectory, readToken } from "./endpoint.ts";
 import {
   CHANNEL,
@@ -86,7 +86,7 @@ export class IpcClient {
    * Opens a session over an already authenticated socket. Rejects with `KRON_UNREACHABLE`, `KRON_IPC_VERSION`, or an error that the server
    * sent.
    */
-  static async overSocket(socket: Socket, options: IpcClientOptions): Promise<IpcClient> {
+  static async overSocket(socket: IpcSocket, options: IpcClientOptions): Promise<IpcClient> {
     const { clock, deadlineMs = defaultConnectTimeoutMs } = options;
     const timeoutError = () => new KronError("KRON_UNREACHABLE", `The server didn't respond within ${deadlineMs} ms`);
     const opening = openSession(socket, undefined, 0, options);
@@ -443,7 +443,12 @@ export interface Opening {
  * Opens a session over a socket, which may still be connecting. `token` is undefined if the transport already authenticates both sides.
  * `port` is the port that the client dialed, or 0 if it doesn't apply.
  */
-function openSession(socket: Socket, token: Uint8Array | undefined, port: number, options: IpcClientOptions): Opening {
+function openSession(
+  socket: IpcSocket,
+  token: Uint8Array | undefined,
+  port: number,
+  options: IpcClientOptions,
+): Opening {
   const { clock } = options;
   const limits = { ...defaultLimits, ...options.limits };
   if (options.keepAlive === false) socket.unref();

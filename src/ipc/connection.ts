@@ -3,7 +3,7 @@
  * added during a write goes out with the next one. Also drives the session's timer and tears both down.
  */
 
-import type { Socket } from "node:net";
+import type { Duplex } from "node:stream";
 import type { CancelWait, Clock } from "../ports.ts";
 import { atEndOfTurn, maxWaitMs } from "../system/system.ts";
 import type { Session } from "./session.ts";
@@ -12,6 +12,12 @@ import type { Session } from "./session.ts";
 const maxWriteBytes = 256 * 1024;
 /** Once the session has ended, how long the peer has to accept each piece of the remaining output. */
 const stallTimeoutMs = 30_000;
+
+/** A `net.Socket`, or a stream that stands in for one. */
+export interface IpcSocket extends Duplex {
+  ref(): void;
+  unref(): void;
+}
 
 /** Options for `Connection`. */
 export interface ConnectionOptions {
@@ -24,7 +30,7 @@ export interface ConnectionOptions {
 
 /** Pumps bytes between a socket and a session. */
 export class Connection {
-  readonly #socket: Socket;
+  readonly #socket: IpcSocket;
   readonly #session: Session;
   readonly #options: ConnectionOptions;
   readonly #flushNow = (): void => this.#flush();
@@ -39,7 +45,7 @@ export class Connection {
   #stallDeadlineMs = Number.POSITIVE_INFINITY;
   #socketError: Error | undefined;
 
-  constructor(socket: Socket, session: Session, options: ConnectionOptions) {
+  constructor(socket: IpcSocket, session: Session, options: ConnectionOptions) {
     this.#socket = socket;
     this.#session = session;
     this.#options = options;

@@ -7,7 +7,6 @@
  */
 
 import { closeSync, constants, fstatSync, fsyncSync, lstatSync, openSync, readSync, rmSync, writeSync } from "node:fs";
-import type { Socket } from "node:net";
 import { dirname, join } from "node:path";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import { checkPrivate, currentUid, supportsModes } from "../journal/fs/ownership.ts";
@@ -85,15 +84,6 @@ function parsePortFile(text: string): IpcEndpoint | undefined {
     // The caller reports this as an invalid port file.
     return undefined;
   }
-}
-
-/** A peer that loses power or its network is detected about ten seconds after this idle time. */
-const keepAliveMs = 10_000;
-
-/** Configures a remote connection: disables Nagle's algorithm and enables TCP keep-alive. */
-export function configureRemoteSocket(socket: Socket): void {
-  socket.setNoDelay(true);
-  socket.setKeepAlive(true, keepAliveMs);
 }
 
 // Helpers for files that only their owner can read.

@@ -5,14 +5,14 @@
 
 import { once } from "node:events";
 import { chmodSync, lstatSync, realpathSync, renameSync, rmSync } from "node:fs";
-import { connect, createServer, type Server, type Socket } from "node:net";
+import { connect, createServer, type Server, Socket } from "node:net";
 import { join } from "node:path";
 import { FRAME_KIND } from "../journal/format/frame.ts";
 import type { Clock, Logger, Random } from "../ports.ts";
 import { codeOf, isKronError, KronError } from "../primitives/errors.ts";
 import { UnauthenticatedConnections } from "../system/net/unauthenticated-connections.ts";
 import { resolvesWithin } from "../system/waiting.ts";
-import { Connection } from "./connection.ts";
+import { Connection, type IpcSocket } from "./connection.ts";
 import {
   ensureToken,
   type IpcEndpoint,
@@ -129,7 +129,7 @@ export class IpcServer {
   }
 
   /** Serves a client that another listener has already accepted and authenticated. */
-  admit(socket: Socket): void {
+  admit(socket: IpcSocket): void {
     this.#connections.accept(socket, { token: undefined, port: 0, methods: this.methods });
   }
 
@@ -302,7 +302,7 @@ class ServerConnections {
   readonly #deps: ServerConnectionsDeps;
   readonly #clients = new Set<Client>();
   /** Rejected connections that are still being sent the reason. */
-  readonly #rejected = new Set<Socket>();
+  readonly #rejected = new Set<IpcSocket>();
   readonly #unauthenticated: UnauthenticatedConnections;
   #epoch: number;
   #isClosing = false;
@@ -345,18 +345,19 @@ class ServerConnections {
   }
 
   /** Accepts a connection, or rejects it with a reason. */
-  accept(socket: Socket, access: Access): void {
+  accept(socket: IpcSocket, access: Access): void {
     const { maxConnections } = this.#deps.limits;
     if (this.#isClosing) this.#reject(socket, shuttingDownError());
     else if (this.#clients.size < maxConnections) this.#startSession(socket, access);
     else this.#reject(socket, new KronError("KRON_IPC_OVERLOADED", `Too many connections (limit: ${maxConnections})`));
   }
 
-  #startSession(socket: Socket, access: Access): void {
+  #startSession(socket: IpcSocket, access: Access): void {
     const { identity, random, clock, logger, limits, keepAlive } = this.#deps;
     if (!keepAlive) socket.unref();
     this.#epoch = (this.#epoch + 1) >>> 0 || 1;
-    if (access.token !== undefined) this.#unauthenticated.add(socket);
+    const needsToken = access.token !== undefined && socket instanceof Socket;
+    if (needsToken) this.#unauthenticated.add(socket);
     const session = new ServerSession({
       limits,
       now: () => clock.monotonicMs(),
@@ -365,7 +366,9 @@ class ServerConnections {
       random,
       ...access,
       epoch: this.#epoch,
-      onAuthenticated: () => this.#unauthenticated.markAuthenticated(socket),
+      onAuthenticated: () => {
+        if (needsToken) this.#unauthenticated.markAuthenticated(socket);
+      },
     });
     const onClosed = (): void => {
       this.#clients.delete(client);
@@ -382,7 +385,7 @@ class ServerConnections {
    * Sends the reason, then closes the connection once the client has closed it or had time to read. If too many rejected connections are
    * pending, closes it immediately.
    */
-  #reject(socket: Socket, reason: KronError): void {
+  #reject(socket: IpcSocket, reason: KronError): void {
     const { clock, limits } = this.#deps;
     socket.on("error", () => {
       // The rejected client may have disconnected already.

@@ -15,6 +15,7 @@ import type { PgPool, PgResult } from "../ports.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { resolvesWithin, sleep } from "../system/waiting.ts";
+import { type ListeningClient, Notifications } from "./notifications.ts";
 import { ReservingPool } from "./reserving-pool.ts";
 
 /** Executes one statement. */
@@ -89,6 +90,8 @@ const addresses = new WeakMap<object, string>();
 
 /** A connection pool for one database. */
 export class Database {
+  /** Never listens on a caller's pool, where it would hold on to a connection. */
+  readonly notifications: Notifications;
   readonly #pool: PgPool;
   readonly #ownPool: DriverPool | undefined;
   /** Becomes false once a pooler routes a prepared statement to a connection that didn't prepare it. */
@@ -100,6 +103,7 @@ export class Database {
   private constructor(pool: PgPool, ownPool: DriverPool | undefined) {
     this.#pool = pool;
     this.#ownPool = ownPool;
+    this.notifications = new Notifications(ownPool && (() => ownPool.connect() as unknown as Promise<ListeningClient>));
     ownPool?.on("error", ignore);
     ownPool?.on("connect", (client) => {
       // A new connection can fail before `connect` has even resolved.
@@ -258,12 +262,8 @@ export class Database {
     }
   }
 
-  /** The local address of this machine's connection to the server, or undefined for a Unix socket. */
-  async localAddress(): Promise<string | undefined> {
-    const client = await this.#connect();
-    client.release();
-    const { connection } = client as { connection?: { stream?: { localAddress?: string } } };
-    return connection?.stream?.localAddress;
+  get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   /** Returns connection settings for another thread, or undefined if we're sharing the caller's pool or its options can't be cloned. */
@@ -303,6 +303,7 @@ export class Database {
   /** Closes our connections, even if the server is unresponsive. A pool passed in by the caller stays open. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.notifications.close();
     if (this.#pool instanceof ReservingPool) this.#pool.end();
     if (this.#ownPool !== undefined)
       await resolvesWithin(systemClock(), this.#ownPool.end().catch(ignore), closeTimeoutMs);

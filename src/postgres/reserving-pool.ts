@@ -41,9 +41,7 @@ export class ReservingPool implements PgPool {
       if (error) client.release(error);
       else this.#offer(client);
     };
-    // `Database.localAddress` reads `connection`.
-    const { connection } = client as { connection?: unknown };
-    return { query: (text, values) => client.query(text, values), release, connection } as Client;
+    return { query: (text, values) => client.query(text, values), release };
   }
 
   /** Releases the reserved connection, so that the application can end its pool. */

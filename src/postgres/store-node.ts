@@ -2,40 +2,48 @@
  * One of the processes that share a store. The leader writes the log and runs the engine. Followers attach to it, just as apps do on a
  * single machine, and one of them becomes the leader when it exits.
  *
- * - The leader starts listening, then acquires the log and publishes its address in a single statement.
- * - Followers look up that address, watch the lease, and try to acquire the log when it expires.
- *
- * A clone of the database contains the same address and secret, so the leader's greeting identifies the database it's currently using.
+ * Followers reach the leader through the database (`relay/relay.ts`). They try to acquire the log when its lease expires, or sooner if
+ * they can tell that it's gone (`leader-presence.ts`).
  *
  * Each node has a temporary directory for its engine's snapshots and socket. Other nodes don't depend on anything in it.
  */
 
 import { createHash } from "node:crypto";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
-import type { Socket } from "node:net";
 import { hostname } from "node:os";
 import { dirname, join, sep } from "node:path";
 import type { StoreSettings } from "../config/store-options.ts";
-import { formatAddress, type NetworkAddress } from "../core/options/option-parser.ts";
 import type { LockRuntimeJournal } from "../history/runtime-journal.ts";
+import type { IpcSocket } from "../ipc/connection.ts";
 import { namespaceOf } from "../ipc/pid-namespace.ts";
-import { dialSecure } from "../ipc/secure-socket.ts";
 import type { IpcServer } from "../ipc/server.ts";
 import { prepareDirectory } from "../journal/fs/directory.ts";
 import { ignoreErrors } from "../journal/fs/files.ts";
-import { identifyProcess, isStillRunning, readBootId } from "../journal/fs/lock.ts";
+import { identifyProcess, isStillRunning } from "../journal/fs/lock.ts";
 import type { Clock, Logger, Random } from "../ports.ts";
-import { codeOf, isKronError, KronError, messageOf } from "../primitives/errors.ts";
+import { codeOf, KronError } from "../primitives/errors.ts";
 import { scratchDirectory } from "../system/disk-space.ts";
 import { randomId } from "../system/system.ts";
-import { sleep } from "../system/waiting.ts";
-import { Database, requirePrimarySql, type ThreadConnection, throwStoreError } from "./database.ts";
-import { isLoopback, NodeListener } from "./node-listener.ts";
+import { resolvesWithin, sleep } from "../system/waiting.ts";
+import { Database, type ThreadConnection, throwStoreError } from "./database.ts";
+import {
+  checkPresence,
+  createPresence,
+  formatLeader,
+  hasExited,
+  type LeaderPresence,
+  maintainPresence,
+  parsePresence,
+  presenceGraceMs,
+} from "./leader-presence.ts";
 import { PostgresJournal, storeLockedError } from "./postgres-journal.ts";
+import { openRelaySocket } from "./relay/relay.ts";
+import { RelayServer } from "./relay/relay-server.ts";
 import { Standby } from "./standby.ts";
 import type { LeaderLease } from "./tables/leader-lease.ts";
 import { LogTable } from "./tables/log-table.ts";
-import { migrate, readSecret } from "./tables/schema.ts";
+import { RelayTables } from "./tables/relay-tables.ts";
+import { migrate, readSchemaVersion } from "./tables/schema.ts";
 
 /** A node's dependencies, apart from its settings. */
 export interface StoreNodeDeps {
@@ -54,54 +62,24 @@ export interface StoreNodeDeps {
 
 /** How another thread can reach the leader. Plain data, so it can be cloned. */
 export interface LeaderRoute {
-  readonly leaderAddress: NetworkAddress;
-  readonly secret: Uint8Array;
-  /** How to look up a later leader's address. Undefined if only this thread can connect to the database. */
-  readonly lookup: (ThreadConnection & { readonly text: string }) | undefined;
+  readonly connection: ThreadConnection;
+  readonly schema: string;
 }
 
-/** The leader, as published in `head.address`. */
-interface LeaderAddress extends NetworkAddress {
-  /** A random ID for its process. */
-  readonly node: string;
-  /** Identifies the machine, or the container if it has its own network. */
-  readonly machine: string;
-  /** The address it listens on, if it advertises a different one. */
-  readonly listenAddress?: NetworkAddress;
-}
-
-/** The first message that a node sends each client. */
-interface Greeting {
-  readonly node: string;
-  /** See `identifyDatabase`. Missing if the node can't reach its database. */
-  readonly database?: string;
-  readonly application?: string;
-  /** Whether an IPC session follows the greeting. */
-  readonly isServing: boolean;
-}
-
-interface LeaderConnection {
+/** The process that holds the lease. */
+interface Leader extends LeaderPresence {
   readonly epoch: number;
-  readonly leader: LeaderAddress;
-  readonly socket: Socket;
+  /** See `Head.standby`. */
+  readonly standby: string | null;
 }
 
-interface DialFailure {
-  readonly epoch: number;
-  readonly sinceMs: number;
-  readonly reason: string;
-  readonly error: KronError;
-}
-
+/** How long to wait for a leader to accept a connection, and how often to check that it still leads in the meantime. */
 const dialTimeoutMs = 5_000;
-/** Long enough for a normal failover to finish without a warning. */
-const warnAfterMs = 3_000;
-/** Another process on this machine may be holding the port because it's about to become the leader. */
-const portRetryDelayMs = 500;
-/** How long a command waits for a leader that's starting or stopping, and how often it checks. */
-const servingWaitMs = 5_000;
-const servingCheckMs = 100;
-const notServing = "it's starting or stopping";
+const dialCheckMs = 50;
+/** How often a follower asks the OS about its leader, and the longest that it goes without asking the database. */
+const exitCheckMs = 250;
+const leaderCheckMs = 1_000;
+const stepDownDelayMs = 500;
 /** Machines and containers may share a temp directory and use the same PIDs. */
 const directoryPrefix = `kron-node-${createHash("sha256")
   .update(`${hostname()} ${namespaceOf("pid")}`)
@@ -115,31 +93,25 @@ export class StoreNode {
   readonly #settings: StoreSettings;
   readonly #deps: StoreNodeDeps;
   readonly #id: string;
-  readonly #secret: Uint8Array;
-  readonly #listener: NodeListener;
+  #server: RelayServer | undefined;
+  /** Whether `serve` may start accepting connections. */
+  #canServe = false;
   readonly #loggedWarnings = new Set<string>();
   /** The lease from this process's most recent term. */
   #lease: LeaderLease | undefined;
   #standby: Standby | undefined;
-  /** The epoch of the last leader that this process connected to. */
-  #joinedEpoch = 0;
+  /** Set while the leader's description of itself is out of date. */
+  #stale: { readonly address: string | undefined; readonly sinceMs: number } | undefined;
   /** A leader whose lease can be ignored, because it has exited or is using a different database. */
   #exitedEpoch: number | undefined;
   /** Set while the leader is unreachable. */
-  #failure: DialFailure | undefined;
+  #failure: KronError | undefined;
 
-  private constructor(database: Database, secret: Uint8Array, settings: StoreSettings, deps: StoreNodeDeps) {
+  private constructor(database: Database, settings: StoreSettings, deps: StoreNodeDeps) {
     this.table = new LogTable(database, settings.schema, settings.leaseMs);
     this.#settings = settings;
     this.#deps = deps;
     this.#id = randomId(deps.random);
-    this.#secret = secret;
-    const createGreeting = async () => ({
-      node: this.#id,
-      application: applicationName(settings),
-      database: await identifyDatabase(this.table).catch(() => undefined),
-    });
-    this.#listener = new NodeListener({ listen: settings.listen, database, secret, createGreeting });
   }
 
   /**
@@ -150,10 +122,12 @@ export class StoreNode {
     const database = Database.openReserved(settings.connection);
     try {
       const { schema } = settings;
-      const find = () => (deps.requiresTables ? readSecret(database, schema) : migrate(database, settings, deps));
-      const secret = await database.retryWhileUnavailable(find, deps.signal);
-      if (secret === undefined) throw noTablesError(schema);
-      return new StoreNode(database, secret, settings, deps);
+      const prepareTables = async (): Promise<void> => {
+        if (!deps.requiresTables) await migrate(database, settings, deps);
+        else if ((await readSchemaVersion(database, schema)) === undefined) throw noTablesError(schema);
+      };
+      await database.retryWhileUnavailable(prepareTables, deps.signal);
+      return new StoreNode(database, settings, deps);
     } catch (error) {
       await database.close();
       throw error;
@@ -186,7 +160,7 @@ export class StoreNode {
 
   /**
    * Acquires the log if there's no leader, or if `dial` found that the leader has exited. Rejects like `PostgresJournal.lock`, or with
-   * `KRON_LISTEN_FAILED` or `KRON_DIR_UNUSABLE`.
+   * `KRON_DIR_UNUSABLE`.
    */
   readonly lockJournal: LockRuntimeJournal = async (options) => {
     await this.#requireNoLeader();
@@ -194,17 +168,21 @@ export class StoreNode {
     // While the directory is locked, its files are restored if a temp cleaner deletes them.
     const directoryLock = options.acquireLock?.(this.directory);
     let stopHeartbeat: (() => void) | undefined;
+    let stopPresence: (() => void) | undefined;
     const release = (): void => {
+      stopPresence?.();
       stopHeartbeat?.();
       this.stopServing();
       directoryLock?.release();
     };
     try {
-      const address = JSON.stringify(await this.#listen());
+      const address = await createPresence(this.table, this.#id, applicationName(this.#settings));
       const locked = await PostgresJournal.lock(this.table, this.#exitedEpoch, options, address, this.#standby);
       const { lease, recover, abandon } = locked;
       this.#lease = lease;
       this.#failure = undefined;
+      this.#canServe = true;
+      stopPresence = maintainPresence(this.table, lease.epoch, this.#deps.clock);
       stopHeartbeat = this.#deps.startHeartbeat?.(lease, this.table.database.forThread());
       return {
         ...locked,
@@ -226,18 +204,6 @@ export class StoreNode {
     if (hasLeader && epoch !== this.#exitedEpoch) throw storeLockedError();
   }
 
-  async #listen(): Promise<LeaderAddress> {
-    const listenAddress = await this.#listener.open().catch(async (error: unknown) => {
-      if (!isKronError(error)) throwStoreError(error);
-      await sleep(this.#deps.clock, portRetryDelayMs);
-      await this.#requireNoLeader();
-      throw error;
-    });
-    const { advertise } = this.#settings;
-    const address = advertise === undefined ? listenAddress : { ...advertise, listenAddress };
-    return { ...address, node: this.#id, machine: machineId() };
-  }
-
   /** Calls `listener` once when this process loses its most recent lease, or immediately if it already has. */
   onDeposed(listener: (error: KronError) => void): void {
     this.#lease?.onLost(listener);
@@ -246,24 +212,35 @@ export class StoreNode {
   /** Lets other nodes reach the engine. Without a server they never could, so this node steps down. */
   serve(server: IpcServer | undefined): void {
     const lease = this.#lease;
-    if (server !== undefined) this.#listener.serve(server);
-    // The delay avoids a tight loop if this process becomes the leader again and fails the same way.
-    else
-      this.#deps.clock.wakeAfter(
-        portRetryDelayMs,
-        () => lease?.lose("Other processes can't connect to this one"),
-        false,
-      );
+    const { clock } = this.#deps;
+    if (lease === undefined || !this.#canServe) return;
+
+    const stepDown = (): void => lease.lose("Other processes can't connect to this one");
+    if (server === undefined) {
+      // The delay avoids a tight loop if this process becomes the leader again and fails the same way.
+      clock.wakeAfter(stepDownDelayMs, stepDown, false);
+      return;
+    }
+
+    // An engine that outlasted a database outage would give up on the followers' runs. The next one waits for them to attach.
+    const tables = this.#relayTables(lease.epoch);
+    this.#server = new RelayServer({ tables, clock, accept: (socket) => server.admit(socket), onOutage: stepDown });
   }
 
   stopServing(): void {
-    this.#listener.stop();
+    this.#canServe = false;
+    this.#server?.stop();
+    this.#server = undefined;
+  }
+
+  #relayTables(epoch: number): RelayTables {
+    return new RelayTables(this.table.database, this.table.schema, epoch);
   }
 
   /** The error explaining why calls can't currently reach a leader. */
   get unreachableError(): KronError {
     return (
-      this.#failure?.error ??
+      this.#failure ??
       new KronError("KRON_UNREACHABLE", "This store has no leader right now", {
         hint: "Check that the database accepts writes. Failover takes up to one lease period, so try again after that",
       })
@@ -271,144 +248,134 @@ export class StoreNode {
   }
 
   /**
-   * Connects to the leader, and also returns what `dialSecure` needs to open another connection. The socket is destroyed when the leader
-   * loses its lease or is replaced. Rejects with `KRON_UNREACHABLE`, or like `LogTable.head`.
+   * Connects to the leader. The socket is destroyed when the leader is gone or replaced. `route` is undefined if only this thread can use
+   * the database. Rejects with `KRON_UNREACHABLE`, or like `LogTable.head`.
    */
-  async dial(): Promise<LeaderRoute & { readonly socket: Socket }> {
-    const reached = await this.#reach();
-    if (reached === undefined) throw this.unreachableError;
-    this.#joinedEpoch = reached.epoch;
-    const { epoch, socket } = reached;
-    this.#watchLeader(epoch, socket);
-    const { host, port } = reached.leader;
+  async dial(): Promise<{ readonly socket: IpcSocket; readonly route: LeaderRoute | undefined }> {
+    const leader = await this.#findLeader();
+    const socket = leader && (await this.#connect(leader));
+    if (socket === undefined) throw this.unreachableError;
+
     const { database, schema } = this.table;
     const connection = database.forThread();
-    const lookup = connection && { ...connection, text: `select address from "${schema}".head` };
-    return { socket, leaderAddress: { host, port }, secret: this.#secret, lookup };
-  }
-
-  /** Polls the database while `socket` is open, and destroys it once the leader of `epoch` has lost its lease or been replaced. */
-  #watchLeader(epoch: number, socket: Socket): void {
-    const check = async (): Promise<void> => {
-      if (socket.destroyed) return;
-      // A database outage says nothing about the leader, so keep the connection.
-      const head = await this.table.head().catch(() => undefined);
-      if (head !== undefined && (head.epoch !== epoch || !head.hasLeader)) socket.destroy();
-      if (socket.destroyed) return;
-      if (head !== undefined) this.#standby?.onHeadPolled(head.standby);
-      this.#watchLeader(epoch, socket);
-    };
-    this.#deps.clock.wakeAfter(Math.ceil(this.table.leaseMs / 4), () => void check(), false);
+    return { socket, route: connection && { connection, schema } };
   }
 
   /** Opens a connection to the leader for a command; undefined if there's no leader. Rejects as `dial` does. */
-  async connectToLeader(): Promise<Socket | undefined> {
-    return (await this.#reachWhenServing())?.socket;
-  }
-
-  /** Like `#reach`, but waits for a leader that's starting or stopping. */
-  async #reachWhenServing(): Promise<LeaderConnection | undefined> {
+  async connectToLeader(): Promise<IpcSocket | undefined> {
     const { clock } = this.#deps;
-    const deadlineMs = clock.monotonicMs() + servingWaitMs;
-    for (let isFirst = true; ; isFirst = false) {
-      try {
-        const reached = await this.#reach();
-        // There is briefly no leader during a failover.
-        if (reached !== undefined || isFirst || clock.monotonicMs() >= deadlineMs) return reached;
-      } catch (error) {
-        const isChanging = this.#failure?.reason === notServing && this.#failure.error === error;
-        if (!isChanging || clock.monotonicMs() >= deadlineMs) throw error;
-      }
-      await sleep(clock, servingCheckMs);
+    const deadlineMs = clock.monotonicMs() + dialTimeoutMs;
+    let leader = await this.#findLeader();
+    if (leader === undefined) return undefined;
+
+    // If this leader is stopping, there's briefly none before the next.
+    for (; ; leader = await this.#findLeader()) {
+      const socket = leader && (await this.#connect(leader));
+      if (socket !== undefined || clock.monotonicMs() >= deadlineMs) return socket;
+      await sleep(clock, dialCheckMs);
     }
   }
 
-  /** Returns the epoch of a leader whose lease can be ignored, if any. */
+  /** Returns the epoch of a leader whose lease can be ignored, if any. Rejects like `LogTable.head`. */
   async findExitedLeader(): Promise<number | undefined> {
-    // An unreachable leader may still be alive.
-    (await this.#reach().catch(() => undefined))?.socket.destroy();
+    while ((await this.#findLeader()) !== undefined && this.#stale !== undefined)
+      await sleep(this.#deps.clock, dialCheckMs);
     return this.#exitedEpoch;
   }
 
-  /** Connects to the leader. Resolves to undefined if there is none, or if it has exited. */
-  async #reach(): Promise<LeaderConnection | undefined> {
-    const { epoch, address, hasLeader } = await this.table.head();
-    if (!hasLeader || address === undefined || epoch !== this.#failure?.epoch) this.#failure = undefined;
-    if (!hasLeader || address === undefined) return undefined;
-    const leader = JSON.parse(address) as LeaderAddress;
-    // We can find our own ID here if we missed the response when acquiring the log, or failed to release it.
-    const socket = leader.node === this.#id ? undefined : await this.#connect(epoch, leader);
-    this.#failure = undefined;
-    if (socket === undefined) this.#exitedEpoch = epoch;
-    return socket && { epoch, leader, socket };
-  }
-
-  /** Resolves to undefined if the leader has exited or is using a different database. */
-  async #connect(epoch: number, leader: LeaderAddress): Promise<Socket | undefined> {
-    const result = await this.#fetchGreeting(leader, leader.node);
-    if (result.socket === undefined) {
-      if (await this.#hasExited(epoch, leader, result.kind)) return undefined;
-      throw this.#recordFailure(epoch, leader, result.reason, networkHint(leader));
-    }
-    const { socket, greeting } = result;
+  /** Resolves to undefined if there's no leader, or if it's gone. */
+  async #findLeader(): Promise<Leader | undefined> {
     try {
-      const hint = "Try again in a moment";
-      if (greeting.database === undefined)
-        throw this.#recordFailure(epoch, leader, "it can't reach the database", hint);
-      if (greeting.database !== (await identifyDatabase(this.table))) {
-        const message =
-          "This database is a copy of one that another process is using, so its timers are now running in both places";
-        this.#warnOnce({ original: formatAddress(leader) }, message);
-        socket.destroy();
-        return undefined;
-      }
-      if (!greeting.isServing || socket.destroyed) throw this.#recordFailure(epoch, leader, notServing, hint);
-      this.#warnIfSchemaShared(greeting);
-      return socket;
+      const head = await this.table.head();
+      const presence = parsePresence(head);
+      const isGone = presence !== undefined && (await this.#isGone(presence, head.address));
+      this.#exitedEpoch = isGone ? head.epoch : undefined;
+      if (presence !== undefined && !isGone) return { ...presence, epoch: head.epoch, standby: head.standby };
+
+      this.#failure = undefined;
+      return undefined;
     } catch (error) {
-      socket.destroy();
+      // The leader may be having the same trouble, so its grace period starts over.
+      this.#stale = undefined;
       throw error;
     }
   }
 
-  async #fetchGreeting(address: NetworkAddress, node: string): Promise<DialResult> {
-    try {
-      const { socket, greeting: text } = await dialSecure(address, this.#secret, this.#deps.clock, dialTimeoutMs);
-      const greeting = JSON.parse(text) as Greeting;
-      if (greeting.node === node) return { kind: "greeted", socket, greeting };
-      socket.destroy();
-      return { kind: "other", reason: "a different process is listening there" };
-    } catch (error) {
-      const isRefused = isKronError(error) && codeOf(error.cause) === "ECONNREFUSED";
-      return { kind: isRefused ? "refused" : "failed", reason: messageOf(error) };
-    }
-  }
+  async #isGone(presence: LeaderPresence, address: string | undefined): Promise<boolean> {
+    // We can find our own ID here if we missed the response when acquiring the log, or failed to release it.
+    if (presence.node === this.#id || hasExited(presence)) return true;
 
-  /**
-   * Whether the leader has stopped listening, so there's no need to wait for its lease to expire. We can only tell if the address is known
-   * to be right: the leader is on this machine, or we've reached it there before.
-   */
-  async #hasExited(
-    epoch: number,
-    { machine, listenAddress, node }: LeaderAddress,
-    dialResult: DialResult["kind"],
-  ): Promise<boolean> {
-    if (machine !== machineId()) return epoch === this.#joinedEpoch && dialResult === "refused";
-    const localResult = listenAddress === undefined ? undefined : await this.#fetchGreeting(listenAddress, node);
-    localResult?.socket?.destroy();
-    return ["refused", "other"].includes(localResult?.kind ?? dialResult);
-  }
+    const state = await checkPresence(this.table, presence);
+    if (state === "current" || this.#stale?.address !== address) this.#stale = undefined;
+    if (state === "current") return false;
 
-  #recordFailure(epoch: number, leader: LeaderAddress, reason: string, hint: string): KronError {
     const nowMs = this.#deps.clock.monotonicMs();
-    const message = `Cannot reach the leader at ${formatAddress(leader)}: ${reason}`;
-    const error = new KronError("KRON_UNREACHABLE", message, { hint });
-    this.#failure = { epoch, sinceMs: this.#failure?.sinceMs ?? nowMs, reason, error };
-    if (nowMs - this.#failure.sinceMs > warnAfterMs) this.#warnOnce({ code: error.code, hint }, message);
-    return error;
+    this.#stale ??= { address, sinceMs: nowMs };
+    if (nowMs - this.#stale.sinceMs < presenceGraceMs) return false;
+
+    const message = "The leader isn't using this database. If it's a copy, its timers are now running in both places";
+    if (state === "moved") this.#warnOnce({ original: formatLeader(presence) }, message);
+    return true;
   }
 
-  #warnIfSchemaShared({ application: theirs }: Greeting): void {
+  /** Resolves to undefined if `leader` stops leading before it accepts the connection. */
+  async #connect(leader: Leader): Promise<IpcSocket | undefined> {
+    const { clock, signal } = this.#deps;
+    const wasAborted = signal?.aborted;
+    const socket = await openRelaySocket(this.#relayTables(leader.epoch), clock).catch(throwStoreError);
+    const settled = new Promise((resolve) => socket.once("accept", resolve).once("close", resolve));
+
+    const deadlineMs = clock.monotonicMs() + dialTimeoutMs;
+    try {
+      while (!(await resolvesWithin(clock, settled, dialCheckMs))) {
+        if (clock.monotonicMs() >= deadlineMs) throw this.#recordFailure(leader);
+        if (signal?.aborted !== wasAborted || (await this.#findLeader())?.epoch !== leader.epoch) socket.destroy();
+      }
+    } catch (error) {
+      socket.destroy();
+      throw error;
+    }
+    if (socket.destroyed) return undefined;
+
+    this.#failure = undefined;
+    this.#warnIfSchemaShared(leader);
+    this.#watchLeader(leader, socket);
+    return socket;
+  }
+
+  /** Destroys `socket` once `leader` is gone or replaced. */
+  #watchLeader(leader: Leader, socket: IpcSocket): void {
+    const { clock } = this.#deps;
+    const intervalMs = Math.min(leaderCheckMs, this.table.leaseMs / 4);
+    let polledMs = clock.monotonicMs();
+
+    const poll = async (): Promise<void> => {
+      polledMs = clock.monotonicMs();
+      const current = await this.#findLeader();
+      if (current?.epoch !== leader.epoch) socket.destroy();
+      else if (!socket.destroyed) this.#standby?.onHeadPolled(current.standby);
+    };
+    const check = async (): Promise<void> => {
+      if (hasExited(leader)) socket.destroy();
+      if (socket.destroyed) return;
+      // A database outage says nothing about the leader, so keep the connection.
+      if (clock.monotonicMs() - polledMs >= intervalMs) await poll().catch(() => undefined);
+      schedule();
+    };
+    const schedule = () => clock.wakeAfter(exitCheckMs, () => void check(), false);
+
+    schedule();
+  }
+
+  #recordFailure(leader: Leader): KronError {
+    const message = `The leader on ${formatLeader(leader)} isn't responding`;
+    const hint = "It may be starting, stopping, suspended, or cut off from the database. Try again in a moment";
+    this.#failure = new KronError("KRON_UNREACHABLE", message, { hint });
+    this.#warnOnce({ code: this.#failure.code, hint }, message);
+    return this.#failure;
+  }
+
+  #warnIfSchemaShared({ application: theirs }: Leader): void {
     const ours = this.#deps.logger && applicationName(this.#settings);
     if (ours === undefined || theirs === undefined || ours === theirs) return;
     const message = `The apps "${ours}" and "${theirs}" are both using schema ${this.table.schema}, so they share timers and tasks`;
@@ -430,11 +397,6 @@ export class StoreNode {
   }
 }
 
-/** The result of dialing a leader's address. */
-type DialResult =
-  | { readonly kind: "greeted"; readonly socket: Socket; readonly greeting: Greeting }
-  | { readonly kind: "refused" | "other" | "failed"; readonly socket?: undefined; readonly reason: string };
-
 /** The hint for a process that may be sharing its schema by accident. */
 export const twoApplicationsHint =
   "Give each app its own schema with store.schema. If they're the same app, set the same store.application in all of its processes";
@@ -444,30 +406,6 @@ export function noTablesError(schema: string): KronError {
   return new KronError("KRON_STORE_UNUSABLE", `No Kron tables found in schema ${schema}`, {
     hint: "Start your app or run `kron store migrate` to create them, or choose another schema with ?kron_schema= in the URL",
   });
-}
-
-/**
- * Returns a string that distinguishes these tables from any copy of them. A disk-level copy keeps every OID, but its server has a different
- * start time. The string therefore changes on every server restart, and must be read again for each comparison. Rejects with
- * `KRON_STORE_FAILED`.
- */
-async function identifyDatabase({ database, schema }: LogTable): Promise<string> {
-  const table = `"${schema}".head`;
-  const text = `select concat_ws(' ', extract(epoch from pg_postmaster_start_time()), oid, '${table}'::regclass::oid) as identity
-    from pg_database where datname = current_database() and ${requirePrimarySql(table)}`;
-  return String((await database.query(text).catch(throwStoreError)).rows[0]?.identity);
-}
-
-function networkHint({ host, port, machine, listenAddress }: LeaderAddress): string {
-  if (listenAddress !== undefined) {
-    return `That address is the leader's store.advertise option. Make sure it routes to ${formatAddress(listenAddress)}, where the leader is listening, and isn't blocked by a firewall`;
-  }
-  const advice =
-    'Set store.listen in each process, for example to "0.0.0.0:7381", and set store.advertise if other processes reach it at a different address';
-  if (isLoopback(host) && machine !== machineId()) {
-    return `The leader is on another machine and connects to the database through ${host}, probably via a sidecar proxy. ${advice}`;
-  }
-  return `The leader may be suspended, or a firewall may be blocking port ${port}. ${advice}. Then open that port between the processes`;
 }
 
 /** The `application` option, or else the name in the program's `package.json`. */
@@ -481,10 +419,6 @@ function applicationName({ application }: StoreSettings): string | undefined {
     });
   }
   return name;
-}
-
-function machineId(): string {
-  return `${readBootId()} ${namespaceOf("net")}`;
 }
 
 /** Creates a private directory, and removes any left behind by killed processes. */

@@ -1,6 +1,7 @@
 /** Inspects a store without a running app: its size, its leader, and whether the database's settings are durable. */
 
 import { type Database, throwStoreError } from "./database.ts";
+import { formatLeader, parsePresence } from "./leader-presence.ts";
 import { LogTable } from "./tables/log-table.ts";
 import { findSnapshot } from "./tables/snapshots.ts";
 
@@ -9,7 +10,7 @@ export interface StoreSummary {
   readonly schema: string;
   /** Total size of the tables and their indexes. */
   readonly bytes: number;
-  /** The leader's address, or null if there is no leader. */
+  /** The leader's host name and PID, or null if there is no leader. */
   readonly leader: string | null;
   /** Increases with each new leader. */
   readonly epoch: number;
@@ -35,14 +36,13 @@ export async function readStoreSummary(database: Database, schema: string): Prom
     join pg_namespace n on n.oid = c.relnamespace where n.nspname = $1 and c.relkind = 'r'`;
   const { rows } = await database.query(text, [schema]).catch(throwStoreError);
   const table = new LogTable(database, schema, 0);
-  const { epoch, address, hasLeader } = await table.head();
-  const { host, port } = JSON.parse(address ?? "{}") as { host?: string; port?: number };
-  const leader = hasLeader && host !== undefined ? `${host}:${port}` : null;
+  const head = await table.head();
+  const leader = parsePresence(head);
   return {
     schema,
     bytes: Number(rows[0]?.bytes ?? 0),
-    leader,
-    epoch,
+    leader: leader === undefined ? null : formatLeader(leader),
+    epoch: head.epoch,
     entries: await table.lastSeq(),
     snapshotEntries: (await findSnapshot(table))?.seq ?? 0,
   };

@@ -233,7 +233,7 @@ export const ERROR_CODES = {
   KRON_LEASE_LOST: "the worker's lease expired without a heartbeat",
   /**
    * - **When**: `kron server start` finds that the port is in use, the address doesn't belong to this machine, or the address is reachable
-   *   from other machines and there's no certificate. `start()` also reports this if it can't use `store.listen`, the `metrics` address,
+   *   from other machines and there's no certificate. `start()` also reports this if it can't use the `metrics` address
    *   or its cluster address, and so does `kron ui` if it can't use its port.
    * - **What to do**: Choose another address with `--http`, or pass `--tls-cert` and `--tls-key`. On a private network, you can use
    *   `--insecure` instead.
@@ -448,7 +448,7 @@ export const ERROR_CODES = {
   KRON_UNAUTHORIZED: "the token is missing or wrong",
   /**
    * - **When**: `start({ attach: true })`, a command that needs a running scheduler, or a `Client` call can't connect. An attached app's
-   *   calls also fail this way once it has been disconnected for 10 seconds. With `store`, the message includes the leader's address. See
+   *   calls also fail this way once it has been disconnected for 10 seconds. With `store`, the message names the leader's host. See
    *   [networking](docs/operations/postgres.md#networking).
    * - **What to do**: Start your app, `kron supervise`, `kron runtime start`, or the server. Check `--data-dir` and `KRON_HOME`. Lost
    *   connections are restored automatically.

@@ -5,8 +5,8 @@
 
 import { createRequire } from "node:module";
 import { parentPort } from "node:worker_threads";
-import type { NetworkAddress } from "../core/options/option-parser.ts";
 import type { IpcClient } from "../ipc/client.ts";
+import type { IpcSocket } from "../ipc/connection.ts";
 import type { DriverPool, ThreadConnection } from "../postgres/database.ts";
 import type { LeaderRoute } from "../postgres/store-node.ts";
 import { RenewalTime } from "../postgres/tables/leader-lease.ts";
@@ -20,8 +20,6 @@ const maxBlockedLeases = 30;
 /** The thread steps in when this fraction of the lease has passed without a renewal. The main thread renews after a quarter. */
 const lateFraction = 0.4;
 const deadlineMs = 3_000;
-/** The lookup has to fail early enough to leave time for the heartbeat itself. */
-const lookupTimeouts = { connectionTimeoutMillis: 2_000, query_timeout: 1_000 };
 
 const clock = systemClock();
 const running = new Map<number, AbortController>();
@@ -77,31 +75,33 @@ async function connect(route: Route): Promise<IpcClient> {
   const { IpcClient } = await import("../ipc/client.ts");
   const options = { clock, deadlineMs };
   if (route.kind === "directory") return IpcClient.connect(route.dataDir, options);
-  const { dialSecure } = await import("../ipc/secure-socket.ts");
-  return IpcClient.overSocket(
-    (await dialSecure(await findLeader(route), route.secret, clock, deadlineMs)).socket,
-    options,
-  );
+  return IpcClient.overSocket(await dialLeader(route), options);
 }
 
-/** The leader may have changed while the main thread was blocked. Falls back to the last known one if the database is unreachable. */
-async function findLeader({ leaderAddress, lookup }: LeaderRoute): Promise<NetworkAddress> {
-  if (lookup === undefined) return leaderAddress;
-  const pool = openPool(lookup, lookupTimeouts);
+/** Looks the leader up again, because it may have changed while the main thread was blocked. */
+async function dialLeader({ connection, schema }: LeaderRoute): Promise<IpcSocket> {
+  const [{ Database }, { openRelaySocket }, { LogTable }, { RelayTables }] = await Promise.all([
+    import("../postgres/database.ts"),
+    import("../postgres/relay/relay.ts"),
+    import("../postgres/tables/log-table.ts"),
+    import("../postgres/tables/relay-tables.ts"),
+  ]);
+
+  const database = Database.open(openPool(connection));
   try {
-    const { host, port } = JSON.parse(String((await pool.query(lookup.text)).rows[0]?.address));
-    return { host, port };
-  } catch {
-    return leaderAddress;
-  } finally {
-    pool.end().catch(ignore);
+    const { epoch } = await new LogTable(database, schema, 0).head();
+    const socket = await openRelaySocket(new RelayTables(database, schema, epoch), clock);
+    return socket.once("close", () => void database.close());
+  } catch (error) {
+    await database.close();
+    throw error;
   }
 }
 
-function openPool({ driver, options, password }: ThreadConnection, overrides: object = {}): DriverPool {
+function openPool({ driver, options, password }: ThreadConnection): DriverPool {
   const { Pool } = createRequire(driver)(driver);
   const credentials = password && { password: () => Buffer.from(password).toString().split("\0")[0] };
-  const pool: DriverPool = new Pool({ ...options, ...credentials, ...overrides, max: 1 });
+  const pool: DriverPool = new Pool({ ...options, ...credentials, max: 1 });
   // Without these listeners, a connection that breaks while idle would crash the thread.
   pool.on("error", ignore);
   pool.on("connect", (client) => client.on?.("error", ignore));

@@ -4,7 +4,6 @@ import { equal, is, match, ok } from "uvu/assert";
 import type { TaskView } from "../../src/api/contract/results.ts";
 import type { JournalEvent } from "../../src/api/telemetry/event-feeds.ts";
 import type { TimerView } from "../../src/core/views/views.ts";
-import { Database } from "../../src/postgres/database.ts";
 import { replayInChildProcess } from "../../src/runtime/storage/replay-events.ts";
 import { kron, kronJson } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
@@ -264,16 +263,14 @@ test("rejects a change with --offline while an app is running, with a hint to dr
   await killApplication(application);
 });
 
-test("when the app is unreachable, reads use the database and writes fail with the app's address", async () => {
+test("when the app is unreachable, reads use the database and writes fail with the app's host", async () => {
   const application = await startApplication(server.url, "unreachable", "1h");
   const store = `${server.url}?schema=unreachable`;
-  const database = Database.open(server.url);
-  await database.query(`update unreachable.head set address = (address::jsonb || '{"port":1,"machine":""}')::text`);
-  await database.close();
+  application.process.kill("SIGSTOP");
   equal(listTimerIds(store), ["tick"]);
   const { exitCode, stdout, stderr } = kron(["timer", "pause", "tick", "--store", store]);
   equal([exitCode, stdout], [4, ""]);
-  match(stderr, /kron: Cannot reach the leader at 127.0.0.1:1: .*\n.*store.advertise/);
+  match(stderr, /kron: The leader on .* \(pid \d+\) isn't responding/);
   await killApplication(application);
 });
 

@@ -140,7 +140,7 @@ test("the outbox reconnects when it lands on a stale read-only server", async ()
   relay.close();
 });
 
-test("a copy of the database, made from a dump or its files, is immediately an independent store", async () => {
+test("a copy of the database, made from a dump or its files, is an independent store that doesn't wait for the lease", async () => {
   const original = createKron({ dataDir: undefined, store: { url: server.url, schema: "copied", lease: "1h" } });
   original.task("mail", () => undefined);
   await original.start();
@@ -154,7 +154,7 @@ test("a copy of the database, made from a dump or its files, is immediately an i
     await copy.start();
     is((await copy.cancel("mail")).changed, true);
     await copy.shutdown();
-    match(warnings.join(), /This database is a copy/);
+    match(warnings.join(), /If it's a copy/);
   }
   is((await original.status("mail"))?.state, "scheduled");
   await original.shutdown();

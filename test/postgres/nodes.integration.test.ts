@@ -1,18 +1,20 @@
-/** Processes that share a store despite skewed clocks, purged temp directories, small pools and blocked ports. */
+/** Processes that share a store despite skewed clocks, purged temp directories, small pools and lost connections. */
 
 import { mkdirSync, readdirSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
-import type { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { equal, is, match, ok } from "uvu/assert";
 import { parseStore } from "../../src/config/store-options.ts";
 import type { Kron, KronError, KronOptions, StoreOptions } from "../../src/index.ts";
+import type { IpcSocket } from "../../src/ipc/connection.ts";
 import type { IpcServer } from "../../src/ipc/server.ts";
 import { acquireLock } from "../../src/journal/fs/lock.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Clock, PgPool } from "../../src/ports.ts";
+import { Database } from "../../src/postgres/database.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
+import { RelayTables } from "../../src/postgres/tables/relay-tables.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
 import { freePort } from "../support/free-port.ts";
@@ -149,26 +151,40 @@ test("start() rejects with the address of an unreachable database, and succeeds 
   relay.close();
 });
 
-test("an unreachable leader keeps its lease, and the error gives its address and a hint", async () => {
-  const advertise = `127.0.0.1:${await freePort()}`;
-  const leader = node("firewalled", { advertise });
-  await leader.start();
-  const deps = { clock: systemClock(), random: systemRandom() };
-  const other = await StoreNode.open(parseStore({ url: stores.url, schema: "firewalled" }), deps);
-  const failureWith = async (change: string): Promise<string> => {
-    await stores.pool.query(`update firewalled.head set address = (address::jsonb ${change})::text`);
-    const failure = await describeFailure(other.dial());
-    is(await other.findExitedLeader(), undefined);
-    return failure;
-  };
-  match(
-    await failureWith(""),
-    new RegExp(`^KRON_UNREACHABLE: .* at ${advertise}: .*ECONNREFUSED.*\n.*store.advertise`),
-  );
-  match(await failureWith(`- 'listenAddress' || '{"machine":"other"}'`), /\n.*sidecar.*store.listen.*store.advertise/);
-  match(await failureWith(`|| '{"host":"0.0.0.0"}'`), /\n.*firewall may be blocking port \d+.*store.listen/);
-  await other.close();
-  await leader.shutdown();
+test("a leader on another machine is replaced before its lease expires, once its connection has closed", async () => {
+  const relay = await Relay.to(stores.server.port);
+  const leader = node("vanished", { url: stores.url.replace(`${stores.server.port}`, `${relay.port}`) });
+  const follower = node("vanished");
+  for (const kron of [leader, follower]) await kron.start();
+  const published = "select from vanished.head where address::json ->> 'backend' is not null";
+  await until(async () => (await stores.pool.query(published)).rowCount === 1, "the leader has named its connection");
+
+  relay.target = await freePort();
+  relay.link.close();
+  await echo(follower, 1);
+
+  relay.target = stores.server.port;
+  await echo(leader, 2);
+  for (const kron of [leader, follower]) await kron.shutdown();
+  relay.close();
+});
+
+test("a role that can only read can't send anything to the leader", async () => {
+  const [leader, follower] = [node("guarded"), node("guarded")];
+  for (const kron of [leader, follower]) await kron.start();
+  await stores.pool.query(`create role reader login; grant usage on schema guarded to reader;
+    grant select on all tables in schema guarded to reader; grant select on all sequences in schema guarded to reader`);
+  const reader = Database.open(stores.url.replace("postgres@", "reader@"));
+  const [row] = (await reader.query("select epoch, id from guarded.relay_connection")).rows;
+  const tables = new RelayTables(reader, "guarded", Number(row?.epoch));
+  const connection = String(row?.id);
+  const chunk = { connection, number: 1_000, consumed: 0, bytes: Buffer.from("forged") };
+
+  match(await describeFailure(tables.open("intruder")), /^42501/);
+  match(await describeFailure(tables.exchange(false, [{ connection, first: 0, next: 0 }], [chunk])), /^42501/);
+
+  await reader.close();
+  for (const kron of [follower, leader]) await kron.shutdown();
 });
 
 test("a command waits a limited time for a leader that's starting", async () => {
@@ -185,14 +201,18 @@ test("a command waits a limited time for a leader that's starting", async () => 
     nowMs: deps.clock.nowMs,
     monotonicMs: () => deps.clock.monotonicMs() + elapsedMs,
     wakeAfter: (ms, wake, keepAlive) => {
-      if (ms === 100) onPause();
+      if (ms === 50) onPause();
       return deps.clock.wakeAfter(ms, wake, keepAlive);
     },
   };
   const command = await StoreNode.open(settings, { ...deps, clock });
   try {
-    match(await describeFailure(command.connectToLeader()), /^KRON_UNREACHABLE: .*starting or stopping/);
-    onPause = () => leader.serve({ admit: (socket: Socket) => void socket.on("error", noop).resume() } as IpcServer);
+    match(await describeFailure(command.connectToLeader()), /^KRON_UNREACHABLE: .*\n.*starting, stopping/);
+    is(await command.findExitedLeader(), undefined);
+    onPause = () => {
+      onPause = noop;
+      leader.serve({ admit: (socket: IpcSocket) => void socket.resume() } as IpcServer);
+    };
     ok((await command.connectToLeader())?.destroy());
   } finally {
     await command.close();
@@ -207,13 +227,13 @@ test("a command keeps waiting across a change of leader", async () => {
   const files = { directory: leader.directory, disk: nodeDisk, profile: "standard" } as const;
   const lock = async () => leader.lockJournal({ ...deps, ...files, durability: { kind: "always" }, report: noop });
   const { abandon } = await lock();
-  const server = { admit: (socket: Socket) => void socket.on("error", noop).resume() } as IpcServer;
+  const server = { admit: (socket: IpcSocket) => void socket.on("error", noop).resume() } as IpcServer;
   const pauseActions = [async () => abandon(), () => lock().then(() => leader.serve(server))];
   const clock: Clock = {
     nowMs: deps.clock.nowMs,
     monotonicMs: deps.clock.monotonicMs,
     wakeAfter: (ms, wake, keepAlive) => {
-      const onPause = ms === 100 ? pauseActions.shift() : undefined;
+      const onPause = ms === 50 ? pauseActions.shift() : undefined;
       if (onPause === undefined) return deps.clock.wakeAfter(ms, wake, keepAlive);
       void onPause().then(wake);
       return noop;
@@ -228,27 +248,15 @@ test("a command keeps waiting across a change of leader", async () => {
   }
 });
 
-test("a process listening on 0.0.0.0 advertises a concrete address, and can't lead if its port is taken", async () => {
-  const listen = `0.0.0.0:${await freePort()}`;
-  const [leader, other] = [node("wildcard", { listen }), node("wildcard", { listen })];
-  await Promise.all([leader.start(), other.start()]);
-  const { rows } = await stores.pool.query("select address from wildcard.head");
-  ok(JSON.parse(String(rows[0]?.address)).host !== "0.0.0.0");
-  match(await describeFailure(node("taken", { listen }).start()), /^KRON_LISTEN_FAILED: .*\n.*store.listen/);
-  for (const kron of [leader, other]) await kron.shutdown();
-});
-
 test("a change whose response is lost rejects with KRON_OUTCOME_UNKNOWN, even if the retries can't connect", async () => {
-  const [port, closedPort] = [await freePort(), await freePort()];
-  const relay = await Relay.to(port);
-  const leader = node("unanswered", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
-  const caller = node("unanswered");
+  const [relay, closedPort] = [await Relay.to(stores.server.port), await freePort()];
+  const leader = node("unanswered");
+  const caller = node("unanswered", { url: stores.url.replace(`${stores.server.port}`, `${relay.port}`) });
   for (const kron of [leader, caller]) await kron.start();
   const payload = "x".repeat(5_000);
   relay.onRequest = (chunk, client) => {
-    if (chunk.length < payload.length) return;
-    relay.target = closedPort;
-    client.destroy();
+    if (chunk.includes(payload)) relay.target = closedPort;
+    if (relay.target === closedPort) client.destroy();
   };
   const code = codeOf(() => caller.enqueue("other", payload, { id: "order" }));
   await until(() => leader.status("order"), "the job exists");
@@ -259,9 +267,7 @@ test("a change whose response is lost rejects with KRON_OUTCOME_UNKNOWN, even if
 });
 
 test("start() retries when the response to a change queued before start() is lost", async () => {
-  const port = await freePort();
-  const relay = await Relay.to(port);
-  const leader = node("restarted", { listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${relay.port}` });
+  const leader = node("restarted");
   await leader.start();
   await leader.schedule("digest", { task: "echo", every: "1h" });
   const joining = node("restarted");
@@ -270,12 +276,12 @@ test("start() retries when the response to a change queued before start() is los
   // A change to all timers waits for the responses to earlier changes.
   await joining.resumeAll();
   await joining.pause("digest");
-  leader.on("timer", ({ type }) => type === "TIMER_PAUSED" && relay.link.close());
+  const disconnect = () => stores.server.sqlSync("delete from restarted.relay_connection");
+  leader.on("timer", ({ type }) => type === "TIMER_PAUSED" && disconnect());
   await joining.start();
   is((await (await acme.trigger("answered")).finished()).result, "ran");
   is((await joining.status("digest"))?.state, "paused");
   for (const kron of [joining, leader]) await kron.shutdown();
-  relay.close();
 });
 
 test("a leader whose clock is ahead or gets stepped uses the database's time and logs a warning", async () => {

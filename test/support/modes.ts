@@ -4,6 +4,7 @@ import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { clusterSecret } from "../cluster/node-network.ts";
 import { until } from "./deadline.ts";
 import { freePort } from "./free-port.ts";
+import { startRequestedPooler } from "./pooler.ts";
 import { PostgresServer, postgresMissing } from "./postgres-server.ts";
 import { quiet } from "./quiet.ts";
 import { createKron, freshDirectory } from "./runtimes.ts";
@@ -56,15 +57,18 @@ export async function deploy(mode: Mode, options: KronOptions = {}): Promise<Dep
   }
   if (mode === "postgres leader" || mode === "postgres follower") {
     const server = await PostgresServer.start("fsync=off");
-    const open = (): Kron => new Kron({ store: server.url, logger: quiet, snapshot: "file", ...options });
+    const pooler = await startRequestedPooler(server);
+    const { url } = pooler ?? server;
+    const open = (): Kron => new Kron({ store: url, logger: quiet, snapshot: "file", ...options });
     const kron = open();
     const instances = mode === "postgres leader" ? [kron] : [open(), kron];
     for (const instance of instances) await instance.start();
     const close = async (): Promise<void> => {
       await stopAll(instances.toReversed());
+      await pooler?.stop();
       await server.remove();
     };
-    return { kron, cliFlags: ["--store", server.url], close };
+    return { kron, cliFlags: ["--store", url], close };
   }
   const kron = createKron({ ...options, dataDir });
   if (mode === "embedded") {

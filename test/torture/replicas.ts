@@ -19,6 +19,7 @@ import { Ledger } from "../races/ledger.ts";
 import { until } from "../support/deadline.ts";
 import { Relay } from "../support/link.ts";
 import { listAll } from "../support/list-all.ts";
+import { type Pooler, startRequestedPooler } from "../support/pooler.ts";
 import { type OpenSnapshot, PostgresServer } from "../support/postgres-server.ts";
 import { quiet } from "../support/quiet.ts";
 import { Seeded } from "../support/seeded.ts";
@@ -76,6 +77,7 @@ class Fleet {
   readonly #directory: string;
   /** Undefined if the processes share a data directory. */
   #server: PostgresServer | undefined;
+  #pooler: Pooler | undefined;
   /** An unrelated transaction that stays open across rounds. */
   #transaction: OpenSnapshot | undefined;
   readonly #random: Seeded;
@@ -95,6 +97,7 @@ class Fleet {
   async run(rounds: number): Promise<readonly string[]> {
     const { problems } = this.#checker;
     try {
+      this.#pooler = this.#server && (await startRequestedPooler(this.#server));
       for (let n = 0; n < replicaCount; n += 1) await this.#start();
       await this.#waitForProgress("at the start");
       while (this.stats.rounds < rounds && problems.length === 0) await this.#round();
@@ -104,6 +107,7 @@ class Fleet {
     } finally {
       for (const name of this.#replicas.keys()) await this.#stop(name, "SIGKILL");
       await this.#transaction?.close();
+      await this.#pooler?.stop();
       await this.#server?.remove();
     }
     Object.assign(this.stats, { facts: this.#checker.acknowledgedCount, runs: this.#checker.startCount });
@@ -319,7 +323,10 @@ class Fleet {
       await server.remove();
       this.#server = earlier;
       await earlier.promote();
-      for (const { relay } of this.#replicas.values()) if (relay !== undefined) relay.target = earlier.port;
+      await this.#pooler?.stop();
+      this.#pooler = await startRequestedPooler(earlier);
+      for (const { relay } of this.#replicas.values())
+        if (relay !== undefined) relay.target = (this.#pooler ?? earlier).port;
     }
     while (this.#replicas.size < replicaCount) await this.#start();
     await until(() => checker.warned > warned, `the ${method} is reported`);
@@ -388,7 +395,7 @@ class Fleet {
 
   async #start(shouldDrain = false): Promise<ChildProcess> {
     const server = this.#server;
-    const relay = server && (await Relay.to(server.port));
+    const relay = server && (await Relay.to((this.#pooler ?? server).port));
     const url = server?.url.replace(`:${server.port}`, `:${relay?.port}`);
     this.#count += 1;
     const name = `r${this.#count}`;

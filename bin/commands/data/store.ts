@@ -4,7 +4,7 @@ import { parseStore, type StoreSettings } from "../../../src/config/store-option
 import { Database } from "../../../src/postgres/database.ts";
 import { noTablesError } from "../../../src/postgres/store-node.ts";
 import { findProblems, readStoreSummary } from "../../../src/postgres/store-status.ts";
-import { createOutbox, migrate, readSecret, schemaVersion } from "../../../src/postgres/tables/schema.ts";
+import { createOutbox, migrate, readSchemaVersion, schemaVersion } from "../../../src/postgres/tables/schema.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
 import { formatBytes } from "../../../src/text/format.ts";
 import { type CommandContext, jsonVersion } from "../../context.ts";
@@ -31,7 +31,7 @@ export function storeStatus(context: CommandContext): Promise<void> {
 export function storeCheck(context: CommandContext): Promise<ExitCodeValue> {
   return withDatabase(context, async (database, { schema }) => {
     // The tables don't have to exist yet, but this rejects if they're inaccessible or from another version.
-    await readSecret(database, schema);
+    await readSchemaVersion(database, schema);
     const problems = await findProblems(database);
     const { output } = context;
     printStoreResult(context, { problems }, () => {
@@ -42,15 +42,17 @@ export function storeCheck(context: CommandContext): Promise<ExitCodeValue> {
   });
 }
 
-/** Creates any missing tables. */
+/** Creates any missing tables, and upgrades old ones. */
 export function storeMigrate(context: CommandContext): Promise<void> {
   return withDatabase(context, async (database, settings) => {
     const { schema } = settings;
-    const isNew = (await readSecret(database, schema)) === undefined;
+    const version = await readSchemaVersion(database, schema);
+    const isNew = version === undefined;
     const deps = { clock: systemClock(), random: systemRandom() };
     await migrate(database, settings, deps);
     await createOutbox(database, settings, deps.clock);
-    const text = `${schema}: ${isNew ? "tables created" : "tables already exist"}`;
+    const change = isNew ? "created" : "upgraded";
+    const text = `${schema}: tables ${version === schemaVersion ? "already exist" : change}`;
     printStoreResult(context, { schema, tables: schemaVersion, isNew }, () => context.output.line(text));
   });
 }
@@ -64,7 +66,7 @@ function printStoreResult({ name, output }: CommandContext, fields: object, prin
 /** Like `withDatabase`, but rejects if Kron's tables don't exist. */
 function withStore<T>(context: CommandContext, work: (database: Database, schema: string) => Promise<T>): Promise<T> {
   return withDatabase(context, async (database, { schema }) => {
-    if ((await readSecret(database, schema)) === undefined) throw noTablesError(schema);
+    if ((await readSchemaVersion(database, schema)) === undefined) throw noTablesError(schema);
     return work(database, schema);
   });
 }

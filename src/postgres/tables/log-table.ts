@@ -24,7 +24,7 @@ const nowUsSql = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
 export interface Head {
   readonly uuid: Uint8Array;
   readonly epoch: number;
-  /** The address that the leader published, as JSON. */
+  /** The leader's `LeaderPresence`, as JSON. */
   readonly address: string | undefined;
   /** Whether the lease is unexpired. */
   readonly hasLeader: boolean;

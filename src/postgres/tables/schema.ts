@@ -1,7 +1,7 @@
 /**
  * A store's tables. See docs/internals/postgres-format.md for details.
  *
- *   store       one row: the schema version, and the secret that nodes authenticate with
+ *   store       one row: the schema version
  *   head        one row: the log's ID and its current leader
  *   log         batches of entries, and a marker row for each new leader
  *   snapshot    snapshots of the state, split into parts
@@ -9,9 +9,10 @@
  *   lease       a sequence that holds the lease's expiry time
  *   witness     reveals whether the database has crashed or been replaced
  *   outbox      jobs enqueued in application transactions (see `outbox-table.ts`)
+ *   relay_*     connections to the leader (see `relay-tables.ts`)
  *
- * No row is updated frequently, because its old versions would slow down every reader during any long transaction. No table is truncated,
- * because it would appear empty to a dump already in progress.
+ * No row is updated frequently, because its old versions would slow down every reader during any long transaction. No durable table is
+ * truncated, because it would appear empty to a dump already in progress.
  */
 
 import { type OutboxSettings, ownSchemaHint } from "../../config/store-options.ts";
@@ -21,31 +22,32 @@ import { codeOf, isKronError, KronError } from "../../primitives/errors.ts";
 import { sleep } from "../../system/waiting.ts";
 import { type Database, isRowSecurityViolation, type Query, throwStoreError } from "../database.ts";
 import { missingDataError } from "./log-table.ts";
+import { relayStatements } from "./relay-tables.ts";
 
 /** The version of the table layout. */
-export const schemaVersion = 1;
+export const schemaVersion = 2;
 
 /** The schema for Kron's tables. */
 export type SchemaOptions = Pick<OutboxSettings, "schema" | "mayShareSchema">;
 
-const kronTablesPattern = "^(store|head|log|snapshot|history|witness|outbox)$";
+const kronTablesPattern = "^(store|head|log|snapshot|history|witness|outbox|relay_connection|relay_chunk)$";
 const outboxColumns = ["id", "created_at", "job", "error"];
-const secretBytes = 32;
 const uuidBytes = 16;
 const maxAttempts = 10;
 const retryDelayMs = 100;
 
 /**
- * Returns the 32-byte secret that the store's nodes authenticate with, or undefined if the `store` table is missing or empty. Rejects with
- * `KRON_DATA_VERSION` if the tables are from a different version.
+ * Returns the version of the tables, or undefined if the `store` table is missing or empty. Rejects with `KRON_DATA_VERSION` if they're
+ * from a later version.
  */
-export async function readSecret(database: Database, schema: string): Promise<Uint8Array | undefined> {
+export async function readSchemaVersion(database: Database, schema: string): Promise<number | undefined> {
   try {
-    const { rows } = await database.query(`select version, secret from "${schema}".store`);
-    const [row] = rows;
-    if (row === undefined) return undefined;
-    if (row.version !== schemaVersion) throw newerVersionError(`version ${row.version} tables in schema ${schema}`);
-    return new Uint8Array(row.secret as Buffer);
+    const { rows } = await database.query(`select version from "${schema}".store`);
+    if (rows[0] === undefined) return undefined;
+
+    const version = Number(rows[0].version);
+    if (version > schemaVersion) throw newerVersionError(`version ${version} tables in schema ${schema}`);
+    return version;
   } catch (error) {
     // Unknown schema or table.
     if (codeOf(error) === "3F000" || codeOf(error) === "42P01") return undefined;
@@ -56,35 +58,39 @@ export async function readSecret(database: Database, schema: string): Promise<Ui
   }
 }
 
-/**
- * Creates the tables if they're missing, or initializes them if they're empty, and returns the secret. Safe to run on several nodes at
- * once.
- */
+/** Creates missing tables, upgrades old ones, and initializes empty ones. Safe to run on several nodes at once. */
 export async function migrate(
   database: Database,
   options: SchemaOptions,
   { clock, random }: { readonly clock: Clock; readonly random: Random },
-): Promise<Uint8Array> {
+): Promise<void> {
   const { schema } = options;
   const create = async (query: Query): Promise<void> => {
-    await createSchema(query, options);
     // With less memory, querying `pg_settings` spills to a temp file, which may be forbidden.
     await query("set local work_mem = '4MB'");
     const { rows } = await query(
-      `select to_regclass($1) is null as missing,
+      `select to_regclass($1) is null as missing, to_regclass($2) is null as outdated,
         exists (select from pg_settings where name = 'default_toast_compression' and 'lz4' = any(enumvals)) as lz4`,
-      [`"${schema}".store`],
+      [`"${schema}".store`, `"${schema}".relay_chunk`],
     );
+    const { missing, outdated, lz4 } = rows[0] ?? {};
+
+    if (missing) await createSchema(query, options);
+    if (missing) for (const statement of storeStatements(schema, lz4 === true)) await query(statement);
+    if (outdated) for (const statement of version2Statements(schema)) await query(statement);
+    const upgraded = await query(`update "${schema}".store set version = greatest(version, $1)`, [schemaVersion]);
+    if (upgraded.rowCount !== 0) return;
+
     // The tables can exist without rows after a schema-only dump, or after an application's tests truncate them.
-    if (rows[0]?.missing) for (const statement of storeStatements(schema, rows[0].lz4 === true)) await query(statement);
-    const secret = Buffer.from(random.bytes(secretBytes));
-    await query(`insert into "${schema}".store (version, secret) values ($1, $2)`, [schemaVersion, secret]);
+    await query(`insert into "${schema}".store (version) values ($1)`, [schemaVersion]);
     if ((await query(`select from "${schema}".head`)).rowCount !== 0)
       throw missingDataError("a row in the store table", "none");
     await query(`insert into "${schema}".head (uuid) values ($1)`, [Buffer.from(random.bytes(uuidBytes))]);
     await query(`insert into "${schema}".log (position, last, epoch) values (0, 0, 0)`);
   };
-  return findOrCreate(database, schema, clock, () => readSecret(database, schema), create);
+
+  const find = async () => (await readSchemaVersion(database, schema)) === schemaVersion || undefined;
+  await findOrCreate(database, schema, clock, find, create);
 }
 
 /** Creates the outbox table if it doesn't exist. Rejects with `KRON_STORE_FAILED` or `KRON_STORE_UNUSABLE`. */
@@ -152,7 +158,7 @@ async function findOrCreate<Found>(
 function permissionError(schema: string, cause: unknown): KronError {
   return new KronError(
     "KRON_STORE_UNUSABLE",
-    `The database user doesn't have permission to create tables in schema ${schema}`,
+    `The database user doesn't have permission to create or upgrade tables in schema ${schema}`,
     {
       cause,
       hint: "Run `kron store migrate` once as a user who does",
@@ -160,6 +166,16 @@ function permissionError(schema: string, cause: unknown): KronError {
   );
 }
 
+/** Upgrades version 1. */
+function version2Statements(schema: string): readonly string[] {
+  return [
+    // A publication for all tables forbids updating one that has no replica identity.
+    `alter table "${schema}".store drop column secret, replica identity full`,
+    ...relayStatements(schema),
+  ];
+}
+
+/** Creates version 1. */
 function storeStatements(schema: string, hasLz4: boolean): readonly string[] {
   // To shrink a file, vacuum takes a lock that cancels any dump running on a standby.
   const noTruncate = "with (vacuum_truncate = false, toast.vacuum_truncate = false)";

@@ -1,6 +1,5 @@
 /** An attached app's connection to the leader. The app makes calls over it, and receives runs for its callbacks and tasks. */
 
-import type { Socket } from "node:net";
 import { callOperation } from "../../api/contract/call-operation.ts";
 import { type FinishedOptions, type RunResult, toRunResult } from "../../api/contract/finished.ts";
 import type { InputOf, ResponseOf, RuntimeClient } from "../../api/contract/operations.ts";
@@ -16,6 +15,7 @@ import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { type Registration, withCurrentClock } from "../../engine/commands/registration.ts";
 import type { StoppableSpec } from "../../engine/execution/attempt.ts";
 import { IpcClient, type IpcClientOptions } from "../../ipc/client.ts";
+import type { IpcSocket } from "../../ipc/connection.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
@@ -28,7 +28,7 @@ import type { AppAttempts } from "./app-attempts.ts";
 
 /** A socket to a leader that may be on another machine. */
 export interface DialedSocket {
-  readonly socket: Socket;
+  readonly socket: IpcSocket;
   /** Keeps the app's lease alive while its event loop is blocked. Returns a function that stops the heartbeat. */
   readonly startHeartbeat: (appId: string) => () => void;
 }

@@ -94,7 +94,9 @@ export class StoreElection implements Election {
   }
 
   readonly dial = async (): Promise<DialedSocket> => {
-    const { socket, ...route } = await this.#node.dial();
+    const { socket, route } = await this.#node.dial();
+    if (route === undefined) return { socket, startHeartbeat: () => () => undefined };
+
     const { logger } = this.#deps.settings;
     return { socket, startHeartbeat: (appId) => startAppHeartbeat(appId, { kind: "store", ...route }, logger) };
   };

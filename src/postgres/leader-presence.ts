@@ -1,0 +1,94 @@
+/**
+ * Tells whether a leader is gone before its lease has expired. The leader describes itself in `head.address`, and keeps that current. It's
+ * gone if its process has exited, or if the description stays out of date: its connection has closed, or these tables are a copy.
+ *
+ * A wrong guess only costs a failover, since the log's fencing doesn't depend on the lease.
+ */
+
+import { hostname } from "node:os";
+import { pidNamespaceId } from "../ipc/pid-namespace.ts";
+import { identifyProcess, isStillRunning } from "../journal/fs/lock.ts";
+import type { Clock } from "../ports.ts";
+import { requirePrimarySql, throwStoreError } from "./database.ts";
+import type { Head, LogTable } from "./tables/log-table.ts";
+
+/** The contents of `head.address`. */
+export interface LeaderPresence {
+  /** A random ID for its `StoreNode`. */
+  readonly node: string;
+  readonly host: string;
+  readonly pid: number;
+  readonly startTicks: number;
+  readonly pidNamespace: string;
+  readonly application?: string | undefined;
+  /** See `identitySql`. */
+  readonly database?: string;
+  /** See `Notifications.backendPid`. Null behind a pooler. */
+  readonly backend?: number | null;
+}
+
+/** `moved` means that the tables have been copied, or their server has restarted. */
+export type PresenceState = "current" | "disconnected" | "moved";
+
+const refreshIntervalMs = 1_000;
+/** How long a live leader's description may be out of date. */
+export const presenceGraceMs = 2 * refreshIntervalMs;
+
+/** Describes this process, for `LogTable.acquire`. Rejects with `KRON_STORE_FAILED`. */
+export async function createPresence(table: LogTable, node: string, application: string | undefined): Promise<string> {
+  const { rows } = await table.database.query(`select ${identitySql(table)} as identity`).catch(throwStoreError);
+  const self = { ...identifyProcess(process.pid), host: hostname(), pidNamespace: pidNamespaceId() };
+  return JSON.stringify({ ...self, node, application, database: String(rows[0]?.identity) } satisfies LeaderPresence);
+}
+
+/** Returns the leader's description. Undefined if there's no leader, or a command holds the lease. */
+export function parsePresence({ address, hasLeader }: Head): LeaderPresence | undefined {
+  return hasLeader && address !== undefined ? (JSON.parse(address) as LeaderPresence) : undefined;
+}
+
+/** Names the leader's process for a person. */
+export function formatLeader({ host, pid }: LeaderPresence): string {
+  return `${host} (pid ${pid})`;
+}
+
+/** Keeps the leader's description current, until the returned function is called. The row is only written when it has changed. */
+export function maintainPresence(table: LogTable, epoch: number, clock: Clock): () => void {
+  const { database, schema } = table;
+  const text = `update "${schema}".head set address = (address::jsonb || latest)::text
+    from jsonb_build_object('database', ${identitySql(table)}, 'backend', $2::int) latest
+    where epoch = $1 and not address::jsonb @> latest`;
+  let isStopped = false;
+
+  const refresh = async (): Promise<void> => {
+    if (isStopped || database.isClosed) return;
+    // The lease reports an outage.
+    await database.query(text, [epoch, database.notifications.backendPid ?? null]).catch(() => undefined);
+    schedule();
+  };
+  const schedule = () => clock.wakeAfter(refreshIntervalMs, () => void refresh(), false);
+
+  schedule();
+  return () => {
+    isStopped = true;
+  };
+}
+
+/** Whether the OS says that the leader has exited. It can only tell on the same machine, or in the same container. */
+export function hasExited(leader: LeaderPresence): boolean {
+  return leader.pidNamespace === pidNamespaceId() && !isStillRunning(leader);
+}
+
+/** Compares the leader's description with the database. Rejects with `KRON_STORE_FAILED`, including on a read-only server. */
+export async function checkPresence(table: LogTable, { database, backend }: LeaderPresence): Promise<PresenceState> {
+  const text = `select case when $1 <> ${identitySql(table)} then 'moved'
+    when $2::int is not null and not exists (select from pg_stat_get_activity($2)) then 'disconnected'
+    else 'current' end as state where ${requirePrimarySql(`"${table.schema}".head`)}`;
+  const { rows } = await table.database.query(text, [database ?? null, backend ?? null]).catch(throwStoreError);
+  return rows[0]?.state as PresenceState;
+}
+
+/** Distinguishes these tables from any copy of them. A disk-level copy keeps every OID, but its server has a different start time. */
+function identitySql({ schema }: LogTable): string {
+  return `(select concat_ws(' ', extract(epoch from pg_postmaster_start_time()), oid, '"${schema}".head'::regclass::oid)
+    from pg_database where datname = current_database())`;
+}

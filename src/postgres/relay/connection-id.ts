@@ -1,0 +1,22 @@
+/** A connection's ID names its client's process, so that a leader on the same machine notices right away when that's killed. */
+
+import { createHash } from "node:crypto";
+import { pidNamespaceId } from "../../ipc/pid-namespace.ts";
+import { identifyProcess, isStillRunning } from "../../journal/fs/lock.ts";
+import { randomId, systemRandom } from "../../system/system.ts";
+
+/** Hashed, because the ID is part of a channel's name, which PostgreSQL limits to 63 bytes. */
+const ownNamespace = createHash("sha256").update(pidNamespaceId()).digest("hex").slice(0, 12);
+const randomBytes = 8;
+
+/** Returns a unique ID for a connection from this process. */
+export function createConnectionId(): string {
+  const { pid, startTicks } = identifyProcess(process.pid);
+  return [ownNamespace, pid, startTicks, randomId(systemRandom(), randomBytes)].join("_");
+}
+
+/** Whether the OS says that the process behind a connection has exited. */
+export function hasClientExited(connection: string): boolean {
+  const [namespace, pid, startTicks] = connection.split("_");
+  return namespace === ownNamespace && !isStillRunning({ pid: Number(pid), startTicks: Number(startTicks) });
+}
