@@ -11,6 +11,7 @@ import { checkEntry, rejectNewerVersion } from "../core/model/record-shape.ts";
 import type { State } from "../core/state/state.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { IpcClient } from "../ipc/client.ts";
+import type { IpcSocket } from "../ipc/connection.ts";
 import { PostgresLog } from "../postgres/postgres-log.ts";
 import { historyOfStore, readStoreState, type StoreReadResult, scanStoreLog } from "../postgres/read-store.ts";
 import { StoreNode } from "../postgres/store-node.ts";
@@ -34,6 +35,9 @@ export class PostgresStorage implements Storage {
   readonly #options: StorageOptions;
   /** Why the leader couldn't be reached. That explains a failed `lock` better than the lease does. */
   #dialError: unknown;
+  /** Connections to the leader. They go through the database, so it stays open for any that outlive this object. */
+  readonly #sockets = new Set<IpcSocket>();
+  #isClosed = false;
 
   private constructor(node: StoreNode, options: StorageOptions) {
     this.#node = node;
@@ -59,6 +63,13 @@ export class PostgresStorage implements Storage {
     try {
       const socket = await this.#node.connectToLeader();
       if (socket === undefined) return undefined;
+
+      this.#sockets.add(socket);
+      socket.once("close", () => {
+        this.#sockets.delete(socket);
+        if (this.#isClosed) void this.close();
+      });
+
       const client = await IpcClient.overSocket(socket, { clock: systemClock(), deadlineMs: dialTimeoutMs });
       return await withStatus(client as RuntimeClient);
     } catch (error) {
@@ -146,8 +157,9 @@ export class PostgresStorage implements Storage {
     return backUpLoaded(offline, path, this.#options.progress).finally(() => offline.close());
   }
 
-  close(): Promise<void> {
-    return this.#node.close();
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    if (this.#sockets.size === 0) await this.#node.close();
   }
 
   #toOffline({ state, snapshot, snapshotDir, journalResult, hasLeader }: StoreReadResult): Offline {

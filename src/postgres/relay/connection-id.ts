@@ -15,8 +15,9 @@ export function createConnectionId(): string {
   return [ownNamespace, pid, startTicks, randomId(systemRandom(), randomBytes)].join("_");
 }
 
-/** Whether the OS says that the process behind a connection has exited. */
-export function hasClientExited(connection: string): boolean {
+/** What the OS says about the process behind a connection. */
+export function checkClientProcess(connection: string): "running" | "exited" | "unknown" {
   const [namespace, pid, startTicks] = connection.split("_");
-  return namespace === ownNamespace && !isStillRunning({ pid: Number(pid), startTicks: Number(startTicks) });
+  if (namespace !== ownNamespace) return "unknown";
+  return isStillRunning({ pid: Number(pid), startTicks: Number(startTicks) }) ? "running" : "exited";
 }

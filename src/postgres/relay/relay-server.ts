@@ -1,6 +1,6 @@
 import type { CancelWait, Clock } from "../../ports.ts";
 import type { RelayEvent, RelayTables } from "../tables/relay-tables.ts";
-import { hasClientExited } from "./connection-id.ts";
+import { checkClientProcess } from "./connection-id.ts";
 import { pingIntervalMs, Relay } from "./relay.ts";
 import type { RelaySocket } from "./relay-socket.ts";
 
@@ -81,10 +81,18 @@ export class RelayServer {
     if (!this.#isCleaning) void this.#clean(sockets);
   }
 
+  #isGone({ id, hasPeerEnded, destroyed }: RelaySocket): boolean {
+    const state = checkClientProcess(id);
+    if (hasPeerEnded || state === "exited") return true;
+
+    // A blocked app on this machine has no heartbeat thread, and only keeps its runs while it's connected.
+    if (state === "running" && !destroyed) return false;
+    return this.#exchangedAt - (this.#heardAt.get(id) ?? 0) > maxSilentChecks;
+  }
+
   async #clean(sockets: readonly RelaySocket[]): Promise<void> {
     const { tables } = this.#options;
-    const isSilent = (id: string): boolean => this.#exchangedAt - (this.#heardAt.get(id) ?? 0) > maxSilentChecks;
-    const gone = sockets.filter(({ id, hasPeerEnded }) => hasPeerEnded || isSilent(id) || hasClientExited(id));
+    const gone = sockets.filter((socket) => this.#isGone(socket));
 
     this.#isCleaning = true;
     try {
