@@ -61,7 +61,7 @@ export type EngineAction =
   | "closeDispatcher"
   /** Disconnects attached apps. Their attempts continue under the next leader. */
   | "closeApps"
-  /** Suspends orphaning and rechecks every timer, now that this process's runners take no new work. */
+  /** Suspends orphaning and rechecks the timers without a task, now that this process's runners take no new work. */
   | "stopLocalWork"
   /** Redirects workers to the next leader, and hands in-process attempts to `EngineOptions.adoptAttempts`. */
   | "handOff"

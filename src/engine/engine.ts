@@ -349,7 +349,7 @@ export class Engine implements LogWriterListener {
         break;
       case "stopLocalWork":
         this.suspendOrphaning(true);
-        this.onRunnersChanged(Array(this.data.timers.indexCount).keys());
+        this.onRunnersChanged(this.scheduler.timeline.timersWithoutTask());
         this.onTasksChanged();
         break;
       case "closeApps":
@@ -407,7 +407,9 @@ export class Engine implements LogWriterListener {
     }
     this.scheduler.onQueuesChanged();
     this.orphanDeadlines.startAll();
-    this.scheduler.timeline.armAll();
+    // After a failover, other processes' calls are waiting.
+    if (this.#state === "running") this.scheduler.timeline.startArming();
+    else this.scheduler.timeline.armAll();
     this.#upgradeFormatAtMonotonicMs = this.clock.monotonicMs() + formatUpgradeDelayMs;
     this.wakeSoon();
   }

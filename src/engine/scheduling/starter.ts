@@ -69,7 +69,7 @@ export class Starter {
 
   /** Starts and returns a worker's next job, or returns undefined if it has none. Call it inside `LogWriter.inSameEntry`. */
   claim(worker: Executor, nowMs: number): Job | undefined {
-    if (!this.#canStart()) return undefined;
+    if (!this.#canStart() || this.#timeline.isArming) return undefined;
     this.#parts.waitReasons.setTime(nowMs);
     this.#remainingSteps = maxStepsPerPump;
     while (this.#remainingSteps > 0) {

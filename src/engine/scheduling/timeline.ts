@@ -31,6 +31,10 @@ const runRankOffset = -(2 ** 53);
 /** Held jobs are let go once `BackPressure.runPressure` drops to this. Rearming them is slow, so it mustn't happen after every run. */
 const resumePressure = 0.9;
 
+/** How many timers `startArming` arms itself, and how many each `advance` arms after that. */
+const timersArmedAtOnce = 10_000;
+const timersArmedPerStep = 10;
+
 /** Bit flags for why a timer is in `#inFlight`. */
 const InFlight = {
   /** A record for its due occurrences has been proposed. */
@@ -58,6 +62,8 @@ export class Timeline {
   /** The most recent forward clock step, which may turn out to be a mistake. */
   #suspectStep: Span | undefined;
   #isMemoryFull = false;
+  /** The timer indexes that `startArming` has yet to reach. */
+  #unarmed = { from: 0, to: 0 };
 
   constructor(deps: SchedulerDeps, parts: SchedulerParts) {
     this.#deps = deps;
@@ -70,8 +76,14 @@ export class Timeline {
     return this.#isMemoryFull;
   }
 
-  /** The earliest due time on the timeline, or Infinity if it's empty. */
+  /** See `startArming`. */
+  get isArming(): boolean {
+    return this.#unarmed.from < this.#unarmed.to;
+  }
+
+  /** The earliest due time on the timeline, or Infinity if it's empty. A timer that isn't armed yet could be due at any time. */
   get nextDueMs(): number {
+    if (this.isArming) return 0;
     return Math.min(this.#timers.peekDueMs(), this.#retries.peekDueMs());
   }
 
@@ -96,6 +108,16 @@ export class Timeline {
   /** Arms every timer. With a million timers, this is a significant part of startup time. */
   armAll(): void {
     for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) this.arm(timerIndex);
+  }
+
+  /** Like `armAll`, but leaves most of a large backlog to `advance`. Changes are accepted in the meantime, but nothing may start. */
+  startArming(): void {
+    this.#unarmed = { from: 0, to: this.#state.timers.indexCount };
+    this.#armNext(timersArmedAtOnce);
+  }
+
+  #armNext(count: number): void {
+    for (let armed = 0; armed < count && this.isArming; armed++) this.arm(this.#unarmed.from++);
   }
 
   /** Holds back jobs that haven't started while live runs fill the heap, because a job that fails takes several times as much memory. */
@@ -138,8 +160,13 @@ export class Timeline {
     else this.#onRunDue(run);
   }
 
-  /** Takes the first item off the timeline. */
+  /** Takes the first item off the timeline, or continues `startArming`. */
   advance(nowMs: number): void {
+    if (this.isArming) {
+      this.#armNext(timersArmedPerStep);
+      return;
+    }
+
     const dueMs = this.#timers.peekDueMs();
     const run = this.#retries.takeDue(dueMs);
     if (run !== undefined) {
@@ -246,6 +273,11 @@ export class Timeline {
   }
 
   #armOrphans(): void {
+    for (const timerIndex of this.timersWithoutTask()) if (!this.#deps.canRun(timerIndex)) this.arm(timerIndex);
+  }
+
+  /** The timers whose place depends on which processes can run them. A task's lane doesn't. */
+  *timersWithoutTask(): Iterable<number> {
     const { definition, indexCount } = this.#state.timers;
     // Most timers are jobs, which need no callback and share a definition with the previous job.
     let lastTaskDefinition = 0;
@@ -253,7 +285,7 @@ export class Timeline {
       const number = definition.get(timerIndex);
       if (number === 0 || number === lastTaskDefinition) continue;
       if (this.#parts.tasks.taskOf(timerIndex) !== undefined) lastTaskDefinition = number;
-      else if (!this.#deps.canRun(timerIndex)) this.arm(timerIndex);
+      else yield timerIndex;
     }
   }
 
