@@ -62,6 +62,7 @@ export async function sendTestNotifications(
       settings: { ...settings, notify: { ...settings.notify, rules } },
       recurrences: new Recurrences(systemZones()),
       events: new EventHub({ has: () => false, emit: noop }),
+      isService: false,
       phase: () => "running",
       drainMs: () => 0,
       shutdown: noop,

@@ -187,6 +187,8 @@ export interface KronSettings {
   readonly middleware: readonly Middleware[];
   readonly logger: Logger;
   readonly clock: Clock;
+  /** A custom clock can't be shared with another thread. */
+  readonly hasCustomClock: boolean;
   readonly random: Random;
   readonly disk: Disk | undefined;
 }
@@ -270,6 +272,7 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
     middleware: parseMiddleware(raw.middleware),
     logger: parseLogger(raw.logger),
     clock: raw.clock === undefined ? systemClock() : parseClock(raw.clock),
+    hasCustomClock: raw.clock !== undefined,
     random: systemRandom(),
     disk: options.disk,
   };

@@ -266,6 +266,14 @@ export class Database {
     return this.#isClosed;
   }
 
+  /** Whether the application runs its own code on each new connection, for example to set a role. `forThread` can't copy that. */
+  get hasHooks(): boolean {
+    if (this.#ownPool === undefined) return true;
+    const { onConnect, verify, Client } = this.#ownPool.options;
+    // One of the listeners is ours.
+    return this.#ownPool.listeners("connect").length > 1 || (onConnect ?? verify ?? Client) !== undefined;
+  }
+
   /** Returns connection settings for another thread, or undefined if we're sharing the caller's pool or its options can't be cloned. */
   forThread(): ThreadConnection | undefined {
     const options = this.#ownPool?.options;

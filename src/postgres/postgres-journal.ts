@@ -13,7 +13,8 @@ import { isKronError, KronError } from "../primitives/errors.ts";
 import { backendKinds, olderSnapshotPath, snapshotPath } from "../snapshot/backends/snapshot-files.ts";
 import { throwStoreError } from "./database.ts";
 import { PostgresLog } from "./postgres-log.ts";
-import { requestStandby, type Standby, type StandbyState } from "./standby.ts";
+import type { Standby, StandbyState } from "./standby.ts";
+import type { Succession } from "./succession.ts";
 import { HistoryTable } from "./tables/history-table.ts";
 import { LeaderLease } from "./tables/leader-lease.ts";
 import { type LeaderTerm, type LogTable, missingDataError, notLeaderError } from "./tables/log-table.ts";
@@ -41,6 +42,13 @@ const quietPeriodAfterFailoverMs = 20_000;
 /** Once a snapshot is overdue by this many bytes, we request a standby (see `standby.ts`). */
 const overdueBytes = 2 << 20;
 
+/** How a term connects to the ones before and after it. A CLI command's term has neither. */
+export interface Handover {
+  /** Set if this process was the previous leader's standby. */
+  readonly standby?: Standby | undefined;
+  readonly succession?: Succession | undefined;
+}
+
 /** The result of acquiring and replaying the log. */
 interface OpenedLog {
   readonly table: LogTable;
@@ -51,6 +59,7 @@ interface OpenedLog {
   readonly bytes: number;
   /** Whether this process was the standby. */
   readonly wasStandby: boolean;
+  readonly succession: Succession | undefined;
   readonly storedSnapshot: StoredSnapshot | undefined;
 }
 
@@ -100,7 +109,7 @@ export class PostgresJournal implements RuntimeJournal {
     exitedEpoch: number | undefined,
     options: JournalOptions,
     address?: string,
-    standby?: Standby,
+    { standby, succession }: Handover = {},
   ): Promise<LockedLog<PostgresJournal> & { readonly lease: LeaderLease }> {
     const { clock, disk, directory } = options;
     const acquiredAtMs = clock.monotonicMs();
@@ -151,7 +160,7 @@ export class PostgresJournal implements RuntimeJournal {
             wasStandby: standbyState !== undefined,
             storedSnapshot: newest,
           };
-          return new PostgresJournal({ table, lease, leaderTerm, options, ...replayed });
+          return new PostgresJournal({ table, lease, leaderTerm, options, succession, ...replayed });
         },
         abandon,
         lease,
@@ -186,8 +195,7 @@ export class PostgresJournal implements RuntimeJournal {
     if (excessBytes < 0) return false;
     if (excessBytes >= overdueBytes && !this.#hasRequestedStandby) {
       this.#hasRequestedStandby = true;
-      // Without a standby, failover is just slower.
-      requestStandby(this.#opened.table, this.lease.epoch, true).catch(() => undefined);
+      this.#opened.succession?.setSnapshotOverdue(true);
     }
     if (!this.#isQuiet) this.#watchLoad();
     return this.#isQuiet;
@@ -284,7 +292,7 @@ export class PostgresJournal implements RuntimeJournal {
     if (this.#pendingCleanup === undefined) return;
     const { table } = this.#opened;
     await deleteBefore(table, this.#pendingCleanup);
-    await requestStandby(table, this.lease.epoch, false);
+    this.#opened.succession?.setSnapshotOverdue(false);
     this.#pendingCleanup = undefined;
     this.#hasRequestedStandby = false;
     // The next snapshot may already be due, and there may be no further entry to trigger the check.

@@ -17,7 +17,7 @@ const measureIntervalMs = 60_000;
 export class StoreClock implements Clock {
   readonly #localClock: Clock;
   readonly #database: Database;
-  readonly #logger: Logger;
+  readonly #logger: Pick<Logger, "info" | "warn">;
   /** Database time minus monotonic time. */
   #baseMs: number;
   #isSkewed = false;
@@ -25,7 +25,7 @@ export class StoreClock implements Clock {
   #isClosed = false;
   #cancelWait: CancelWait | undefined;
 
-  constructor(localClock: Clock, database: Database, logger: Logger) {
+  constructor(localClock: Clock, database: Database, logger: Pick<Logger, "info" | "warn">) {
     this.#localClock = localClock;
     this.#database = database;
     this.#logger = logger;

@@ -13,13 +13,14 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { hostname } from "node:os";
 import { dirname, join, sep } from "node:path";
 import type { StoreSettings } from "../config/store-options.ts";
-import type { LockRuntimeJournal } from "../history/runtime-journal.ts";
+import type { RuntimeJournal } from "../history/runtime-journal.ts";
 import type { IpcSocket } from "../ipc/connection.ts";
 import { namespaceOf } from "../ipc/pid-namespace.ts";
 import type { IpcServer } from "../ipc/server.ts";
 import { prepareDirectory } from "../journal/fs/directory.ts";
 import { ignoreErrors } from "../journal/fs/files.ts";
 import { identifyProcess, isStillRunning } from "../journal/fs/lock.ts";
+import type { JournalOptions, LockedLog } from "../journal/journal.ts";
 import type { Clock, Logger, Random } from "../ports.ts";
 import { codeOf, KronError } from "../primitives/errors.ts";
 import { scratchDirectory } from "../system/disk-space.ts";
@@ -36,10 +37,9 @@ import {
   parsePresence,
   presenceGraceMs,
 } from "./leader-presence.ts";
-import { PostgresJournal, storeLockedError } from "./postgres-journal.ts";
+import { type Handover, PostgresJournal, storeLockedError } from "./postgres-journal.ts";
 import { openRelaySocket } from "./relay/relay.ts";
 import { RelayServer } from "./relay/relay-server.ts";
-import { Standby } from "./standby.ts";
 import type { LeaderLease } from "./tables/leader-lease.ts";
 import { LogTable } from "./tables/log-table.ts";
 import { RelayTables } from "./tables/relay-tables.ts";
@@ -58,6 +58,15 @@ export interface StoreNodeDeps {
   readonly signal?: AbortSignal;
   /** Whether to fail if Kron's tables are missing, instead of creating them. */
   readonly requiresTables?: boolean;
+  /** Set to act for a node in another thread, which stays responsible for the directory. */
+  readonly identity?: NodeIdentity;
+}
+
+/** What the threads of one node have in common. */
+export interface NodeIdentity {
+  readonly id: string;
+  readonly directory: string;
+  readonly application: string | undefined;
 }
 
 /** How another thread can reach the leader. Plain data, so it can be cloned. */
@@ -69,8 +78,6 @@ export interface LeaderRoute {
 /** The process that holds the lease. */
 interface Leader extends LeaderPresence {
   readonly epoch: number;
-  /** See `Head.standby`. */
-  readonly standby: string | null;
 }
 
 /** How long to wait for a leader to accept a connection, and how often to check that it still leads in the meantime. */
@@ -79,7 +86,6 @@ const dialCheckMs = 50;
 /** How often a follower asks the OS about its leader, and the longest that it goes without asking the database. */
 const exitCheckMs = 250;
 const leaderCheckMs = 1_000;
-const stepDownDelayMs = 500;
 /** Machines and containers may share a temp directory and use the same PIDs. */
 const directoryPrefix = `kron-node-${createHash("sha256")
   .update(`${hostname()} ${namespaceOf("pid")}`)
@@ -99,7 +105,6 @@ export class StoreNode {
   readonly #loggedWarnings = new Set<string>();
   /** The lease from this process's most recent term. */
   #lease: LeaderLease | undefined;
-  #standby: Standby | undefined;
   /** Set while the leader's description of itself is out of date. */
   #stale: { readonly address: string | undefined; readonly sinceMs: number } | undefined;
   /** A leader whose lease can be ignored, because it has exited or is using a different database. */
@@ -111,7 +116,7 @@ export class StoreNode {
     this.table = new LogTable(database, settings.schema, settings.leaseMs);
     this.#settings = settings;
     this.#deps = deps;
-    this.#id = randomId(deps.random);
+    this.#id = deps.identity?.id ?? randomId(deps.random);
   }
 
   /**
@@ -136,20 +141,16 @@ export class StoreNode {
 
   /** This process's private directory, created on first use. Throws `KRON_DIR_UNUSABLE`. */
   get directory(): string {
+    if (this.#deps.identity !== undefined) return this.#deps.identity.directory;
     this.#directory ??= createDirectory();
     return this.#directory;
   }
 
-  /** Makes this process available as a standby. CLI commands don't call this. */
-  offerAsStandby(logger: Logger): Standby {
-    this.#standby = new Standby({
-      table: this.table,
-      directory: this.directory,
-      id: this.#id,
-      clock: this.#deps.clock,
-      logger,
-    });
-    return this.#standby;
+  /** Throws like `directory`. */
+  get identity(): NodeIdentity {
+    return (
+      this.#deps.identity ?? { id: this.#id, directory: this.directory, application: applicationName(this.#settings) }
+    );
   }
 
   /** The log's location, for CLI commands. Undefined if the store was given as a pool, which only the application can use. */
@@ -162,8 +163,8 @@ export class StoreNode {
    * Acquires the log if there's no leader, or if `dial` found that the leader has exited. Rejects like `PostgresJournal.lock`, or with
    * `KRON_DIR_UNUSABLE`.
    */
-  readonly lockJournal: LockRuntimeJournal = async (options) => {
-    await this.#requireNoLeader();
+  readonly lockJournal = async (options: JournalOptions, handover?: Handover): Promise<LockedLog<RuntimeJournal>> => {
+    if ((await this.findVacancy()) === undefined) throw storeLockedError();
     prepareDirectory(this.directory, options.disk);
     // While the directory is locked, its files are restored if a temp cleaner deletes them.
     const directoryLock = options.acquireLock?.(this.directory);
@@ -176,8 +177,8 @@ export class StoreNode {
       directoryLock?.release();
     };
     try {
-      const address = await createPresence(this.table, this.#id, applicationName(this.#settings));
-      const locked = await PostgresJournal.lock(this.table, this.#exitedEpoch, options, address, this.#standby);
+      const address = await createPresence(this.table, this.#id, this.identity.application);
+      const locked = await PostgresJournal.lock(this.table, this.#exitedEpoch, options, address, handover);
       const { lease, recover, abandon } = locked;
       this.#lease = lease;
       this.#failure = undefined;
@@ -199,9 +200,16 @@ export class StoreNode {
     }
   };
 
-  async #requireNoLeader(): Promise<void> {
-    const { epoch, hasLeader } = await this.table.head();
-    if (hasLeader && epoch !== this.#exitedEpoch) throw storeLockedError();
+  /** Resolves to undefined while there's a leader, unless `dial` found that it has exited. Rejects like `LogTable.head`. */
+  async findVacancy(): Promise<{ readonly journalId: string; readonly exitedEpoch: number | undefined } | undefined> {
+    const { uuid, epoch, hasLeader } = await this.table.head();
+    if (hasLeader && epoch !== this.#exitedEpoch) return undefined;
+    return { journalId: Buffer.from(uuid).toString("hex"), exitedEpoch: this.#exitedEpoch };
+  }
+
+  /** Lets `lockJournal` replace a leader that another thread found to have exited. */
+  ignoreLease(exitedEpoch: number | undefined): void {
+    this.#exitedEpoch = exitedEpoch;
   }
 
   /** Calls `listener` once when this process loses its most recent lease, or immediately if it already has. */
@@ -209,19 +217,13 @@ export class StoreNode {
     this.#lease?.onLost(listener);
   }
 
-  /** Lets other nodes reach the engine. Without a server they never could, so this node steps down. */
-  serve(server: IpcServer | undefined): void {
+  /** Lets other nodes reach the engine. */
+  serve(server: IpcServer): void {
     const lease = this.#lease;
     const { clock } = this.#deps;
     if (lease === undefined || !this.#canServe) return;
 
     const stepDown = (): void => lease.lose("Other processes can't connect to this one");
-    if (server === undefined) {
-      // The delay avoids a tight loop if this process becomes the leader again and fails the same way.
-      clock.wakeAfter(stepDownDelayMs, stepDown, false);
-      return;
-    }
-
     // An engine that outlasted a database outage would give up on the followers' runs. The next one waits for them to attach.
     const tables = this.#relayTables(lease.epoch);
     this.#server = new RelayServer({ tables, clock, accept: (socket) => server.admit(socket), onOutage: stepDown });
@@ -290,7 +292,7 @@ export class StoreNode {
       const presence = parsePresence(head);
       const isGone = presence !== undefined && (await this.#isGone(presence, head.address));
       this.#exitedEpoch = isGone ? head.epoch : undefined;
-      if (presence !== undefined && !isGone) return { ...presence, epoch: head.epoch, standby: head.standby };
+      if (presence !== undefined && !isGone) return { ...presence, epoch: head.epoch };
 
       this.#failure = undefined;
       return undefined;
@@ -353,7 +355,6 @@ export class StoreNode {
       polledMs = clock.monotonicMs();
       const current = await this.#findLeader();
       if (current?.epoch !== leader.epoch) socket.destroy();
-      else if (!socket.destroyed) this.#standby?.onHeadPolled(current.standby);
     };
     const check = async (): Promise<void> => {
       if (hasExited(leader)) socket.destroy();
@@ -376,7 +377,7 @@ export class StoreNode {
   }
 
   #warnIfSchemaShared({ application: theirs }: Leader): void {
-    const ours = this.#deps.logger && applicationName(this.#settings);
+    const ours = this.#deps.logger && this.identity.application;
     if (ours === undefined || theirs === undefined || ours === theirs) return;
     const message = `The apps "${ours}" and "${theirs}" are both using schema ${this.table.schema}, so they share timers and tasks`;
     this.#warnOnce({ hint: twoApplicationsHint }, message);
@@ -390,7 +391,6 @@ export class StoreNode {
   /** Closes the database connections and removes the directory. */
   async close(): Promise<void> {
     this.stopServing();
-    await this.#standby?.close();
     await this.table.database.close();
     const directory = this.#directory;
     if (directory !== undefined) ignoreErrors(() => rmSync(directory, { recursive: true, force: true }));

@@ -3,13 +3,13 @@
  * the IPC client, or open a connection, until the main thread falls behind.
  */
 
-import { createRequire } from "node:module";
 import { parentPort } from "node:worker_threads";
 import type { IpcClient } from "../ipc/client.ts";
 import type { IpcSocket } from "../ipc/connection.ts";
-import type { DriverPool, ThreadConnection } from "../postgres/database.ts";
+import type { DriverPool } from "../postgres/database.ts";
 import type { LeaderRoute } from "../postgres/store-node.ts";
 import { RenewalTime } from "../postgres/tables/leader-lease.ts";
+import { openThreadPool } from "../postgres/thread-pool.ts";
 import { systemClock } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
 import { watchTicks } from "./event-loop-ticks.ts";
@@ -43,7 +43,7 @@ async function keepLeaderLease(heartbeat: LeaderHeartbeat, signal: AbortSignal):
     const ageOf = (time: number): number => nowMs - (times[time] ?? 0);
     if (ageOf(RenewalTime.main) > leaseMs * maxBlockedLeases) break;
     if (Math.min(ageOf(RenewalTime.main), ageOf(RenewalTime.thread)) <= leaseMs * lateFraction) continue;
-    pool ??= openPool(connection);
+    pool ??= openThreadPool(connection);
     // Entry 0 always exists. Only the main thread checks whether the database has lost entries.
     const result = await pool.query(statement, [epoch, 0]).catch(ignore);
     if (result?.rowCount === 0) break;
@@ -87,7 +87,7 @@ async function dialLeader({ connection, schema }: LeaderRoute): Promise<IpcSocke
     import("../postgres/tables/relay-tables.ts"),
   ]);
 
-  const database = Database.open(openPool(connection));
+  const database = Database.open(openThreadPool(connection));
   try {
     const { epoch } = await new LogTable(database, schema, 0).head();
     const socket = await openRelaySocket(new RelayTables(database, schema, epoch), clock);
@@ -96,14 +96,4 @@ async function dialLeader({ connection, schema }: LeaderRoute): Promise<IpcSocke
     await database.close();
     throw error;
   }
-}
-
-function openPool({ driver, options, password }: ThreadConnection): DriverPool {
-  const { Pool } = createRequire(driver)(driver);
-  const credentials = password && { password: () => Buffer.from(password).toString().split("\0")[0] };
-  const pool: DriverPool = new Pool({ ...options, ...credentials, max: 1 });
-  // Without these listeners, a connection that breaks while idle would crash the thread.
-  pool.on("error", ignore);
-  pool.on("connect", (client) => client.on?.("error", ignore));
-  return pool;
 }

@@ -4,7 +4,7 @@
  *
  * One worker thread (`heartbeat-thread.ts`) sends both kinds of heartbeat:
  *
- * - `leader` renews the leader's lease in PostgreSQL.
+ * - `leader` renews the leader's lease in PostgreSQL, if its engine has to share the app's thread (see `node/on-demand-engine.ts`).
  * - `app` renews this process's lease with a leader on another machine or in another container.
  *
  * The thread takes about 10 MB, so it only runs while there is a heartbeat to send. Suspending the process suspends the thread too.

@@ -43,7 +43,7 @@ import { type CallSite, findCallSite, openWithHotReload } from "./hot-reload.ts"
 import { type LifecycleAction, type LifecycleEvent, type LifecycleState, lifecycleTable } from "./lifecycle-table.ts";
 import { LocalRuntime, type LocalRuntimeDeps } from "./local/local-runtime.ts";
 import type { Outbox } from "./modes/outbox.ts";
-import type { NodeThread } from "./node/node-thread.ts";
+import type { ClusterNode } from "./node/cluster-node.ts";
 import type { Runtime, TimerCalls } from "./runtime.ts";
 import { stopHandlers } from "./stop-handlers.ts";
 import { checkNotReserved } from "./storage/service-files.ts";
@@ -92,7 +92,7 @@ export class Lifecycle {
   #state: LifecycleState = "new";
   #runtime: Runtime | undefined;
   /** This process's cluster node, which exists before `#runtime` does. */
-  #node: NodeThread | undefined;
+  #node: Pick<ClusterNode, "metrics"> | undefined;
   #dataDir: string | undefined;
   /** Set once a start has found the directory locked by another process. */
   #canLead = false;
@@ -444,7 +444,7 @@ export class Lifecycle {
     checkNotReserved(dataDir);
     const { joinCluster } = await import("./election/raft-election.ts");
     const { metrics } = this.#settings;
-    const onNode = async (node: NodeThread): Promise<void> => {
+    const onNode = async (node: Pick<ClusterNode, "metrics">): Promise<void> => {
       this.#node = node;
       this.#stopMetrics?.();
       if (metrics !== undefined) await this.#serveMetrics(metrics);
@@ -483,6 +483,7 @@ export class Lifecycle {
       settings: this.#settings,
       recurrences: this.#deps.recurrences,
       events: this.#deps.events,
+      isService: this.#isService,
       phase: () => this.publicState,
       drainMs: () => this.#drainMs(),
       shutdown: (drainMs) => this.#onShutdownRequested(drainMs),

@@ -95,10 +95,11 @@ test("calls that are waiting for a leader don't leak memory on each retry", asyn
   await until(() => hasLost, "the process has lost leadership");
   const calls = Array.from({ length: 1_000 }, () => leader.enqueue("none"));
   const created: WeakRef<object>[] = [];
-  const stop = promiseHooks.onInit((promise) => created.push(new WeakRef(promise)));
-  await until(() => created.length > 20 * calls.length, "each call has been retried several times").finally(() =>
-    stop(),
-  );
+  const sampleSize = 20 * calls.length;
+  let createdCount = 0;
+  // Retries go on after the sample is full, so that it doesn't include the ones in progress.
+  const stop = promiseHooks.onInit((promise) => createdCount++ < sampleSize && created.push(new WeakRef(promise)));
+  await until(() => createdCount > 3 * sampleSize, "each call has been retried several times").finally(() => stop());
   await setImmediate();
   setFlagsFromString("--expose-gc");
   runInNewContext("gc()");
@@ -236,8 +237,10 @@ test("takes a snapshot within a megabyte of entries, so a successor has little t
 
 test("while a snapshot is overdue, a standby tails the log and uses that state when it becomes leader", async () => {
   const starts: unknown[] = [];
+  let hasStandby = false;
   const info = (fields: object, message: string): void => {
     if (message === "The engine has started") starts.push(Object(fields).wasStandby);
+    hasStandby ||= message.includes("is the standby");
   };
   const make = stores.createFactory({ logger: { ...quiet, info } }, "4s");
   const [leader, standby, last] = [make(), make(), make()];
@@ -252,13 +255,12 @@ test("while a snapshot is overdue, a standby tails the log and uses that state w
     // Snapshots can still be read, but not written.
     await query(`lock table ${stores.schema}.snapshot in exclusive mode`);
     await fill(leader, 5);
-    await until(() => hasRow("head where standby <> ''"), "there is a standby");
+    await until(() => hasStandby, "there is a standby");
     await add("late");
     await leader.shutdown();
     await until(() => starts.length === 2, "the standby is the leader");
   });
   await standby.checkpoint();
-  is(await hasRow("head where standby is not null"), false);
   await standby.shutdown();
   await last.start();
   for (const id of ["copied", "logged", "late"])

@@ -140,7 +140,8 @@ export async function compact({ dataDir, disk, snapshots }: ServedRuntime): Prom
 
 /** Measures the disk usage of a data directory's journal and snapshots. */
 export function directorySizes(directory: string, disk: Disk): DirectorySizes {
-  const names = disk.list(directory);
+  // A deleted directory is only rebuilt by the next write.
+  const names = disk.exists(directory) ? disk.list(directory) : [];
   const bytesOf = (path: string): number => disk.stat(path)?.bytes ?? 0;
   const segments = [...findSealed(names).map(({ name }) => name), ...names.filter((name) => name === activeName)];
   const snapshots = backendKinds.flatMap((kind) => [snapshotPath(directory, kind), olderSnapshotPath(directory, kind)]);

@@ -28,8 +28,6 @@ export interface Head {
   readonly address: string | undefined;
   /** Whether the lease is unexpired. */
   readonly hasLeader: boolean;
-  /** See `standby.ts`. */
-  readonly standby: string | null;
 }
 
 /** This process's term as the leader. */
@@ -107,7 +105,7 @@ export class LogTable {
 
   /** Reads the `head` row. Rejects with `KRON_STORE_FAILED` or `KRON_JOURNAL_CORRUPT`. */
   async head(): Promise<Head> {
-    const text = `select uuid, epoch, address, standby, ${this.#hasLeaderSql} as has_leader from "${this.schema}".head`;
+    const text = `select uuid, epoch, address, ${this.#hasLeaderSql} as has_leader from "${this.schema}".head`;
     const [row] = (await this.database.query(text).catch(throwStoreError)).rows;
     if (row === undefined) throw missingDataError("a row in the head table", "none");
     return {
@@ -115,7 +113,6 @@ export class LogTable {
       epoch: Number(row.epoch),
       address: typeof row.address === "string" ? row.address : undefined,
       hasLeader: row.has_leader === true,
-      standby: row.standby as string | null,
     };
   }
 

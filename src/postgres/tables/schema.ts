@@ -169,6 +169,7 @@ function permissionError(schema: string, cause: unknown): KronError {
 /** Upgrades version 1. */
 function version2Statements(schema: string): readonly string[] {
   return [
+    `alter table "${schema}".head drop column standby`,
     // A publication for all tables forbids updating one that has no replica identity.
     `alter table "${schema}".store drop column secret, replica identity full`,
     ...relayStatements(schema),

@@ -26,18 +26,21 @@ import { startAppHeartbeat } from "../heartbeat.ts";
 import type { Runtime, RuntimeStats, TaskHandler } from "../runtime.ts";
 import type { AppAttempts } from "./app-attempts.ts";
 
-/** A socket to a leader that may be on another machine. */
-export interface DialedSocket {
-  readonly socket: IpcSocket;
+/** A way to reach a leader. */
+export interface DialedLeader {
+  /** An open socket, or the directory that the leader listens in. */
+  readonly endpoint: IpcSocket | string;
   /** Keeps the app's lease alive while its event loop is blocked. Returns a function that stops the heartbeat. */
-  readonly startHeartbeat: (appId: string) => () => void;
+  readonly startHeartbeat?: ((appId: string) => () => void) | undefined;
+  /** Called once the app has attached. Must not reject. */
+  readonly onAttached?: (client: IpcClient) => Promise<void>;
 }
 
 /** Options for `AppConnection.open`. */
 export interface AppConnectionOptions {
   readonly dataDir: string;
   /** Connects to a store's or cluster's leader instead of the process that holds `dataDir`. */
-  readonly dial?: (() => Promise<DialedSocket>) | undefined;
+  readonly dial?: (() => Promise<DialedLeader>) | undefined;
   readonly supervision: Supervision | undefined;
   readonly settings: KronSettings;
   /** These two outlive the connection. */
@@ -104,13 +107,13 @@ export class AppConnection implements AppCalls {
       keepAlive,
       report: (err, message) => logger.error({ err }, message),
     };
-    const {
-      socket,
-      startHeartbeat = (appId: string) => startAppHeartbeat(appId, { kind: "directory", dataDir }, logger),
-    }: Partial<DialedSocket> = (await dial?.()) ?? {};
-    const client = await (socket === undefined
-      ? IpcClient.connect(dataDir, session)
-      : IpcClient.overSocket(socket, session));
+    const { endpoint, startHeartbeat, onAttached }: DialedLeader = (await dial?.()) ?? {
+      endpoint: dataDir,
+      startHeartbeat: (appId) => startAppHeartbeat(appId, { kind: "directory", dataDir }, logger),
+    };
+    const client = await (typeof endpoint === "string"
+      ? IpcClient.connect(endpoint, session)
+      : IpcClient.overSocket(endpoint, session));
     try {
       const { id, tokens } = attempts;
       const params = {
@@ -124,7 +127,7 @@ export class AppConnection implements AppCalls {
       const isRemote = isPlainObject(reply) && reply.isRemote === true;
       let stopHeartbeat: (() => void) | undefined;
       const ensureHeartbeat = (): void => {
-        if (isRemote) stopHeartbeat ??= startHeartbeat(id);
+        if (isRemote) stopHeartbeat ??= startHeartbeat?.(id);
       };
       client.onClose(() => stopHeartbeat?.());
       if (attempts.executing.length > 0) ensureHeartbeat();
@@ -135,6 +138,7 @@ export class AppConnection implements AppCalls {
         },
         free: (timerIds) => handlers.free(timerIds),
       });
+      await onAttached?.(client);
       return new AppConnection(client, options);
     } catch (error) {
       await client.close();

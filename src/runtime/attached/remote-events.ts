@@ -20,6 +20,7 @@ import type { Logger } from "../../ports.ts";
 import { isKronErrorCode, KronError } from "../../primitives/errors.ts";
 import { randomId, systemRandom } from "../../system/system.ts";
 import type { OnReplay } from "../local/engine-host.ts";
+import type { EventInterest } from "../node/early-events.ts";
 import type { LogLocation } from "../storage/replay-events.ts";
 
 /** Events that this process emits itself. */
@@ -63,11 +64,9 @@ export class RemoteEvents {
     this.#replay = replay;
   }
 
-  /** Replays missed events from `log`. Without one, such as when the store was passed as a pool, they're lost. */
-  static withLog(hub: EventHub, logger: Logger, log: LogLocation | undefined): RemoteEvents {
-    const replay: Replay | undefined =
-      log && (async (...args) => (await import("../storage/replay-events.ts")).replayInChildProcess(log)(...args));
-    return new RemoteEvents(hub, logger, replay);
+  /** Replays missed events from `log`. */
+  static withLog(hub: EventHub, logger: Logger, log: LogLocation): RemoteEvents {
+    return new RemoteEvents(hub, logger, replayFrom(log));
   }
 
   /** Subscribes on this connection. */
@@ -79,9 +78,10 @@ export class RemoteEvents {
     this.update();
   }
 
-  /** Resolves once the subscription is live or the connection is lost. Doesn't wait if there's already a position to resume from. */
+  /** Resolves once the subscription is live or the connection is lost. Only waits for the first subscription. */
   whenLive(): Promise<void> {
-    if (this.#subscription === undefined || this.#position !== undefined) return Promise.resolve();
+    if (this.#subscription === undefined || (this.#position !== undefined && this.#positionTypes.length > 0))
+      return Promise.resolve();
     return new Promise((resolve) => this.#liveWaiters.push(resolve));
   }
 
@@ -93,9 +93,15 @@ export class RemoteEvents {
     this.#onLive();
   }
 
-  /** Records that this process, as the leader, emitted the events for every entry up to `index`. */
-  markEmitted(index: number): void {
-    this.#position = this.#wantedTypes().length === 0 ? undefined : endOfEntry(index);
+  /** The events that the next connection will ask to have replayed. */
+  get interest(): EventInterest {
+    const names = namesOf([...this.#wantedTypes(), ...this.#positionTypes]);
+    return { names, firstIndex: this.#position ? firstEntryAfter(this.#position) : Number.POSITIVE_INFINITY };
+  }
+
+  /** Makes the first connection replay the events after entry `index`. */
+  startAfter(index: number): void {
+    this.#position ??= endOfEntry(index);
   }
 
   /** For an engine that's becoming the leader: emits the events for the entries it replays, except those already emitted. */
@@ -206,6 +212,7 @@ export class RemoteEvents {
     if (types.every((type) => unloggedTypes.includes(type))) return;
     const emitIfNew = this.#createReplayEmitter(lastPosition, types);
     const replayedTypes = [...new Set([...types, ...this.#positionTypes])];
+    const isReconnect = this.#positionTypes.length > 0;
     let lostEntries = 0;
     let events = 0;
     let emittedIndex = lastPosition.index;
@@ -230,7 +237,8 @@ export class RemoteEvents {
       lostEntries = untilIndex - emittedIndex;
       this.#logger.debug({ err }, "Cannot replay events from the journal");
     }
-    if (events > 0) this.#logger.info({ events }, "Reconnected and replayed the missed events from the journal");
+    if (events > 0 && isReconnect)
+      this.#logger.info({ events }, "Reconnected and replayed the missed events from the journal");
     if (lostEntries > 0) {
       this.#logger.warn({ entries: lostEntries }, "Reconnected, but the events for some journal entries were lost");
     }
@@ -264,6 +272,11 @@ export class RemoteEvents {
       return true;
     };
   }
+}
+
+/** Returns a `Replay` that reads `log`, and loads its code on first use. */
+export function replayFrom(log: LogLocation): Replay {
+  return async (...args) => (await import("../storage/replay-events.ts")).replayInChildProcess(log)(...args);
 }
 
 function namesOf(types: readonly EventType[]): ReadonlySet<EventName> {

@@ -28,7 +28,7 @@ import { resolvesWithin } from "../../system/waiting.ts";
 import { shutdownTimeoutError } from "../call-arguments.ts";
 import type { Runtime, RuntimeStats, TaskHandler } from "../runtime.ts";
 import { AppAttempts } from "./app-attempts.ts";
-import { type AppCalls, AppConnection, AppHandlers, type DialedSocket } from "./app-connection.ts";
+import { type AppCalls, AppConnection, AppHandlers, type DialedLeader } from "./app-connection.ts";
 import { spoolResults } from "./app-processes.ts";
 import type { RemoteEvents } from "./remote-events.ts";
 import { ResendQueue } from "./resend-queue.ts";
@@ -51,12 +51,12 @@ export interface RemoteRuntimeDeps {
   /** Undefined unless a supervisor started this process. */
   readonly supervision: Supervision | undefined;
   /**
-   * Makes this process the leader and switches to the new runtime. Rejects with `KRON_DIR_LOCKED` or `KRON_STORE_LOCKED` while another
-   * process holds the directory or store.
+   * Makes this process the leader and switches to the new runtime. Rejects with `KRON_DIR_LOCKED` while another
+   * process holds the directory.
    */
   readonly promote?: ((successor: SuccessorState) => Promise<Runtime>) | undefined;
   /** Connects to a store's or cluster's leader. If set, `dataDir` is only a label for messages. */
-  readonly dial?: (() => Promise<DialedSocket>) | undefined;
+  readonly dial?: (() => Promise<DialedLeader>) | undefined;
   /** This process's attempts, if they predate this runtime and may outlive it. */
   readonly attempts?: AppAttempts | undefined;
 }
@@ -68,13 +68,8 @@ const maxSends = 3;
 /** Makes a call wait for a connection. It never reaches the caller. */
 const notConnected = new Error("Not connected");
 
-/** Failover errors that aren't worth reporting: another process won, the database is unavailable, or this process is shutting down. */
-const expectedFailoverCodes: readonly string[] = [
-  "KRON_DIR_LOCKED",
-  "KRON_STORE_LOCKED",
-  "KRON_STORE_FAILED",
-  "KRON_STOPPED",
-];
+/** Failover errors that aren't worth reporting: another process won, or this process is shutting down. */
+const expectedFailoverCodes: readonly string[] = ["KRON_DIR_LOCKED", "KRON_STOPPED"];
 
 /** This process's phases, in order. Some may be skipped. */
 type Phase =
@@ -309,7 +304,7 @@ export class RemoteRuntime implements Runtime {
       target.kind === "disconnected"
         ? target.fatalError === undefined
         : target.kind === "connected" && attempts.results.length > 0;
-    // With a store or cluster, there's no shared directory to spool results to. See `Election.spool`.
+    // With a store or cluster, there's no shared directory to spool results to. See `NodeElection.close`.
     if (isUnrecorded && this.#deps.dial === undefined)
       spoolResults(this.#dataDir, attempts.id, [...attempts.results, [FromApp.LEAVE]]);
     await this.#connection?.close();

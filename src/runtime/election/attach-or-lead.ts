@@ -18,8 +18,8 @@ const defaultTimeoutMs = 30_000;
  * Alternates between `attach` and `lead` for up to `timeoutMs`, trying each at least once. Rejects with the last error from `attach`, or
  * the error for a directory that's reserved for a service. Rejects with `KRON_STOPPED` if `signal` is aborted.
  */
-export async function attachOrLead<Follower extends Runtime, Leader extends Runtime>(
-  strategies: { readonly attach: () => Promise<Follower>; readonly lead: (() => Promise<Leader>) | undefined },
+export async function attachOrLead<Follower extends Runtime, Leader extends Runtime = never>(
+  strategies: { readonly attach: () => Promise<Follower>; readonly lead?: (() => Promise<Leader>) | undefined },
   signal: AbortSignal,
   timeoutMs = defaultTimeoutMs,
   clock: Clock = systemClock(),
@@ -37,7 +37,7 @@ export async function attachOrLead<Follower extends Runtime, Leader extends Runt
     try {
       if (strategies.lead !== undefined) return await strategies.lead();
     } catch (error) {
-      if (!isKronError(error, "KRON_DIR_LOCKED") && !isKronError(error, "KRON_STORE_LOCKED")) throw error;
+      if (!isKronError(error, "KRON_DIR_LOCKED")) throw error;
       // Prefer this error, which names the service that isn't running.
       if (error.details?.service !== undefined) lastError = error;
     }

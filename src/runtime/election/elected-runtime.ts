@@ -1,9 +1,11 @@
 /**
- * The runtime for a process that shares a log with others, whether in a directory, in PostgreSQL or in a cluster. It has an engine while
- * this thread is the leader, and a connection to the leader otherwise. During a failover, calls wait, and callbacks and tasks are
- * registered again. Attempts keep running throughout, even on a deposed leader or while there's no leader at all.
+ * The runtime for a process that shares a log with others, whether in a directory, in PostgreSQL or in a cluster. It has an engine once
+ * it holds a directory's lock, and a connection to the leader otherwise. During a failover, calls wait, and callbacks and tasks are
+ * registered again. Attempts keep running throughout, even while there's no leader at all.
  */
 
+import { setMaxListeners } from "node:events";
+import type { FinishedOptions, RunResult } from "../../api/contract/finished.ts";
 import { type InputOf, isLoggedChange, type ResponseOf } from "../../api/contract/operations.ts";
 import type { HandlerName } from "../../api/handlers/handlers.ts";
 import { ClientSession, clientIdBytes, type RequestIdSource } from "../../core/model/request-id.ts";
@@ -12,9 +14,9 @@ import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { Attempt } from "../../engine/execution/attempt.ts";
 import type { Clock } from "../../ports.ts";
-import { assert } from "../../primitives/assert.ts";
 import { isKronError, isMissingResponse, KronError, outcomeUnknown } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
+import { withLinkedSignal } from "../../system/link-signals.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 import { sleep } from "../../system/waiting.ts";
 import { AppAttempts } from "../attached/app-attempts.ts";
@@ -26,14 +28,13 @@ import {
   type SuccessorState,
 } from "../attached/remote-runtime.ts";
 import { ResendQueue } from "../attached/resend-queue.ts";
-import { shutdownTimeoutError, stoppedEarlyError } from "../call-arguments.ts";
+import { shutdownTimeoutError, stoppedEarlyError, stoppedError } from "../call-arguments.ts";
 import { LocalRuntime } from "../local/local-runtime.ts";
 import type { Runtime, TaskHandler } from "../runtime.ts";
 import { attachOrLead } from "./attach-or-lead.ts";
-import type { Election } from "./election.ts";
+import type { DirectoryElection, Election, NodeElection } from "./election.ts";
 
 const callRetryDelayMs = 50;
-const rejoinDelayMs = 1_000;
 
 /** Makes a call on the current runtime. */
 type Call<Result> = (runtime: Runtime, isRetry: boolean, requestId?: RequestIdSource) => Promise<Result>;
@@ -44,6 +45,8 @@ type ElectedRuntimeDeps = Pick<RemoteRuntimeDeps, "settings" | "events">;
 export class ElectedRuntime implements Runtime {
   readonly #deps: ElectedRuntimeDeps;
   readonly #election: Election;
+  /** The same as `#election`, or undefined for a directory. */
+  readonly #node: NodeElection | undefined;
   readonly #clock: Clock = systemClock();
   readonly #session = new ClientSession(randomId(systemRandom(), clientIdBytes), this.#clock);
   readonly #queues = new Map<string, QueueDeclaration>();
@@ -57,19 +60,22 @@ export class ElectedRuntime implements Runtime {
   readonly #closing = new AbortController();
   /** Aborted when this runtime is closing. */
   readonly #closeSignal: AbortSignal;
-  #switching: Promise<void> | undefined;
+  /** Aborted once no more runs can finish. */
+  readonly #drained = new AbortController();
   readonly #changes = new ResendQueue();
   // These calls are idempotent, so they're safe to retry.
   readonly register = this.#forward("register");
-  readonly finished = this.#forward("finished", "wait");
   readonly checkpoint = this.#forward("checkpoint");
   readonly stats = this.#forward("stats");
 
   private constructor(election: Election, deps: ElectedRuntimeDeps, signal: AbortSignal) {
     this.#closeSignal = AbortSignal.any([signal, this.#closing.signal]);
     this.#election = election;
+    this.#node = election.kind === "node" ? election : undefined;
     this.#attempts = new AppAttempts(deps.settings);
     this.#deps = deps;
+    // Every pending `finished()` call listens to this signal.
+    setMaxListeners(0, this.#drained.signal);
   }
 
   /**
@@ -78,9 +84,9 @@ export class ElectedRuntime implements Runtime {
    */
   static async open(election: Election, deps: ElectedRuntimeDeps, signal: AbortSignal): Promise<ElectedRuntime> {
     const runtime = new ElectedRuntime(election, deps, signal);
-    runtime.#use(await runtime.#attachOrLead());
+    runtime.#use(await runtime.#join());
     // Stay connected, so that the runs in progress can still report their results.
-    election.onFailed?.(() => void runtime.drain());
+    runtime.#node?.onFailed(() => void runtime.drain());
     return runtime;
   }
 
@@ -89,18 +95,16 @@ export class ElectedRuntime implements Runtime {
   }
 
   get isFailed(): boolean {
-    const election = this.#election;
-    // An engine that can be deposed is replaced when it fails.
-    return election.failure !== undefined || (election.onDeposed === undefined && this.#current?.isFailed === true);
+    return this.#node?.failure !== undefined || this.#current?.isFailed === true;
   }
 
   get hasEngine(): boolean {
-    return this.#current?.hasEngine === true || this.#election.isLeading === true;
+    return this.#current?.hasEngine === true || this.#node?.isLeading === true;
   }
 
   get canLoseResponses(): boolean {
     // A directory's lock holder leads until it closes.
-    return !(this.#current instanceof LocalRuntime) || this.#election.onDeposed !== undefined;
+    return !(this.#current instanceof LocalRuntime);
   }
 
   async schedule(
@@ -110,7 +114,7 @@ export class ElectedRuntime implements Runtime {
   ): Promise<ScheduleResult> {
     const adjusted = this.#toLeaderTime(registration);
     const result = await this.#change((runtime, _isRetry, id) => runtime.schedule(adjusted, callback, id), requestId);
-    if (callback !== undefined) this.#election.onCallbackScheduled?.(registration, result);
+    if (callback !== undefined) this.#node?.appHooks?.onCallbackScheduled(registration, result);
     return result;
   }
 
@@ -124,7 +128,7 @@ export class ElectedRuntime implements Runtime {
   }
 
   #toLeaderTime(registration: Registration): Registration {
-    return this.#election.toLeaderTime?.(registration) ?? registration;
+    return this.#node?.appHooks?.toLeaderTime(registration) ?? registration;
   }
 
   execute<Name extends HandlerName>(
@@ -137,6 +141,13 @@ export class ElectedRuntime implements Runtime {
       (runtime, _isRetry, id) => runtime.execute(name, input, id),
       requestId ?? ownRequestIdOf(input),
     );
+  }
+
+  finished(timerId: string, options: FinishedOptions): Promise<RunResult> {
+    const drained = this.#drained.signal;
+    const wait = (signal: AbortSignal) =>
+      this.#call((runtime) => runtime.finished(timerId, { ...options, signal }), "wait");
+    return options.signal === undefined ? wait(drained) : withLinkedSignal([options.signal, drained], wait);
   }
 
   queue(declaration: QueueDeclaration): void {
@@ -169,6 +180,7 @@ export class ElectedRuntime implements Runtime {
   async ready(): Promise<void> {
     this.#isReady = true;
     await this.#call((runtime) => runtime.ready(), "read");
+    await this.#node?.appHooks?.onReady();
   }
 
   onListenersChanged(): void {
@@ -177,6 +189,17 @@ export class ElectedRuntime implements Runtime {
 
   async drain(): Promise<void> {
     this.#isDraining = true;
+    const appDrained = this.#drainApp();
+    const isLast = await this.#node?.appHooks?.onDrain(appDrained);
+    await appDrained;
+    if (isLast !== true) return;
+
+    // A request that's waiting for a run would only delay the shutdown. A round trip lets the last runs' results arrive first.
+    await this.#current?.stats().catch(() => undefined);
+    this.#drained.abort(new KronError("KRON_STOPPED", "Kron shut down before the run finished"));
+  }
+
+  async #drainApp(): Promise<void> {
     await this.#current?.drain();
     await this.#attempts.whenIdle();
   }
@@ -186,11 +209,9 @@ export class ElectedRuntime implements Runtime {
     const remainingMs = (): number => Math.max(0, deadlineMs - this.#clock.monotonicMs());
     const abandoned: string[] = [];
     this.#isDraining = true;
-    // If the database is unavailable, keep looking for a leader that can record our results.
-    if (this.#current === undefined) abandoned.push(...(await this.#attempts.finish(timeoutMs, () => true)));
     await this.#close(async (runtime) => {
       await runtime?.close(remainingMs());
-      // This process may have been deposed in the meantime.
+      // This process may have attempts from before it became the leader.
       abandoned.push(...(await this.#attempts.finish(remainingMs(), () => false)));
     }, remainingMs);
     if (abandoned.length > 0) throw shutdownTimeoutError(abandoned);
@@ -209,19 +230,17 @@ export class ElectedRuntime implements Runtime {
   ): Promise<void> {
     this.#closing.abort();
     try {
-      await this.#switching;
       await closeRuntime(this.#current);
     } finally {
       this.#attempts.leave();
-      this.#election.spool?.(this.#attempts);
-      await this.#election.close?.(remainingMs());
+      await this.#node?.close(remainingMs(), this.#attempts);
     }
   }
 
   /** Forwards the method `name` to the current runtime. Only for calls that are safe to retry. */
-  #forward<Name extends keyof Runtime>(name: Name, kind: CallKind = "read"): Runtime[Name] {
+  #forward<Name extends keyof Runtime>(name: Name): Runtime[Name] {
     type Calls = Record<Name, (...args: readonly unknown[]) => Promise<unknown>>;
-    const call = (...args: readonly unknown[]) => this.#call((runtime) => (runtime as Calls)[name](...args), kind);
+    const call = (...args: readonly unknown[]) => this.#call((runtime) => (runtime as Calls)[name](...args), "read");
     return call as Runtime[Name];
   }
 
@@ -237,7 +256,8 @@ export class ElectedRuntime implements Runtime {
    * arrived, rejects with `KRON_OUTCOME_UNKNOWN` instead of the last retry's error.
    */
   #call<Result>(invoke: Call<Result>, kind: CallKind): Promise<Result> {
-    const timeoutMs = this.#election.callTimeoutMs;
+    // A directory's lock is free as soon as its holder exits, so the one reconnect that `RemoteRuntime` waits for is enough.
+    const timeoutMs = this.#node?.callTimeoutMs ?? 0;
     let sinceMs = this.#clock.monotonicMs();
     let sentMs = sinceMs;
     let isRetry = false;
@@ -250,13 +270,14 @@ export class ElectedRuntime implements Runtime {
 
     const recover = (error: unknown): Promise<void> => {
       if (!isMissingResponse(error) && !isNotReceived(error))
-        throw unknownOutcomeError !== undefined && error === this.#election.failure ? unknownOutcomeError : error;
+        throw unknownOutcomeError !== undefined && error === this.#node?.failure ? unknownOutcomeError : error;
       if (isMissingResponse(error) && kind === "change") unknownOutcomeError ??= outcomeUnknown(error);
+      if (isMissingResponse(error) && this.#isClosing) throw unknownOutcomeError ?? stoppedError();
 
       const nowMs = this.#clock.monotonicMs();
       if (kind === "wait" && nowMs - sentMs > timeoutMs / 2) sinceMs = nowMs;
       if (this.#isStoppedBy(error) || nowMs - sinceMs >= timeoutMs) {
-        const unreachable = isKronError(error, "KRON_UNREACHABLE") ? this.#election.unreachable : undefined;
+        const unreachable = isKronError(error, "KRON_UNREACHABLE") ? this.#node?.unreachable : undefined;
         throw unknownOutcomeError ?? unreachable ?? error;
       }
 
@@ -270,87 +291,48 @@ export class ElectedRuntime implements Runtime {
 
   /** Whether this process's own shutdown rules out a retry after `error`. */
   #isStoppedBy(error: unknown): boolean {
-    if (this.#isClosing) return true;
+    if (this.#isClosing || error === this.#drained.signal.reason) return true;
     return this.#isDraining && this.#current instanceof LocalRuntime && isKronError(error, "KRON_STOPPED");
   }
 
   #requireCurrent(): Runtime {
-    const { failure, location } = this.#election;
+    const failure = this.#node?.failure;
     if (failure !== undefined) throw failure;
     if (this.#current !== undefined) return this.#current;
-    throw new KronError("KRON_UNREACHABLE", `Cannot reach the leader of ${location}`);
+    throw new KronError("KRON_UNREACHABLE", `Cannot reach the leader of ${this.#election.location}`);
   }
 
-  #attachOrLead(): Promise<LocalRuntime | RemoteRuntime> {
+  #join(): Promise<LocalRuntime | RemoteRuntime> {
     const election = this.#election;
-    const strategies = { attach: () => this.#attach(), lead: election.lead && (() => this.#lead()) };
-    const open = () => attachOrLead(strategies, this.#closeSignal, election.startTimeoutMs);
-    return election.retryWhileUnavailable?.(open, this.#closeSignal) ?? open();
-  }
+    if (election.kind === "node") return election.join(() => this.#attach({ dial: election.dial }), this.#closeSignal);
 
-  async #lead(successor?: SuccessorState): Promise<LocalRuntime> {
-    const election = this.#election;
-    assert(election.lead !== undefined, "The election lets this thread lead");
-    await election.whenEligible?.(this.#closeSignal);
-    if (this.#isClosing && this.#attempts.results.length === 0) throw stoppedEarlyError();
-    return election.lead({ attempts: this.#attempts, successor });
-  }
-
-  #attach(): Promise<RemoteRuntime> {
-    const { settings, events } = this.#deps;
-    const { location, remoteEvents, dial, lead } = this.#election;
     const promote = async (successor: SuccessorState): Promise<Runtime> => {
       this.#areCallbacksRemoved = false;
-      const runtime = await this.#lead(successor);
+      const runtime = await this.#lead(election, successor);
       // A process that's shutting down only becomes the leader to record its final results.
       await (this.#isClosing ? runtime.stepDown() : this.#switchTo(runtime, successor.callbacks));
       return runtime;
     };
-    return RemoteRuntime.open(location, {
-      settings,
-      events,
-      remoteEvents,
-      supervision: undefined,
-      attempts: this.#attempts,
-      dial,
-      promote: lead && promote,
-    });
+    return attachOrLead(
+      { attach: () => this.#attach({ promote }), lead: () => this.#lead(election) },
+      this.#closeSignal,
+    );
   }
 
-  /** Closes the local engine, then attaches to the new leader, or leads again if there isn't one. */
-  #rejoin(previous: LocalRuntime): void {
-    const switching = this.#stepDown(previous).finally(() => {
-      // The next runtime may have been deposed immediately, starting another switch.
-      if (this.#switching === switching) this.#switching = undefined;
-    });
-    this.#switching = switching;
+  async #lead(election: DirectoryElection, successor?: SuccessorState): Promise<LocalRuntime> {
+    if (this.#isClosing && this.#attempts.results.length === 0) throw stoppedEarlyError();
+    return await election.lead(successor);
   }
 
-  async #stepDown(previous: LocalRuntime): Promise<void> {
-    const { logger } = this.#deps.settings;
-    this.#current = undefined;
-    this.#areCallbacksRemoved = false;
-    await previous.closeNow().catch((err: unknown) => logger.warn({ err }, "Failed to close the runtime cleanly"));
-    // Read the callbacks after closing, once any pending `schedule` calls have been applied.
-    const { callbacks } = previous;
-    this.#election.remoteEvents.markEmitted(previous.appliedIndex);
-    let isLogged = false;
-    while (!this.#isClosing) {
-      try {
-        await this.#switchTo(await this.#attachOrLead(), callbacks);
-        return;
-      } catch (err) {
-        if (this.#isClosing) return;
-        if (!isLogged) logger.warn({ err }, "The store is unavailable. Kron will keep retrying");
-        isLogged = true;
-        await sleep(this.#clock, rejoinDelayMs, this.#closeSignal);
-      }
-    }
+  #attach(route: Pick<RemoteRuntimeDeps, "dial" | "promote">): Promise<RemoteRuntime> {
+    const { settings, events } = this.#deps;
+    const { location, remoteEvents } = this.#election;
+    const attempts = this.#attempts;
+    return RemoteRuntime.open(location, { settings, events, remoteEvents, supervision: undefined, attempts, ...route });
   }
 
-  /** Switches to another runtime, and closes it if that fails. */
-  async #switchTo(runtime: LocalRuntime | RemoteRuntime, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
-    if (this.#isClosing) return runtime.closeNow();
+  /** Switches to this process's own engine, and closes it if that fails. */
+  async #switchTo(runtime: LocalRuntime, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
     try {
       await this.#activate(runtime, callbacks);
     } catch (error) {
@@ -360,10 +342,9 @@ export class ElectedRuntime implements Runtime {
     }
   }
 
-  async #activate(runtime: LocalRuntime | RemoteRuntime, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
+  async #activate(runtime: LocalRuntime, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
     const { logger } = this.#deps.settings;
-    if (runtime instanceof LocalRuntime)
-      logger.warn({}, `This process is now the leader of ${this.#election.location}`);
+    logger.warn({}, `This process is now the leader of ${this.#election.location}`);
     await runtime.register(callbacks);
     if (this.#areCallbacksRemoved) await runtime.removeHandlers();
     for (const declaration of this.#queues.values()) runtime.queue(declaration);
@@ -374,19 +355,10 @@ export class ElectedRuntime implements Runtime {
     else if (this.#isReady) await runtime.ready();
   }
 
-  /** Routes calls to `runtime` until this process is deposed, which may already have happened while it was loading the state. */
   #use(runtime: LocalRuntime | RemoteRuntime): void {
     // Earlier changes may still be waiting in the previous runtime.
     this.#changes.hold();
     this.#current = runtime;
-    this.#election.onJoined?.(runtime.hasEngine);
-    if (!(runtime instanceof LocalRuntime)) return;
-    this.#election.onDeposed?.((error) => {
-      if (this.#current !== runtime || this.#isClosing) return;
-      const { logger } = this.#deps.settings;
-      logger.warn({ reason: error.message }, "This process is no longer the leader, and is attaching to the new one");
-      this.#rejoin(runtime);
-    });
   }
 }
 

@@ -3,6 +3,8 @@
  * its own node. To the app, a failover is therefore just a reconnect, and leases, fencing tokens and request IDs do the rest.
  */
 
+import type { InputOf } from "../../api/contract/operations.ts";
+import type { Metric } from "../../api/contract/results.ts";
 import type { Replay } from "../../api/telemetry/event-feeds.ts";
 import type { EmbeddedNodeSettings } from "../../config/cluster-options.ts";
 import { appLeaseMs } from "../../core/state/worker-table.ts";
@@ -13,19 +15,24 @@ import { dial } from "../../raft/transport/handshake.ts";
 import { systemClock } from "../../system/system.ts";
 import { resolvesWithin, sleep } from "../../system/waiting.ts";
 import { AppAttempts } from "../attached/app-attempts.ts";
-import { AppConnection, AppHandlers, type DialedSocket } from "../attached/app-connection.ts";
+import { AppConnection, AppHandlers, type DialedLeader } from "../attached/app-connection.ts";
 import { readSpool, spoolResults } from "../attached/app-processes.ts";
 import { RemoteEvents } from "../attached/remote-events.ts";
+import type { RemoteRuntime } from "../attached/remote-runtime.ts";
 import { stoppedEarlyError, stoppedError } from "../call-arguments.ts";
+import { startTicking } from "../event-loop-ticks.ts";
 import type { LocalRuntimeDeps } from "../local/local-runtime.ts";
+import type { ClusterNode } from "../node/cluster-node.ts";
 import type { KnownLeader } from "../node/node-messages.ts";
 import { NodeThread } from "../node/node-thread.ts";
+import { attachOrLead } from "./attach-or-lead.ts";
 import { ElectedRuntime } from "./elected-runtime.ts";
-import type { Election } from "./election.ts";
+import type { NodeElection } from "./election.ts";
 
 const minRedialMs = 10;
 const maxRedialMs = 1_000;
 const maxDeliveryTries = 5;
+const ignore = (): undefined => undefined;
 
 /**
  * Starts this process's node, and resolves once the app is attached to the leader. It waits indefinitely for a quorum, because giving up
@@ -38,7 +45,7 @@ export async function joinCluster(
   cluster: EmbeddedNodeSettings,
   deps: LocalRuntimeDeps,
   signal: AbortSignal,
-  onNode: (node: NodeThread) => Promise<void>,
+  onNode: (node: Pick<ClusterNode, "metrics">) => Promise<void>,
 ): Promise<ElectedRuntime> {
   // Read this first, because the node deletes the file if its copy of the log has no running attempts.
   const spool = readSpool(dataDir) ?? [];
@@ -46,7 +53,7 @@ export async function joinCluster(
   const giveUp = (): void => election.stopDialing();
   signal.addEventListener("abort", giveUp);
   try {
-    await onNode(election.thread);
+    await onNode(election);
     for (const [id, messages] of spool) await election.deliver(id, messages);
     const runtime = await ElectedRuntime.open(election, deps, signal);
     if (!deps.settings.keepAlive) election.thread.unref();
@@ -59,12 +66,13 @@ export async function joinCluster(
   }
 }
 
-class RaftElection implements Election {
+class RaftElection implements NodeElection {
+  readonly kind = "node";
   readonly location = "the cluster";
   readonly callTimeoutMs = 30_000;
-  readonly startTimeoutMs = Number.POSITIVE_INFINITY;
+  readonly appHooks = undefined;
   readonly remoteEvents: RemoteEvents;
-  readonly thread: NodeThread;
+  readonly thread: NodeThread<ClusterNode>;
   failure: KronError | undefined;
   readonly #dataDir: string;
   readonly #cluster: EmbeddedNodeSettings;
@@ -80,7 +88,7 @@ class RaftElection implements Election {
     this.#dataDir = dataDir;
     this.#cluster = cluster;
     this.#deps = deps;
-    this.thread = new NodeThread(dataDir, cluster, deps, {
+    this.thread = new NodeThread({ kind: "cluster", dataDir, cluster }, deps, {
       onLeader: (leader) => this.#setLeader(leader),
       onFailed: (error) => this.#fail(error),
     });
@@ -88,7 +96,7 @@ class RaftElection implements Election {
     const replay: Replay = async (...args) => {
       const [{ replayInChildProcess }] = await Promise.all([
         import("../storage/replay-events.ts"),
-        this.thread.catchUp(),
+        this.thread.method("catchUp")().catch(ignore),
       ]);
       return replayInChildProcess({ dataDir })(...args);
     };
@@ -113,7 +121,7 @@ class RaftElection implements Election {
   }
 
   /** Waits for as long as it takes, so that the app reconnects the moment there's a leader. */
-  readonly dial = async (): Promise<DialedSocket> => {
+  readonly dial = async (): Promise<DialedLeader> => {
     const { clock, random, logger } = this.#deps.settings;
     const { address, listen } = this.#cluster;
     for (let delayMs = minRedialMs; this.#isDialing && this.failure === undefined; ) {
@@ -127,7 +135,7 @@ class RaftElection implements Election {
             ? listen.replace(/^0\.0\.0\.0:/, "127.0.0.1:").replace("[::]", "[::1]")
             : leader.address;
           const { link } = await dial(target, { clock, random, credentials, signal }, hello);
-          return { socket: link.release(), startHeartbeat: (appId) => this.thread.startHeartbeat(appId) };
+          return { endpoint: link.release(), startHeartbeat: (appId) => this.#startHeartbeat(appId) };
         } catch (err) {
           logger.debug({ err }, "Cannot attach to the leader yet");
         }
@@ -138,8 +146,24 @@ class RaftElection implements Election {
     throw this.failure ?? stoppedError();
   };
 
-  spool({ id, results }: AppAttempts): void {
-    if (results.length > 0) spoolResults(this.#dataDir, id, [...results, [FromApp.LEAVE]]);
+  join(attach: () => Promise<RemoteRuntime>, signal: AbortSignal): Promise<RemoteRuntime> {
+    return attachOrLead({ attach }, signal, Number.POSITIVE_INFINITY);
+  }
+
+  /** A node that has stopped has no metrics. */
+  metrics(input: InputOf<"runtime.metrics">): Promise<readonly Metric[]> {
+    const collect = this.thread.method("metrics");
+    return collect(input).catch(() => []);
+  }
+
+  #startHeartbeat(appId: string): () => void {
+    const setHeartbeat = this.thread.method("setHeartbeat");
+    const { ticks, stop } = startTicking();
+    setHeartbeat({ id: appId, ticks }).catch(ignore);
+    return () => {
+      stop();
+      setHeartbeat().catch(ignore);
+    };
   }
 
   /** Attaches as an earlier app on this node, to deliver what it spooled. If that fails, its attempts count as interrupted. */
@@ -178,9 +202,13 @@ class RaftElection implements Election {
     this.#tenure.abort();
   }
 
-  close(timeoutMs: number): Promise<void> {
+  close(timeoutMs: number, attempts?: AppAttempts): Promise<void> {
+    // This node's next app delivers them.
+    if (attempts !== undefined && attempts.results.length > 0)
+      spoolResults(this.#dataDir, attempts.id, [...attempts.results, [FromApp.LEAVE]]);
+
     this.stopDialing();
-    return this.thread.stop(timeoutMs);
+    return this.thread.close(timeoutMs);
   }
 
   #setLeader(leader: KnownLeader | undefined): void {

@@ -1,28 +1,39 @@
-/** Elects the process that holds the lease in a PostgreSQL store. */
+/**
+ * Elects the process that holds the lease in a PostgreSQL store. When an app finds no leader, it starts an engine of its own, and attaches
+ * to that.
+ */
 
+import type { Replay } from "../../api/telemetry/event-feeds.ts";
 import type { StoreSettings } from "../../config/store-options.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
+import { type EventType, eventTypes } from "../../engine/events/event-types.ts";
+import type { IpcClient } from "../../ipc/client.ts";
 import { type Database, throwStoreError } from "../../postgres/database.ts";
-import type { Standby } from "../../postgres/standby.ts";
 import { StoreClock } from "../../postgres/store-clock.ts";
 import { StoreNode, twoApplicationsHint } from "../../postgres/store-node.ts";
 import { findProblems } from "../../postgres/store-status.ts";
-import { KronError } from "../../primitives/errors.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
-import { sleep } from "../../system/waiting.ts";
-import type { DialedSocket } from "../attached/app-connection.ts";
-import { RemoteEvents } from "../attached/remote-events.ts";
+import type { DialedLeader } from "../attached/app-connection.ts";
+import { RemoteEvents, replayFrom } from "../attached/remote-events.ts";
+import type { RemoteRuntime } from "../attached/remote-runtime.ts";
 import { startAppHeartbeat, startLeaderHeartbeat } from "../heartbeat.ts";
-import { LocalRuntime, type LocalRuntimeDeps } from "../local/local-runtime.ts";
+import type { LocalRuntimeDeps } from "../local/local-runtime.ts";
+import { OnDemandEngine } from "../node/on-demand-engine.ts";
+import { attachOrLead } from "./attach-or-lead.ts";
+import { Candidacy } from "./candidacy.ts";
 import { ElectedRuntime } from "./elected-runtime.ts";
-import type { Candidate, Election } from "./election.ts";
+import type { AppHooks, NodeElection } from "./election.ts";
 
 /** How long a new leader gets to load the state, on top of the lease period. */
 const stateLoadTimeoutMs = 20_000;
 /** How long after startup we assume that the application is still declaring its timers. */
 const startupMs = 60_000;
+/** Failover errors that aren't worth reporting: another process won, the database is unavailable, or this process is shutting down. */
+const expectedFailoverCodes: readonly string[] = ["KRON_UNREACHABLE", "KRON_STORE_FAILED", "KRON_STOPPED"];
+const ignore = (): undefined => undefined;
 
 /**
  * Connects to the database, then leads or joins the leader. `directory` is this process's private temporary directory. Rejects like
@@ -44,6 +55,7 @@ export async function joinStore(
   });
   const { database } = node.table;
   const clock = settings.clock.onIdle === undefined ? new StoreClock(settings.clock, database, logger) : undefined;
+  let election: StoreElection | undefined;
   try {
     const check = async (): Promise<void> => {
       // Some poolers reject transactions. Find that out now, not when we first need one.
@@ -53,84 +65,178 @@ export async function joinStore(
     };
     await database.retryWhileUnavailable(check, signal);
     const withClock = { ...deps, settings: { ...settings, clock: clock ?? settings.clock } };
-    const election = new StoreElection(node, withClock);
+    election = new StoreElection(store, node, withClock);
     const runtime = await ElectedRuntime.open(election, withClock, signal);
     if (!runtime.hasEngine && store.application === undefined) election.watchForReplacedTimers();
     return { runtime, directory: node.directory };
   } catch (error) {
     clock?.close();
-    await node.close();
+    await (election?.close(0) ?? node.close()).catch(ignore);
     throw error;
   }
 }
 
 /** The `Election` for a store. Closing it closes the `StoreNode`. */
-export class StoreElection implements Election {
+export class StoreElection implements NodeElection, AppHooks {
+  readonly kind = "node";
   readonly location = "the store";
   readonly remoteEvents: RemoteEvents;
   readonly callTimeoutMs: number;
-  readonly startTimeoutMs: number;
+  readonly appHooks: AppHooks = this;
+  failure: KronError | undefined;
+  isLeading = false;
   readonly #node: StoreNode;
   readonly #deps: LocalRuntimeDeps;
-  readonly #standby: Standby;
+  readonly #engine: OnDemandEngine;
+  readonly #candidacy: Candidacy;
   /** Undefined with a virtual clock. */
   readonly #storeClock: StoreClock | undefined;
   /** IDs that this process has scheduled during startup. Set only while the leader might be a different application. */
   #startupTimerIds: Set<string> | undefined;
+  #phase: "joining" | "starting" | "ready" | "draining" = "joining";
+  /** Set while the most recent leader was another process. */
+  #followedJournalId: string | undefined;
+  /** The code of the last error that prevented this process from becoming the leader. */
+  #lastFailoverCode: string | undefined;
+  #onFailed: (() => void) | undefined;
 
-  constructor(node: StoreNode, deps: LocalRuntimeDeps) {
+  constructor(store: StoreSettings, node: StoreNode, deps: LocalRuntimeDeps) {
     const { clock, logger } = deps.settings;
     this.#node = node;
     this.#deps = deps;
-    this.#standby = node.offerAsStandby(logger);
+    this.#engine = new OnDemandEngine({ ...deps, store, node, onFailed: (error) => this.#fail(error) });
+    this.#candidacy = new Candidacy(this.#engine);
     this.#storeClock = clock instanceof StoreClock ? clock : undefined;
-    this.remoteEvents = RemoteEvents.withLog(deps.events, logger, node.logLocation);
+    this.remoteEvents = new RemoteEvents(deps.events, logger, this.#replay);
     this.callTimeoutMs = node.table.leaseMs + stateLoadTimeoutMs;
-    this.startTimeoutMs = this.callTimeoutMs;
   }
 
   get unreachable(): KronError {
     return this.#node.unreachableError;
   }
 
-  readonly dial = async (): Promise<DialedSocket> => {
-    const { socket, route } = await this.#node.dial();
-    if (route === undefined) return { socket, startHeartbeat: () => () => undefined };
+  async join(attach: () => Promise<RemoteRuntime>, signal: AbortSignal): Promise<RemoteRuntime> {
+    const open = () => attachOrLead({ attach }, signal, this.callTimeoutMs);
+    const runtime = await this.#node.table.database.retryWhileUnavailable(open, signal);
+    this.#phase = "starting";
+    return runtime;
+  }
 
-    const { logger } = this.#deps.settings;
-    return { socket, startHeartbeat: (appId) => startAppHeartbeat(appId, { kind: "store", ...route }, logger) };
+  readonly dial = async (): Promise<DialedLeader> => {
+    try {
+      return await this.#dialOtherProcess();
+    } catch (error) {
+      if (!isKronError(error, "KRON_UNREACHABLE") || !this.#canLead) throw error;
+    }
+
+    try {
+      return await this.#lead();
+    } catch (error) {
+      if (isKronError(error, "KRON_STORE_LOCKED")) throw this.unreachable;
+      if (isKronError(error) && this.#phase !== "joining") this.#reportFailedFailover(error);
+      throw error;
+    }
   };
 
-  /** Gives the standby a head start, since it has already loaded the state. */
-  async whenEligible(signal: AbortSignal): Promise<void> {
-    const waitMs = this.#standby.takeHeadStartMs();
-    if (waitMs > 0) await sleep(systemClock(), waitMs, signal);
+  get #canLead(): boolean {
+    return !this.#candidacy.isDeferring && this.failure === undefined;
   }
 
-  lead(candidate: Candidate): Promise<LocalRuntime> {
-    const { onReplay } = this.remoteEvents;
-    return LocalRuntime.open(this.#node.directory, { ...this.#deps, ...candidate, store: this.#node, onReplay });
+  async #dialOtherProcess(): Promise<DialedLeader> {
+    const { logger } = this.#deps.settings;
+    const { socket, route } = await this.#node.dial();
+    return {
+      endpoint: socket,
+      startHeartbeat: route && ((appId) => startAppHeartbeat(appId, { kind: "store", ...route }, logger)),
+      onAttached: (client) => {
+        this.#followedJournalId = client.server.uuid;
+        this.#lastFailoverCode = undefined;
+        return this.#candidacy.offerTo(client);
+      },
+    };
   }
 
-  onDeposed(listener: (reason: KronError) => void): void {
-    this.#node.onDeposed(listener);
+  /** Makes this process's engine the leader, unless it already is. */
+  async #lead(): Promise<DialedLeader> {
+    const vacancy = await this.#node.findVacancy();
+    if (vacancy === undefined) throw this.unreachable;
+    const { journalId, exitedEpoch } = vacancy;
+    if (journalId !== (this.#followedJournalId ?? journalId)) throw differentJournalError();
+
+    const { directory } = this.#node;
+    const engine = await this.#engine.acquire();
+    const { interest } = this.remoteEvents;
+    this.remoteEvents.startAfter(await engine.lead({ exitedEpoch, isPaused: this.#phase !== "ready", interest }));
+
+    // The engine may be new, or the phase may have changed while it was opening.
+    if (this.#phase === "ready") await engine.resume();
+    else if (this.#phase === "draining") engine.drain().catch(ignore);
+
+    if (this.#phase !== "joining") this.#deps.settings.logger.warn({}, "This process is now the leader of the store");
+    return { endpoint: directory, onAttached: async (client) => this.#onAttachedToOwnEngine(client) };
   }
 
-  retryWhileUnavailable<Result>(open: () => Promise<Result>, signal: AbortSignal): Promise<Result> {
-    return this.#node.table.database.retryWhileUnavailable(open, signal);
+  #onAttachedToOwnEngine(client: IpcClient): void {
+    this.#followedJournalId = undefined;
+    this.#lastFailoverCode = undefined;
+    this.isLeading = true;
+    client.onClose(() => {
+      this.isLeading = false;
+    });
   }
 
-  onJoined(isLeader: boolean): void {
-    void this.#reportLoss(isLeader);
+  /** Reports each distinct failure once. */
+  #reportFailedFailover(error: KronError): void {
+    const { code, hint, message } = error;
+    if (expectedFailoverCodes.includes(code) || code === this.#lastFailoverCode) return;
+
+    this.#lastFailoverCode = code;
+    this.#deps.settings.logger.error({ code, hint }, message);
+    this.#deps.events.emit("warning", error);
   }
 
-  async #reportLoss(isLeader: boolean): Promise<void> {
-    // If the database is unavailable again, we'll check after the next failover.
-    const loss = await this.#node.table.findLoss(isLeader).catch(() => undefined);
-    if (loss === undefined) return;
-    const { code, hint, details, message } = loss;
-    this.#deps.settings.logger.warn({ code, hint, ...details }, message);
-    this.#deps.events.emit("warning", loss);
+  /** Takes as many of the missed events as possible from this process's own engine, and the ones before those from the log. */
+  readonly #replay: Replay = async (range, onEvent, signal) => {
+    const { types, firstIndex } = range;
+    const buffered = await (await this.#engine.current)?.takeEarlyEvents();
+    const early = types.every((type) => buffered?.names.has(eventTypes[type as EventType])) ? buffered : undefined;
+
+    const lastIndex = early === undefined ? range.lastIndex : Math.min(range.lastIndex, early.firstIndex - 1);
+    const log = this.#node.logLocation;
+    if (firstIndex <= lastIndex) {
+      if (log === undefined) onEvent({ kind: "dropped", firstIndex, lastIndex });
+      else await replayFrom(log)({ types, firstIndex, lastIndex }, onEvent, signal);
+    }
+
+    for (const event of early?.events ?? [])
+      if (event.index >= firstIndex && event.index <= range.lastIndex) onEvent(event);
+  };
+
+  async onReady(): Promise<void> {
+    if (this.#phase !== "starting") return;
+    this.#phase = "ready";
+    await (await this.#engine.current)?.resume();
+  }
+
+  async onDrain(appDrained: Promise<void>): Promise<boolean> {
+    this.#phase = "draining";
+    this.#candidacy.withdraw();
+
+    const engine = await this.#engine.current;
+    await Promise.all([appDrained, engine?.drain().catch(ignore)]);
+    return (await engine?.isDrained().catch(ignore)) === true;
+  }
+
+  onFailed(listener: () => void): void {
+    this.#onFailed = listener;
+  }
+
+  #fail(error: KronError): void {
+    this.failure = error;
+    // During the start, `dial` reports the failure instead.
+    if (this.#onFailed === undefined) return;
+    this.#onFailed();
+    this.#deps.events.emit("error", error);
   }
 
   /** The caller took its timestamp from this machine's clock, but a store uses the database's. */
@@ -157,10 +263,20 @@ export class StoreElection implements Election {
     this.#deps.settings.logger.warn({ timerId, hint: twoApplicationsHint }, message);
   }
 
-  close(): Promise<void> {
-    this.#storeClock?.close();
-    return this.#node.close();
+  async close(timeoutMs: number): Promise<void> {
+    try {
+      await this.#engine.close(timeoutMs);
+    } finally {
+      this.#storeClock?.close();
+      await this.#node.close();
+    }
   }
+}
+
+function differentJournalError(): KronError {
+  return new KronError("KRON_STORE_UNUSABLE", "Timers have stopped because there's a different journal in the store", {
+    hint: "Put the original journal back and this process will resume automatically. To start over without those timers, restart the process",
+  });
 }
 
 /** Throws `KRON_STORE_UNUSABLE` if `synchronous_commit` is off. Other unsafe settings, such as `fsync = off`, don't block startup. */

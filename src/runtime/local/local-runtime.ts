@@ -1,6 +1,6 @@
 /** The runtime for an engine in this process. It also serves the engine's socket. */
 
-import { once, setMaxListeners } from "node:events";
+import { setMaxListeners } from "node:events";
 import { type FinishedOptions, type RunResult, toRunResult } from "../../api/contract/finished.ts";
 import type { InputOf, ResponseOf } from "../../api/contract/operations.ts";
 import { executeOperation, type HandlerName } from "../../api/handlers/handlers.ts";
@@ -18,11 +18,9 @@ import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import { readJournalInfo } from "../../journal/inspect.ts";
 import type { Logger, Random } from "../../ports.ts";
-import type { StoreNode } from "../../postgres/store-node.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
 import { withLinkedSignal } from "../../system/link-signals.ts";
-import type { AppAttempts } from "../attached/app-attempts.ts";
 import type { SuccessorState } from "../attached/remote-runtime.ts";
 import type { Runtime, RuntimeStats, TaskHandler } from "../runtime.ts";
 import { EngineHost, type OnReplay } from "./engine-host.ts";
@@ -33,17 +31,15 @@ export interface LocalRuntimeDeps {
   readonly settings: KronSettings;
   readonly recurrences: Recurrences;
   readonly events: EventHub;
+  /** Whether this is `kron runtime start`, which logs every event itself. */
+  readonly isService: boolean;
   phase(): RuntimePhase;
   drainMs(): number;
   /** Shuts down at a client's request. */
   shutdown(timeoutMs: number): void;
-  /** Set if the log is in PostgreSQL instead of the directory. */
-  readonly store?: StoreNode | undefined;
   readonly onReplay?: OnReplay | undefined;
   /** Set if this process was attached to the previous leader. */
   readonly successor?: SuccessorState | undefined;
-  /** With a store, the attempts that this process runs while another is the leader. */
-  readonly attempts?: AppAttempts | undefined;
 }
 
 /** A `Runtime` whose engine is in this process. */
@@ -55,19 +51,12 @@ export class LocalRuntime implements Runtime {
   readonly #jobs: Jobs;
   /** Settles once clients can connect, or once listening has failed. */
   readonly #serving: Promise<Server | undefined> | undefined;
-  readonly #isShared: boolean;
   /** Aborted once no more runs can finish. */
   readonly #closed = new AbortController();
 
-  private constructor(
-    host: EngineHost,
-    serving: Promise<Server | undefined> | undefined,
-    context: QueryContext,
-    isShared = false,
-  ) {
+  private constructor(host: EngineHost, serving: Promise<Server | undefined> | undefined, context: QueryContext) {
     this.#context = context;
     this.#jobs = new Jobs(host.engine);
-    this.#isShared = isShared;
     this.#host = host;
     this.#serving = serving;
     // Every pending `finished()` call listens to this signal.
@@ -76,32 +65,27 @@ export class LocalRuntime implements Runtime {
 
   /** Opens `dataDir` and starts serving it. Rejects like `EngineHost.open`. */
   static async open(dataDir: string, deps: LocalRuntimeDeps): Promise<LocalRuntime> {
-    const { settings, recurrences, events, store, onReplay, successor, attempts } = deps;
+    const { settings, recurrences, events, onReplay, successor } = deps;
     const output = createOutputEmitter(events, settings.logger);
-    if (successor !== undefined) await requireJournal(successor.journalId, dataDir, deps);
+    if (successor !== undefined) requireJournal(successor.journalId, dataDir, deps);
     const host = await EngineHost.open(dataDir, {
       settings,
       recurrences,
       events,
       output,
-      lockJournal: store?.lockJournal,
-      isTemporary: store !== undefined,
       startsPaused: true,
       onReplay,
-      allowsRemoteApps: store !== undefined,
-      attemptAdopter: attempts,
     });
-    (attempts ?? successor?.attempts)?.connectLocally(host.engine.apps, host.output);
+    successor?.attempts.connectLocally(host.engine.apps, host.output);
     if (successor !== undefined) host.engine.apps.expectReconnects();
     const service = createLocalService(host, { ...deps, dataDir, disk: settings.disk, mode: "embedded" });
-    if (!settings.ipc && store === undefined) return new LocalRuntime(host, undefined, service);
-    const serving = listen(service, settings.logger, settings.random, store);
+    if (!settings.ipc) return new LocalRuntime(host, undefined, service);
+    const serving = listen(service, settings.logger, settings.random);
     host.onRecreated(() => void serving.then((server) => server?.relisten()));
     host.beforeClosing(async () => {
-      store?.stopServing();
       await (await serving)?.close();
     });
-    return new LocalRuntime(host, serving, service, store !== undefined);
+    return new LocalRuntime(host, serving, service);
   }
 
   /** The last log entry whose events have been emitted. */
@@ -168,8 +152,7 @@ export class LocalRuntime implements Runtime {
 
   async checkpoint(): Promise<void> {
     const { snapshots, engine } = this.#host;
-    // With a store, upload the snapshot too, because the next leader may be on another machine.
-    await (this.#isShared ? snapshots.compact() : snapshots.checkpoint());
+    await snapshots.checkpoint();
     if (engine.isInService) await engine.finishedTimers.catchUpWithHistory();
   }
 
@@ -199,8 +182,7 @@ export class LocalRuntime implements Runtime {
   }
 
   async drain(): Promise<void> {
-    // If this process stops being the leader, the runtime is closed mid-drain.
-    await Promise.race([this.#host.drain(), once(this.#closed.signal, "abort")]);
+    await this.#host.drain();
     // No more runs can finish, so a request waiting for one would only delay the shutdown.
     const { state, apps } = this.#host.engine;
     if (state === "draining" && apps.runCount === 0) this.#stopWaiting();
@@ -220,18 +202,14 @@ export class LocalRuntime implements Runtime {
 }
 
 /** Throws if the journal with ID `expected` is missing, since becoming the leader would create an empty one. Doesn't modify any files. */
-async function requireJournal(expected: string, dataDir: string, { store, settings }: LocalRuntimeDeps): Promise<void> {
+function requireJournal(expected: string, dataDir: string, { settings }: LocalRuntimeDeps): void {
   const { disk = nodeDisk } = settings;
-  const readLocalUuid = () => (disk.exists(dataDir) ? readJournalInfo(dataDir, disk).uuid : undefined);
-  const actual = Buffer.from((store === undefined ? readLocalUuid() : (await store.table.head()).uuid) ?? []).toString(
-    "hex",
-  );
+  const uuid = disk.exists(dataDir) ? readJournalInfo(dataDir, disk).uuid : undefined;
+  const actual = Buffer.from(uuid ?? []).toString("hex");
   if (actual === expected) return;
-  const [code, location] =
-    store === undefined ? (["KRON_DIR_LOST", dataDir] as const) : (["KRON_STORE_UNUSABLE", "the store"] as const);
   throw new KronError(
-    code,
-    `Timers have stopped because ${actual === "" ? "the journal is missing from" : "there's a different journal in"} ${location}`,
+    "KRON_DIR_LOST",
+    `Timers have stopped because ${actual === "" ? "the journal is missing from" : "there's a different journal in"} ${dataDir}`,
     {
       hint: "Put the original journal back and this process will resume automatically. To start over without those timers, restart the process",
     },
@@ -245,18 +223,11 @@ interface Server {
 }
 
 /** Starts serving clients. On failure, logs the error and emits it as a `warning`. */
-async function listen(
-  runtime: Required<ServedRuntime>,
-  logger: Logger,
-  random: Random,
-  store: StoreNode | undefined,
-): Promise<Server | undefined> {
+async function listen(runtime: Required<ServedRuntime>, logger: Logger, random: Random): Promise<Server | undefined> {
   try {
     // Loaded lazily, so that apps with `ipc: false` don't pay for it.
     const { serveRuntime } = await import("./serve.ts");
-    const server = await serveRuntime(runtime, logger, random);
-    store?.serve(server);
-    return server;
+    return await serveRuntime(runtime, logger, random);
   } catch (cause) {
     const error = isKronError(cause) ? cause : listenError(cause);
     logger.warn(
@@ -264,7 +235,6 @@ async function listen(
       `CLI commands can't connect to this process: ${error.message}`,
     );
     runtime.events.emit("warning", error);
-    store?.serve(undefined);
     return undefined;
   }
 }

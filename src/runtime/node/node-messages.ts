@@ -1,21 +1,38 @@
 /** What an app and its node's thread send each other. Everything else goes over the app's connection to the leader. */
 
-import type { InputOf } from "../../api/contract/operations.ts";
-import type { Metric } from "../../api/contract/results.ts";
 import type { EmbeddedNodeSettings } from "../../config/cluster-options.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
+import type { StoreSettings } from "../../config/store-options.ts";
+import type { ThreadConnection } from "../../postgres/database.ts";
+import type { NodeIdentity } from "../../postgres/store-node.ts";
+import type { KronError } from "../../primitives/errors.ts";
 import type { LogLine } from "../../system/logger.ts";
+
+/** Describes a `ClusterNode`. */
+export interface ClusterNodeSpec {
+  readonly kind: "cluster";
+  readonly dataDir: string;
+  readonly cluster: EmbeddedNodeSettings;
+}
+
+/** Describes a `StoreEngine`. */
+export interface StoreEngineSpec {
+  readonly kind: "store";
+  readonly identity: NodeIdentity;
+  readonly store: Omit<StoreSettings, "connection">;
+  readonly connection: ThreadConnection;
+}
 
 /** The thread's `workerData`. */
 export interface NodeThreadData {
-  readonly dataDir: string;
-  readonly cluster: EmbeddedNodeSettings;
+  readonly spec: ClusterNodeSpec | StoreEngineSpec;
   /** The settings that can be copied to another thread. */
-  readonly settings: Omit<KronSettings, "logger" | "clock" | "random" | "middleware" | "outbox">;
+  readonly settings: Omit<KronSettings, "logger" | "clock" | "random" | "middleware" | "outbox" | "store">;
   readonly logLevels: readonly LogLine["level"][];
   /** The app's Node.js flags, for the processes that run modules. */
   readonly execArgv: readonly string[];
   readonly drainMs: number;
+  readonly isService: boolean;
 }
 
 /** The node that's accepting changes, as far as the local node knows. */
@@ -28,21 +45,36 @@ export interface KnownLeader {
   readonly isLocal: boolean;
 }
 
-/** A message from the app to its node. */
-export type ToNode =
-  /** Renews the app's lease whenever `ticks` stalls. Omit `app` to stop the heartbeat. */
-  | { readonly kind: "heartbeat"; readonly app?: { readonly id: string; readonly ticks: Int32Array } }
-  /** Requests a `caughtUp` message once the local journal has every committed entry, or the wait fails or times out. */
-  | { readonly kind: "catchUp" }
-  /** Requests a `metrics` message with the same `id`. */
-  | { readonly kind: "metrics"; readonly id: number; readonly input: InputOf<"runtime.metrics"> }
-  | { readonly kind: "stop"; readonly drainMs: number };
+/** What a node knows about its app, and how it reports to it. */
+export interface NodeContext {
+  readonly settings: KronSettings;
+  /** The drain timeout for a shutdown that a command requests. */
+  readonly drainMs: number;
+  /** See `LocalRuntimeDeps.isService`. */
+  readonly isService: boolean;
+  /** Shuts the app down at a client's request. */
+  shutdown(drainMs: number): void;
+  /** Emits a `warning` event in the app. */
+  warn(warning: KronError): void;
+}
+
+/** A call to one of the node's methods. The thread ends after `close`. */
+export interface ToNode {
+  readonly id: number;
+  readonly method: string;
+  readonly args: readonly unknown[];
+}
 
 /** A message from the node to its app. `error` is an `errorBody`, since structured cloning would lose the code. */
 export type FromNode =
+  | { readonly kind: "resolved"; readonly id: number; readonly result: unknown }
+  | {
+      readonly kind: "rejected";
+      readonly id: number;
+      readonly error: readonly unknown[];
+      readonly cause?: object | undefined;
+    }
   | { readonly kind: "leader"; readonly leader: KnownLeader | undefined }
-  | { readonly kind: "caughtUp" }
-  | { readonly kind: "metrics"; readonly id: number; readonly metrics: readonly Metric[] }
   | { readonly kind: "shutdownRequested"; readonly drainMs: number }
   | { readonly kind: "warning" | "failed"; readonly error: readonly unknown[] }
   | {

@@ -169,10 +169,10 @@ test("doesn't repeat events after a failed attempt to become leader", async () =
   ]);
   await connect({ kind: "begin", index: 4 });
   events.onReplay({ appliedIndex: 13 } as State);
-  events.markEmitted(15);
   await until(() => emitted.length === 3, "the events that the snapshot covers");
   await connect({ kind: "begin", index: 15 });
-  equal(emitted, ["a", "b", "c"]);
+  await until(() => emitted.length > 3, "the later events");
+  equal(emitted, ["a", "b", "c", "d"]);
 });
 
 test("an attached app receives events from a leader that started while it was disconnected", async () => {

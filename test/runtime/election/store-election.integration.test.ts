@@ -12,7 +12,7 @@ import { systemZones } from "../../../src/system/zone-source.ts";
 import { until } from "../../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
 import { quiet } from "../../support/quiet.ts";
-import { codeOf, noop } from "../../support/runtimes.ts";
+import { noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("store leadership at startup");
@@ -27,37 +27,28 @@ test.after(() => server.remove());
 
 const prepare = async (schema: string) => {
   const { url } = server;
-  const node = await StoreNode.open(parseStore({ url, schema, lease: "2s" }), {
+  const store = parseStore({ url, schema, lease: "2s" });
+  const node = await StoreNode.open(store, {
     clock: systemClock(),
     random: systemRandom(),
   });
   const logged: string[] = [];
   const info = (fields: { schema?: string }, message: string): void => void logged.push(`${fields.schema}: ${message}`);
   const deps = {
-    settings: parseKronOptions({ store: { url }, logger: { ...quiet, info } }),
+    // A custom clock keeps the engine in this thread, where it uses `node`.
+    settings: parseKronOptions({ store: { url }, clock: systemClock(), logger: { ...quiet, info } }),
     recurrences: new Recurrences(systemZones()),
     events: new EventHub({ has: () => false, emit: noop }),
+    isService: false,
     phase: () => "starting" as const,
     drainMs: () => 0,
     shutdown: noop,
   };
-  return { node, deps, logged };
+  return { store, node, deps, logged };
 };
 
-test("doesn't become the leader if it's closed while deferring to the standby", async () => {
-  const { node, deps } = await prepare("given");
-  const closing = new AbortController();
-  const takeHeadStartMs = (): number => {
-    setImmediate(() => closing.abort());
-    return 3_600_000;
-  };
-  Object.assign(node, { offerAsStandby: () => ({ takeHeadStartMs }) });
-  is(await codeOf(() => ElectedRuntime.open(new StoreElection(node, deps), deps, closing.signal)), "KRON_STOPPED");
-  await node.close();
-});
-
 test("reacquires leadership if the lease is lost during startup", async () => {
-  const { node, deps, logged } = await prepare("lost");
+  const { store, node, deps, logged } = await prepare("lost");
   const { lockJournal } = node;
   let openCount = 0;
   const openLate: typeof lockJournal = async (...args) => {
@@ -67,7 +58,7 @@ test("reacquires leadership if the lease is lost during startup", async () => {
     return journal;
   };
   Object.assign(node, { lockJournal: openLate });
-  const runtime = await ElectedRuntime.open(new StoreElection(node, deps), deps, new AbortController().signal);
+  const runtime = await ElectedRuntime.open(new StoreElection(store, node, deps), deps, new AbortController().signal);
   await until(() => openCount === 2 && runtime.hasEngine, "the runtime is the leader again");
   await runtime.closeNow();
   is(logged.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");

@@ -1,0 +1,79 @@
+/** A replica that's busy or shutting down doesn't hold up the others. */
+
+import { execFileSync } from "node:child_process";
+import { equal, is } from "uvu/assert";
+import { until } from "../support/deadline.ts";
+import { isLeader, stopAll } from "../support/modes.ts";
+import { postgresMissing } from "../support/postgres-server.ts";
+import { quiet } from "../support/quiet.ts";
+import { createKron } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+import { poolWith } from "./pools.ts";
+import { Stores } from "./stores.ts";
+
+const test = suite("postgres deploys");
+const stores = new Stores(test);
+
+/** Runs `code` in another replica, and blocks this thread until that has exited. */
+function runInReplica(code: string): string {
+  const program = `import { Kron } from ${JSON.stringify(new URL("../support/shipped.js", import.meta.url))};
+    const kron = new Kron({ store: ${JSON.stringify({ url: stores.url, schema: stores.schema })}, logger: false });
+    await kron.start();
+    ${code}`;
+  return execFileSync(process.execPath, ["--input-type=module", "-e", program], { encoding: "utf8", timeout: 60_000 });
+}
+
+test.skipRest(postgresMissing);
+
+test("another replica starts, enqueues and runs a job while the leader's event loop is blocked", async () => {
+  const leader = stores.createFactory()();
+  await leader.start();
+
+  const output = runInReplica(`const job = await kron.task("mail", () => "sent").enqueue();
+    console.log(await job.result());
+    await kron.shutdown();`);
+  is(output, "sent\n");
+  is(await isLeader(leader), true);
+  await leader.shutdown();
+});
+
+test("the newest replica loads the backlog before it takes over, and starts the most urgent job first", async () => {
+  const starts: unknown[] = [];
+  const info = (fields: object, message: string): void => {
+    if (message === "The engine has started") starts.push(Object(fields).wasStandby);
+  };
+  const make = stores.createFactory({ logger: { ...quiet, info }, concurrency: 1 });
+  const [leader, older, newest] = [make(), make(), make()];
+  for (const kron of [leader, older, newest]) await kron.start();
+  for (let batch = 0; batch < 12; batch++)
+    await leader.enqueueMany(Array.from({ length: 1_000 }, () => ({ task: "mail", priority: 2 })));
+  await leader.enqueue("mail", undefined, { id: "urgent", priority: 1 });
+
+  await leader.shutdown({ drain: "1m" });
+  const started: string[] = [];
+  newest.task("mail", ({ timerId }) => void started.push(timerId));
+  await until(() => started.length > 0, "a job has started");
+
+  equal([starts, started[0], await isLeader(newest)], [[false, true], "urgent", true]);
+  await stopAll([older, newest]);
+});
+
+test("a new leader's listeners hear of the jobs that died with the previous one", async () => {
+  stores.createFactory();
+  runInReplica(`await kron.task("crash", () => process.exit()).enqueue(undefined, { id: "last", retry: false });`);
+
+  // Events can't be replayed from the log through a pool.
+  const next = createKron({
+    dataDir: undefined,
+    store: { pool: poolWith("password", stores.url), schema: stores.schema },
+  });
+  const failedIds: unknown[] = [];
+  next.on("job:failed", ({ jobId }) => failedIds.push(jobId));
+  await next.start();
+  await until(() => failedIds.length > 0, "the event");
+
+  await next.shutdown();
+  equal(failedIds, ["last"]);
+});
+
+test.run();
