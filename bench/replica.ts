@@ -46,6 +46,7 @@ function defineMethods(kron: Kron) {
     async setJobMs(ms: number) {
       jobMs = ms;
     },
+    shutdown: () => kron.shutdown({ drain: "1m" }),
     callCount: async () => callCount,
   };
 }

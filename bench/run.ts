@@ -24,6 +24,7 @@ import { writeReport } from "./report/report.ts";
 import { describeMachine, loadResults, type Results, type RowResult, saveResults } from "./report/results.ts";
 import type { Sample, Workload } from "./workload.ts";
 import { workload as backlog } from "./workloads/backlog.ts";
+import { workload as deploy } from "./workloads/deploy.ts";
 import { workload as drain } from "./workloads/drain.ts";
 import { workload as enqueue } from "./workloads/enqueue.ts";
 import { workload as failover } from "./workloads/failover.ts";
@@ -48,6 +49,7 @@ const workloads = [
   latency,
   startup,
   failover,
+  deploy,
   replicas,
   scaling,
   fleet,
