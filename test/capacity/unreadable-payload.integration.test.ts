@@ -59,14 +59,17 @@ test.skipRest(postgresMissing);
 test("makes a PostgreSQL leader step down and load the state again", async () => {
   const server = await PostgresServer.start("fsync=off");
   const faults = new SpillDisk();
-  const kron = new Kron({ store: server.url, disk: faults.disk, logger: quiet });
+  const warn = (_: object, message: string): void => {
+    if (message.includes("no longer the leader")) faults.fault = undefined;
+  };
+  const kron = new Kron({ store: server.url, disk: faults.disk, logger: { ...quiet, warn } });
   kron.on("error", () => undefined);
   try {
     await startWithSpilledJob(kron, faults);
 
     faults.fault = "read";
-    await rejects(kron.status("last"), { code: "KRON_JOURNAL_FAILED" });
-    faults.fault = undefined;
+    equal((await kron.status("last"))?.payload, text);
+    equal(faults.fault, undefined, "the leader has stepped down");
 
     await kron.promote("last");
     equal((await kron.finished("last")).result, text.length);
