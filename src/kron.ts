@@ -318,7 +318,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Handlers aren't stored, so define your tasks every time your app starts.
    *
    * Pass a Standard Schema as `schema` to validate payloads and infer their type. `retry`, `maxAttempts`, `timeout`, `grace`, `expect`,
-   * `onDead`, and `priority` become the defaults for the task's jobs and timers, including existing ones. See [Background
+   * `onDead`, `severity`, and `priority` become the defaults for the task's jobs and timers, including existing ones. See [Background
    * jobs](docs/guide/background-jobs.md).
    *
    * Pass `module` instead of a handler to [run the task in a thread or process](docs/guide/background-jobs.md#isolate-a-task) that Kron can
@@ -702,7 +702,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Runs the nine health checks, and returns the issues that need attention. If this process can't reach a leader, that's reported as a
+   * Runs the health checks, and returns the issues that need attention. If this process can't reach a leader, that's reported as a
    * critical issue. See docs/operations/health.md.
    *
    * @example

@@ -1,7 +1,7 @@
 /** Encodes timer definitions for the log and compares them. docs/internals/journal-format.md describes the layout. */
 
 import { unreachable } from "../../primitives/assert.ts";
-import { isInherited, optionalPolicies, policyOptions } from "../options/option-table.ts";
+import { isInherited, lazyInheritBits, optionalPolicies, policyOptions } from "../options/option-table.ts";
 import {
   asArray,
   asInteger,
@@ -61,10 +61,11 @@ export function ownDefinition(definition: TimerDefinition): TimerDefinition {
     if (isInherited(definition, policy)) delete stripped[policy.field];
   }
   delete stripped.isScheduled;
-  if (!isInherited(definition, policyOptions.history)) return stripped;
+  if (isInherited(definition, policyOptions.history)) delete stripped.history;
+  if (((definition.inheritedOptions ?? 0) & lazyInheritBits) === 0) return stripped;
 
-  const { history: _, inheritedOptions: bits = 0, ...own } = stripped;
-  const inheritedOptions = bits & ~policyOptions.history.inheritBit;
+  const { inheritedOptions: bits = 0, ...own } = stripped;
+  const inheritedOptions = bits & ~lazyInheritBits;
   return { ...own, ...(inheritedOptions !== 0 && { inheritedOptions }) };
 }
 

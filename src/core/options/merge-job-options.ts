@@ -34,6 +34,7 @@ function mergeDefinitions(earlier: TimerDefinition, later: TimerDefinition): Tim
     ...Object.fromEntries(keptFields),
     retry: inheritRetry(later.retry, earlier.retry, later.inheritedOptions),
     history: later.history ?? ownDefinition(earlier).history,
+    severity: later.severity ?? ownDefinition(earlier).severity,
     inheritedOptions: (earlier.inheritedOptions ?? 0) & (later.inheritedOptions ?? 0) || undefined,
   }) as unknown as TimerDefinition;
 }

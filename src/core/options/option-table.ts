@@ -144,6 +144,14 @@ export const policyOptions = {
     sinceFormat: 1,
     inheritBit: 32,
   },
+  severity: {
+    type: oneOf("level", ["warning", "critical"]),
+    help: "the severity of its health issues (default: depends on the issue)",
+    field: "severity",
+    logIndex: 8,
+    sinceFormat: 2,
+    inheritBit: 4_096,
+  },
   group: {
     type: string("name", maxGroupBytes),
     help: "who the work is for, such as a customer; groups take turns in their queue",
@@ -189,6 +197,15 @@ export const policies: readonly Policy[] = Object.entries(policyOptions).map(([n
 export const inheritedPolicies = policies.filter(
   (policy): policy is Policy & { readonly inheritBit: number } => policy.inheritBit !== undefined,
 );
+
+/**
+ * The options that tasks have gained since format 1. Unlike the others, their bits are only set while there's a value to inherit, so that
+ * older definitions still equal new ones.
+ */
+export const lazilyInheritedNames = ["history", "severity"] as const;
+
+/** The bits of `lazilyInheritedNames`. */
+export const lazyInheritBits = lazilyInheritedNames.reduce((bits, name) => bits | policyOptions[name].inheritBit, 0);
 
 /** The values of a job's `unique` option. */
 export const uniqueModes = ["ever", "waiting"] as const;

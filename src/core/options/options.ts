@@ -37,6 +37,8 @@ import {
   cronOnlyNames,
   inheritedPolicies,
   isInherited,
+  lazilyInheritedNames,
+  lazyInheritBits,
   type Policy,
   policies,
   policyOptions,
@@ -146,6 +148,11 @@ export interface AttemptOptions {
   readonly grace?: DurationInput | undefined;
   /** When `notify` reports the timer as late. By default, a recurring timer is late if its run hasn't started within 15 minutes. */
   readonly expect?: ExpectOptions | undefined;
+  /**
+   * Gives all of its [health issues](docs/operations/health.md) this severity. Use `"warning"` for work that should never page anyone, and
+   * `"critical"` if even one dead job should. By default, the severity depends on the issue.
+   */
+  readonly severity?: "warning" | "critical" | undefined;
   /** A task to enqueue for each dead run, with a `DeadJob` as its payload. */
   readonly onDead?: string | undefined;
   /**
@@ -326,7 +333,7 @@ function inheritedBits(options: RawOptions): number {
     if (options[name] !== undefined) provided |= name === "retry" ? providedRetryBits(options.retry) : inheritBit;
   }
   // See `withTaskHistory`.
-  return all & ~provided & ~policyOptions.history.inheritBit;
+  return all & ~provided & ~lazyInheritBits;
 }
 
 /** Fills in `definition`'s inherited options and task tags from the task's `options`. Throws as `parseScheduleOptions` does. */
@@ -340,7 +347,7 @@ export function withTaskOptions(
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
   const context = { schedule, intervalMs: intervalMs(schedule, cron), labelFor: identityLabel };
   const filled = {
-    ...withTaskHistory(ownDefinition(definition), options),
+    ...withLazyInheritBits(ownDefinition(definition), options),
     ...(definition.isScheduled && { isScheduled: definition.isScheduled }),
     ...(target.kind === "task" && {
       target: { kind: target.kind, task: target.task, ...(tags.length > 0 && { tags: Object.freeze(tags) }) },
@@ -352,13 +359,12 @@ export function withTaskOptions(
   return { ...filled, retry: inheritRetry(definition.retry, filled.retry, definition.inheritedOptions) };
 }
 
-/**
- * Marks `history` as inherited if the task has one and the timer doesn't. Unlike the other bits, this one is only set while there's a value
- * to inherit, so that definitions from before tasks had the option still equal new ones.
- */
-function withTaskHistory(own: TimerDefinition, options: RawOptions): TimerDefinition {
-  if (own.history !== undefined || options.history === undefined) return own;
-  return { ...own, inheritedOptions: (own.inheritedOptions ?? 0) | policyOptions.history.inheritBit };
+/** Marks each of `lazilyInheritedNames` as inherited if the task sets it and the timer doesn't. */
+function withLazyInheritBits(own: TimerDefinition, options: RawOptions): TimerDefinition {
+  const bits = lazilyInheritedNames
+    .filter((name) => own[name] === undefined && options[name] !== undefined)
+    .reduce((all, name) => all | policyOptions[name].inheritBit, 0);
+  return bits === 0 ? own : { ...own, inheritedOptions: (own.inheritedOptions ?? 0) | bits };
 }
 
 function parseSchedule(raw: RawOptions, labelFor: OptionLabeler): ScheduleSpec {
