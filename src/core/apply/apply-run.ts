@@ -26,6 +26,7 @@ import { maxInterruptionsOf } from "../model/retry.ts";
 import { attemptLimitOf, chargedInterruptionsOf, type Run } from "../model/run.ts";
 import { isOneShot, jitterOf } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
+import { endStreak, extendStreak } from "../state/streaks.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";
 import { fromStoredField } from "../values/format-1.ts";
 import { type Applied, type Rejection, rejected, resolveTimer, type TimerChange, timerGone } from "./applied.ts";
@@ -344,6 +345,7 @@ function succeed(state: State, atMs: number, record: RunSucceeded, applied: Appl
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
   state.changes.touch(run.timerIndex, run);
   state.timers.succeededCount.add(run.timerIndex, 1);
+  endStreak(state, run);
   const isPlain = run.failures === null && result === null && resultOmittedReason === null;
   const detail = isPlain ? undefined : successDetail(run, fromStoredField(result, state.format), resultOmittedReason);
   return finishRun(state, atMs, run, { outcome: "SUCCEEDED", durationUs, nextAtMs, detail }, applied);
@@ -393,11 +395,16 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
   run.interruptions += interrupted;
   const isShutdown = interrupted === 1 && wasStopped === 1;
   if (isShutdown) run.metadata = { ...run.metadata, shutdownCount: (run.metadata?.shutdownCount ?? 0) + 1 };
-  if (run.cancellation !== undefined) return finishCancelled(state, atMs, run, applied, { durationUs, nextAtMs });
+
   const { retry } = state.definitionOf(run.timerIndex);
   const mayRestart = maxInterruptionsOf(retry) >= (isShutdown ? 1 : chargedInterruptionsOf(run));
   const mayRetry = interrupted === 1 ? mayRestart : run.attempt < attemptLimitOf(run, retry);
-  if (retryAtMs === 0 || !mayRetry) {
+  const isDead = (retryAtMs === 0 || !mayRetry) && run.cancellation === undefined;
+  const wasAskedToStop = isShutdown || run.cancellation?.abort === true;
+  if (!wasAskedToStop) extendStreak(state, atMs, run, interrupted === 1 && !isDead ? "crash" : "failure");
+
+  if (run.cancellation !== undefined) return finishCancelled(state, atMs, run, applied, { durationUs, nextAtMs });
+  if (isDead) {
     timers.deadCount.add(run.timerIndex, 1);
     const detail = { failures: failures.list() };
     return finishRun(state, atMs, run, { outcome: "DEAD", durationUs, nextAtMs, detail }, applied);
@@ -411,6 +418,7 @@ function snooze(state: State, atMs: number, [, id, token, untilMs]: RunSnoozed, 
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
   state.changes.touch(run.timerIndex, run);
+  extendStreak(state, atMs, run, "snooze");
   if (run.cancellation !== undefined) return finishCancelled(state, atMs, run, applied);
   run.attempt -= 1;
   run.isSnoozed = true;

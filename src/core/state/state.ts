@@ -19,6 +19,7 @@ import { Restarts } from "./restarts.ts";
 import { RunTable } from "./run-table.ts";
 import { SessionTable } from "./session-table.ts";
 import type { Spill } from "./spill.ts";
+import type { Streak, StreakKey } from "./streaks.ts";
 import { SyncMarks } from "./sync-marks.ts";
 import { TimerTable } from "./timer-table.ts";
 import type { Token } from "./tokens.ts";
@@ -53,6 +54,8 @@ export class State {
   /** Oldest first. */
   clockCorrections: readonly ClockCorrection[] = [];
   readonly restarts = new Restarts();
+  /** Least recently extended first. Values are replaced rather than mutated, so a checkpoint can hold on to them. */
+  readonly streaks = new ChurnMap<StreakKey, Streak>();
   readonly pauses = new Pauses();
   readonly queues = new QueueTable();
   readonly alerts = new Alerts();

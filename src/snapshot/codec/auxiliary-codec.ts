@@ -11,7 +11,8 @@
  *     untrustedClock?  see `UntrustedClockFields`, or null
  *     admin?        see `AdminLists`, or null
  *     queues?       the result of `QueueTable.lists`, or null
- *     sessions?     the result of `SessionTable.lists`
+ *     sessions?     the result of `SessionTable.lists`, or null
+ *     streaks?      [key, streak] for each of `State.streaks`
  *
  * List order matters, because it determines what's evicted next. The value is omitted if there's nothing to store.
  */
@@ -26,6 +27,7 @@ import type { QueueLists } from "../../core/state/queue-table.ts";
 import type { Restart } from "../../core/state/restarts.ts";
 import type { SessionLists } from "../../core/state/session-table.ts";
 import type { AppliedRequest, Starts, State } from "../../core/state/state.ts";
+import type { Streak, StreakKey } from "../../core/state/streaks.ts";
 import {
   buildGroups,
   entryBytes,
@@ -55,6 +57,7 @@ export interface FrozenAuxiliaryState {
   readonly admin: AdminLists | undefined;
   readonly queueLists: QueueLists | undefined;
   readonly sessions: SessionLists | undefined;
+  readonly streaks: readonly (readonly [StreakKey, Streak])[] | undefined;
 }
 
 /** Copies the auxiliary state for a checkpoint. */
@@ -67,6 +70,7 @@ export function freezeAuxiliaryState(state: State): FrozenAuxiliaryState {
     pauses: pauses.all,
     queueLists: state.queues.lists(),
     sessions: state.sessions.lists(),
+    streaks: state.streaks.size === 0 ? undefined : [...state.streaks],
     alerts: alerts.lists(),
     restarts: [restarts.stoppedAtMs, ...restarts.all],
     untrustedClock: untrustedClock && untrustedClockFields(untrustedClock),
@@ -90,9 +94,10 @@ export function encodeAuxiliaryState({
   admin,
   queueLists,
   sessions,
+  streaks,
 }: FrozenAuxiliaryState): Uint8Array | undefined {
   const listedCount = workers.length + requests.length + spans.length + starts.length + pauses.length;
-  const optional = [untrustedClock, admin, queueLists, sessions];
+  const optional = [untrustedClock, admin, queueLists, sessions, streaks];
   const optionalCount = optional.findLastIndex((list) => list !== undefined) + 1;
   if (listedCount + optionalCount === 0 && alerts === undefined) return undefined;
 
@@ -144,6 +149,7 @@ export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: U
     admin,
     queueLists,
     sessions,
+    streaks,
   ] = (bytes === undefined ? [[], []] : unpackValue(bytes, 0, bytes.length)) as [
     WorkerFields[],
     RequestFields[],
@@ -155,7 +161,8 @@ export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: U
     (UntrustedClockFields | null)?,
     (AdminLists | null)?,
     (QueueLists | null)?,
-    SessionLists?,
+    (SessionLists | null)?,
+    [StreakKey, Streak][]?,
   ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount)
     throw incompleteSnapshotError("some workers or requests");
@@ -185,6 +192,7 @@ export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: U
   if (admin) restoreAdminLists(state, admin);
   if (queueLists) state.queues.restore(queueLists);
   if (sessions) state.sessions.restore(sessions);
+  for (const [key, streak] of streaks ?? []) state.streaks.set(key, streak);
   if (!untrustedClock) return;
   const [untilMs, shiftMs, timers, runs] = untrustedClock;
   state.untrustedClock = { untilMs, shiftMs, timers: new Set(timers), runs: new Set(runs) };
