@@ -55,6 +55,7 @@ export type {
   IssueFilter,
   IssueSubject,
   ResolvedIssue,
+  StallCause,
 } from "./core/health/health.ts";
 export type { StandardSchema } from "./core/model/payload-schema.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";

@@ -54,6 +54,7 @@ export type {
   IssueFilter,
   IssueSubject,
   ResolvedIssue,
+  StallCause,
 } from "./core/health/health.ts";
 export type { IssueReport } from "./core/health/issue-report.ts";
 export type { Isolation, OverlapPolicy } from "./core/model/definition.ts";

@@ -148,7 +148,8 @@ function withCode(text: string): readonly (VNode | string)[] {
 /** Returns the page that has an issue's details. */
 function linkOf(issue: HealthIssue): { readonly label: string; readonly url: string } | undefined {
   const { kind, filter, timerId, queue } = issue;
-  if (kind === "hung" && issue.count === 1) return { label: "View run", url: runHref(issue.jobId, issue.runId) };
+  if (kind === "crash-loop" || (kind === "hung" && issue.count === 1))
+    return { label: "View run", url: runHref(issue.jobId, issue.runId) };
   if (kind === "dead-timer" && timerId !== undefined) return { label: "View error", url: runHref(timerId) };
   if (timerId !== undefined) return { label: "View timer", url: timerHref(timerId) };
   if (filter !== undefined)
@@ -194,7 +195,7 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
     // A late run may still be pending, so starting another could do the work twice.
     return kind === "late" ? [dismiss] : [dismiss, run];
   }
-  if (kind === "hung" && issue.count === 1) {
+  if (kind === "crash-loop" || (kind === "hung" && issue.count === 1)) {
     const { runId } = issue;
     return [
       <DialogButton key="cancel" renderDialog={(close) => <CancelRunDialog runId={runId} isRunning close={close} />}>

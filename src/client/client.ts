@@ -343,7 +343,7 @@ export class Client implements Disposable {
     return this.#call("queue.list", {});
   }
 
-  /** Runs the nine health checks, and returns the issues that need attention. A client with a tenant gets only that tenant's. */
+  /** Runs the health checks, and returns the issues that need attention. A client with a tenant gets only that tenant's. */
   async health(): Promise<Health> {
     return this.#call("health", {});
   }

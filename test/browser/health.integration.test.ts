@@ -45,7 +45,7 @@ async function playInBrowser({ options, play }: Scenario, storage: KronOptions):
     const [issue] = health.issues;
     if (issue === undefined) {
       await page.locator("main h1", { hasText: "No issues." }).waitFor();
-      assert.is(await page.getByRole("list", { name: "Health checks" }).locator("li b").count(), 9);
+      assert.is(await page.getByRole("list", { name: "Health checks" }).locator("li b").count(), health.checks.length);
       for (const resolved of health.resolved) await page.getByText(describeResolved(resolved)).waitFor();
     } else {
       await page.locator("main h1", { hasText: "1 issue needs attention." }).waitFor();

@@ -87,7 +87,7 @@ const issues: readonly HealthIssue[] = [
   },
 ];
 
-const values = [0, 0.004, 0.02, 0, 4 * minute, 1, 0, 0, 51 * 60 * minute];
+const values = [0, 0, 0.004, 0.02, 0, 4 * minute, 1, 0, 0, 51 * 60 * minute];
 
 /** A health report in which every check passed. */
 export const healthy: Health = {

@@ -1,4 +1,4 @@
-/** `kron health`: prints the open issues and the nine checks. Works whether or not a runtime is running. */
+/** `kron health`: prints the open issues and the checks. Works whether or not a runtime is running. */
 
 import type { Caller } from "../../../src/api/contract/operations.ts";
 import { describeCheck, describeHealth, describeIssue, describeResolved } from "../../../src/core/health/describe.ts";

@@ -58,5 +58,6 @@ function toRecentRun(row: FinishedRun): RecentRun {
   // Decoding `detail` is slow, and a single attempt doesn't need it.
   const failures = attempts > 1 ? row.detail?.failures : undefined;
   const failedAtMs = failures?.map(({ endedAtMs }) => endedAtMs) ?? (isDead ? [finishedAtMs] : noFailures);
-  return { isDead, isJob, scheduledAtMs, startedAtMs, finishedAtMs, failedAtMs };
+  const hasSnoozed = startedAtMs - row.dueAtMs >= 1_000 && row.detail?.snoozeCount !== undefined;
+  return { isDead, isJob, hasSnoozed, scheduledAtMs, startedAtMs, finishedAtMs, failedAtMs };
 }

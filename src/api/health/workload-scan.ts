@@ -15,11 +15,12 @@ import { formatRunId, limitsOf, type Run } from "../../core/model/run.ts";
 import { parseProcess } from "../../core/model/run-details.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
-import { statusOf, type TimerStatus } from "../../core/views/timer-status.ts";
+import { lastErrorOf, statusOf, type TimerStatus } from "../../core/views/timer-status.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { getOrCreate, increment } from "../dashboard/aggregates.ts";
 import { isAlive } from "../dashboard/groups.ts";
 import type { EvictedFailures } from "../queues/job-counts.ts";
+import { addRunProgress, explainWaits, hasFailed, hasSetback } from "./progress-facts.ts";
 
 /** How many of a tenant's timers get a workload for each check. The rest are only counted. */
 const maxTimerWorkloads = 200;
@@ -54,8 +55,8 @@ class ErrorTally {
 interface Draft {
   readonly workload: Workload;
   deadErrors?: ErrorTally;
-  /** Failures before this time are too old for the sample, so they needn't be unpacked. */
-  oldestSampledMs?: number | undefined;
+  /** Whether one of its own unfinished runs has had a setback. */
+  hasSetback?: boolean;
   retryErrors?: ErrorTally;
   /** The reference of the oldest waiting job. */
   oldestWaiting?: number;
@@ -114,7 +115,12 @@ export class WorkloadScan {
   /** Records that a timer's latest run, which finished at `atMs`, is dead. */
   addDeadTimer(timerIndex: number, atMs: number): void {
     const draft = this.#timerOf(timerIndex, "dead-jobs");
-    if (draft !== undefined) this.#addDead(draft, timerIndex, atMs);
+    if (draft === undefined) return;
+
+    const nextMs =
+      this.#state.runs.ofTimer(timerIndex)[0]?.scheduledAtMs ?? this.#state.timers.nextAtMs.get(timerIndex);
+    draft.workload.hasNextChance = nextMs !== 0 && nextMs - atMs <= thresholds.nextChanceMs;
+    this.#addDead(draft, timerIndex, atMs);
   }
 
   /** Records that `count` occurrences were missed. A task's missed jobs stop counting once a later job succeeds. */
@@ -124,7 +130,13 @@ export class WorkloadScan {
     const isJob = target.kind === "task" && isOneShot(definition);
     const tenant = this.#tenantOf(this.#state.timers.tenantOf(timerIndex));
     const { workload } = (isJob ? this.#taskOf(tenant, target.task) : this.#timerOf(timerIndex, "missed-runs")) ?? {};
-    if (workload !== undefined) this.#addMissed(workload, missed, atMs);
+    if (workload === undefined) return;
+
+    // A timer that has given up waiting for its callback still has no process.
+    if (target.kind === "callback" && this.#engine.isInService && isAlive(this.#state, timerIndex))
+      workload.hasProcess = this.#engine.canRun(timerIndex);
+    this.#addSeverity(workload, timerIndex);
+    this.#addMissed(workload, missed, atMs);
   }
 
   /** Records dead or missed jobs that have left the state. Those without a task are only counted. */
@@ -158,6 +170,8 @@ export class WorkloadScan {
   /** Returns the results. */
   finish(): { readonly workloads: readonly Workload[]; readonly tenants: readonly TenantFacts[] } {
     const { scheduler, taskDefaults, isInService } = this.#engine;
+    this.#addStreaks();
+    const oldestJobs = new Map<Workload, number>();
     const tenants = [...this.#tenants.values()];
     const drafts = tenants.flatMap(({ tasks, timers }) => [...tasks.values(), ...timers.values()]);
     for (const { workload, deadErrors, retryErrors, oldestWaiting = -1, drainedCount } of drafts) {
@@ -171,7 +185,10 @@ export class WorkloadScan {
       waiting.drainedCount = drainedCount;
       waiting.expectMs = taskDefaults.of(timerIndex).definition.expectMs;
       waiting.reason = isInService ? scheduler.delayedBy(timerIndex) : undefined;
+      this.#addSeverity(workload, timerIndex);
+      oldestJobs.set(workload, timerIndex);
     }
+    if (isInService) explainWaits(this.#engine, oldestJobs, (timerIndex) => this.#findDraft(timerIndex)?.workload);
     return {
       workloads: drafts.map(({ workload }) => workload),
       tenants: tenants.map(({ tenant, timerCount, omitted }) => ({ tenant, timerCount, omitted })),
@@ -185,6 +202,49 @@ export class WorkloadScan {
     // A timer whose run was cancelled can still become late.
     else if (phase === "scheduled" && expectedMs.get(timerIndex) !== 0) outlook.isIdle = false;
     if (phase !== "paused" && dueMs > this.nowMs) outlook.nextDueMs = Math.min(outlook.nextDueMs, dueMs);
+  }
+
+  #addStreaks(): void {
+    const state = this.#state;
+    for (const [key, streak] of state.streaks) {
+      const timerIndex = state.timers.resolve(streak.lastTimer);
+      const draft = typeof key === "string" ? this.#findTask(key) : this.#findDraft(timerIndex);
+      if (draft === undefined) continue;
+
+      // A deduplicated job's next run has no failures of its own yet.
+      const isReplaced =
+        timerIndex !== undefined && state.isJob(timerIndex) && state.timers.status.get(timerIndex) === Status.ACTIVE;
+      const error = timerIndex === undefined ? undefined : lastErrorOf(state, timerIndex);
+      draft.workload.streak = {
+        ...streak,
+        isPending: draft.hasSetback || isReplaced,
+        error: error && summarizeError(error),
+      };
+      if (timerIndex !== undefined) this.#addSeverity(draft.workload, timerIndex);
+    }
+  }
+
+  /** Returns the workload that a timer's or job's runs belong to, if it has one. */
+  #findDraft(timerIndex: number | undefined): Draft | undefined {
+    if (timerIndex === undefined) return undefined;
+
+    const { timers } = this.#state;
+    const { target } = this.#state.definitionOf(timerIndex);
+    const tenant = this.#tenants.get(timers.tenantOf(timerIndex));
+    return target.kind === "task" && this.#state.isJob(timerIndex)
+      ? tenant?.tasks.get(target.task)
+      : tenant?.timers.get(timers.reference(timerIndex));
+  }
+
+  #findTask(key: string): Draft | undefined {
+    const { tenant, name } = splitScopedId(key);
+    return this.#tenants.get(tenant)?.tasks.get(name);
+  }
+
+  #addSeverity(workload: Workload, timerIndex: number): void {
+    const { severity = null } = this.#engine.taskDefaults.of(timerIndex).definition;
+    if (workload.severity === undefined || workload.severity === "warning" || severity === "critical")
+      workload.severity = severity;
   }
 
   #visitTask(draft: Draft, timerIndex: number, dueMs: number | undefined): void {
@@ -220,7 +280,12 @@ export class WorkloadScan {
       if (draft === undefined) return;
       draft.workload.hasProcess = false;
       this.#addWaiting(draft, timerIndex, dueMs);
-    }
+    } else if (
+      isOverdue &&
+      tenant.timers.size < maxTimerWorkloads &&
+      this.#engine.scheduler.isAwaitingSharedSlot(timerIndex)
+    )
+      this.#addWaiting(this.#timerOf(timerIndex) as Draft, timerIndex, dueMs);
     const late = latenessOf(state, timerIndex, this.nowMs);
     if (late === undefined || timers.dismissedAtMs.get(timerIndex) >= late.sinceMs) return;
     const draft = this.#timerOf(timerIndex, "missed-runs");
@@ -240,8 +305,15 @@ export class WorkloadScan {
     const { timerIndex, startedAtMs, failures } = run;
     if (task !== undefined)
       task.workload.lastActiveMs = Math.max(task.workload.lastActiveMs, startedAtMs, failures?.latest().endedAtMs ?? 0);
-    if (failures !== null && !run.isSnoozed && !this.#state.isJobPaused(timerIndex)) {
-      const isStuck = this.nowMs - failures.firstEndedAtMs >= thresholds.stuckRetryMs;
+    this.#addProgress(run, isJob ? task : undefined);
+    if (
+      failures !== null &&
+      (hasFailed(run) || run.retryAtMs > this.nowMs) &&
+      !run.isSnoozed &&
+      !this.#state.isJobPaused(timerIndex)
+    ) {
+      // A recurring timer that's stuck gets an issue of its own, rather than one for its task.
+      const isStuck = (isJob || task === undefined) && this.nowMs - failures.firstEndedAtMs >= thresholds.stuckRetryMs;
       const draft = task ?? (isStuck ? this.#timerOf(timerIndex, "retry-storms") : undefined);
       if (draft !== undefined) this.#addRetrying(draft, run, failures.firstEndedAtMs, isStuck);
     }
@@ -256,6 +328,22 @@ export class WorkloadScan {
     draft.workload.longAttempts.push(attempt);
   }
 
+  /** `task` is undefined for a timer's run, which only gets a workload if it's long or part of a streak. Both are limited in number. */
+  #addProgress(run: Run, task: Draft | undefined): void {
+    const state = this.#state;
+    const isRunning = run.state === "running";
+    if (!isRunning && (!hasSetback(run) || state.isJobPaused(run.timerIndex))) return;
+
+    const isLong = isRunning && this.nowMs - run.startedAtMs > thresholds.hungMarginMs;
+    const isInStreak = hasSetback(run) && state.streaks.get(run.timer) !== undefined;
+    const draft = task ?? (isLong || isInStreak ? this.#timerOf(run.timerIndex) : undefined);
+    if (draft === undefined) return;
+
+    draft.hasSetback ||= hasSetback(run);
+    addRunProgress(draft.workload, state, run, this.nowMs);
+    this.#addSeverity(draft.workload, run.timerIndex);
+  }
+
   #longAttemptOf(run: Run): LongAttempt | undefined {
     const { id, timerIndex, startedAtMs, process, worker } = run;
     const state = this.#state;
@@ -263,12 +351,13 @@ export class WorkloadScan {
     const { expectMs } = definition;
     const { timeoutMs, graceMs } = limitsOf(run, definition);
     const limitMs = Math.min(expectMs ?? Number.POSITIVE_INFINITY, timeoutMs || Number.POSITIVE_INFINITY);
-    if (this.nowMs - startedAtMs <= (Number.isFinite(limitMs) ? limitMs : thresholds.hungMarginMs)) return undefined;
+    if (this.nowMs - startedAtMs <= Math.min(limitMs, thresholds.hungMarginMs)) return undefined;
     const workerId = state.workers.displayIdOf(worker);
     return {
       jobId: splitScopedId(state.timers.idOf(timerIndex) ?? "").name,
       runId: formatRunId(id),
       startedAtMs,
+      activeAtMs: this.#engine.output.activeAtMsOf(run),
       expectMs,
       timeoutMs,
       graceMs,
@@ -291,6 +380,7 @@ export class WorkloadScan {
     const { workload } = draft;
     workload.dead ??= { count: 0, sinceMs: atMs, errorCount: 0 };
     workload.dead.count += 1;
+    this.#addSeverity(workload, timerIndex);
     workload.dead.sinceMs = Math.min(workload.dead.sinceMs, atMs);
     draft.deadErrors ??= new ErrorTally();
     draft.deadErrors.add(this.#state.timers.lastErrors.get(timerIndex));
@@ -306,13 +396,9 @@ export class WorkloadScan {
     retrying.sinceMs = Math.min(retrying.sinceMs, sinceMs);
     if (isStuck) retrying.stuckSinceMs = Math.max(retrying.stuckSinceMs, sinceMs);
     if (group !== retrying.group) retrying.group = undefined;
-    for (const { endedAtMs } of run.failures?.newestFirst() ?? []) {
-      if (endedAtMs < (draft.oldestSampledMs ?? 0)) break;
-      retrying.failedAtMs.push(endedAtMs);
-    }
+    retrying.failedAtMs.push(sinceMs);
     if (retrying.failedAtMs.length > 2 * thresholds.maxSample) {
       retrying.failedAtMs = retrying.failedAtMs.sort((a, b) => b - a).slice(0, thresholds.maxSample);
-      draft.oldestSampledMs = retrying.failedAtMs.at(-1);
     }
     draft.retryErrors ??= new ErrorTally();
     draft.retryErrors.add(run.failures?.latest().error);
@@ -353,6 +439,7 @@ export class WorkloadScan {
     const draft = this.#createDraft(tenant.tenant, target.kind === "task" ? target.task : undefined, timerId);
     if (outcomeOf(timers.lastOutcome.get(timerIndex)) === "SUCCEEDED")
       draft.workload.lastSuccessMs = timers.lastFinishedAtMs.get(timerIndex);
+    this.#addSeverity(draft.workload, timerIndex);
     tenant.timers.set(timers.reference(timerIndex), draft);
     return draft;
   }

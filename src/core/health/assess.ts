@@ -15,6 +15,7 @@ import {
   type ResolvedIssue,
 } from "./health.ts";
 import type { IssueReport } from "./issue-report.ts";
+import { mergeFindings, outageKinds } from "./outages.ts";
 import { type Finding, type RuleInput, rules } from "./rules.ts";
 
 /** The open and recently resolved issues for all tenants, carried over from one assessment to the next. */
@@ -169,11 +170,11 @@ function summarizeTenants(facts: HealthFacts, tracked: TrackedIssues): KeyedFind
 }
 
 function evaluate(facts: HealthFacts, tracked: TrackedIssues): Evaluation {
-  const open = new Map(tracked.open.map(({ key, sinceMs }) => [key, sinceMs]));
+  const open = new Map(tracked.open.map((issue) => [issue.key, issue]));
   const input: RuleInput = {
     ...facts,
     workloads: facts.workloads ?? [],
-    openSinceMs: (kind, subject) => open.get(keyOf({ ...subject, kind })),
+    openIssue: (kind, subject) => open.get(keyOf({ ...subject, kind })),
   };
   // Without a leader, the state may be out of date, so it can show a problem but can't rule one out.
   const isCurrent = facts.workloads !== undefined && facts.runtime.role !== "no-leader";
@@ -191,17 +192,42 @@ function evaluate(facts: HealthFacts, tracked: TrackedIssues): Evaluation {
       return { name, status: "failed", value };
     return complete.has(name) ? { name, status: "passed", value } : { name, status: "pending" };
   });
-  const causes = rootCauses(
-    findings.filter(({ isSuppressed }) => !isSuppressed),
-    facts,
-  );
+
+  // An outage moves between checks, so it can't end or ease while one of them is still reading the history.
+  const isSettled = outageChecks.every((name) => complete.has(name));
+  if (!isSettled) for (const name of outageChecks) complete.delete(name);
+
+  const causes = rootCauses(mergeByKey(findings, input, isSettled), facts);
   return { checks, complete, findings, causes, issues: collapseTimerIssues(causes, facts).sort(byUrgency) };
+}
+
+const outageChecks = healthCheckNames.filter((name) => !["backlog-age", "pauses", "runtime"].includes(name));
+
+/** Returns one finding per key, dated from when its issue began, and with its task's or timer's `severity` option applied. */
+function mergeByKey(findings: readonly KeyedFinding[], input: RuleInput, isSettled: boolean): KeyedFinding[] {
+  const severities = new Map(input.workloads.map((workload) => [outageKeyOf(workload), workload.severity]));
+  const byKey = new Map<string, KeyedFinding[]>();
+  for (const finding of findings) {
+    if (!finding.isSuppressed) byKey.set(finding.key, [...(byKey.get(finding.key) ?? []), finding]);
+  }
+
+  return Array.from(byKey.values(), (group) => {
+    const merged = mergeFindings(group);
+    const open = outageKinds.includes(merged.kind) ? input.openIssue(merged.kind, merged) : undefined;
+    const severity = !isSettled && open?.severity === "critical" ? "critical" : merged.severity;
+    const sinceMs = Math.min(merged.sinceMs, open?.sinceMs ?? merged.sinceMs);
+    return { ...merged, severity: severities.get(outageKeyOf(merged)) ?? severity, sinceMs };
+  });
+}
+
+function outageKeyOf({ tenant, task, timerId }: IssueSubject): string {
+  return keyOf({ kind: "stalled", tenant, task, timerId });
 }
 
 function keyOf(finding: IssueSubject & Pick<Finding, "kind"> & { names?: readonly string[]; rule?: number }): string {
   const { kind, tenant, timerId, task, queue, names, rule } = finding;
   const subject = timerId === undefined ? (task ?? queue ?? names?.[0] ?? rule) : `timer/${timerId}`;
-  return [kind, tenant ?? "", subject ?? ""].map(encodeKeyPart).join(":");
+  return [outageKinds.includes(kind) ? "progress" : kind, tenant ?? "", subject ?? ""].map(encodeKeyPart).join(":");
 }
 
 function encodeKeyPart(part: string | number): string {
@@ -209,22 +235,34 @@ function encodeKeyPart(part: string | number): string {
 }
 
 /** Drops the findings that are symptoms of another finding, so that each root cause is reported once. */
-function rootCauses(findings: readonly KeyedFinding[], { runtime }: HealthFacts): KeyedFinding[] {
-  const keys = new Set(findings.map(({ key }) => key));
+function rootCauses(findings: readonly KeyedFinding[], { runtime, workloads = [] }: HealthFacts): KeyedFinding[] {
+  const byKey = new Map(findings.map((finding) => [finding.key, finding]));
   const uncovered = new Set(findings.flatMap(({ kind, task }) => (kind === "no-process" ? (task ?? []) : [])));
   return findings.filter((finding) => {
     const { tenant, task, timerId } = finding;
-    const has = (kind: Finding["kind"]): boolean =>
-      keys.has(keyOf({ kind, tenant, task, timerId })) ||
-      // A recurring timer's waits and retries are reported with its task's.
-      ((kind === "no-process" || kind === "retry-storm") && keys.has(keyOf({ kind, tenant, task })));
+    const outageOf = (subject: IssueSubject | undefined): KeyedFinding | undefined => {
+      const outage = subject && byKey.get(outageKeyOf(subject));
+      return outage?.severity === "critical" || finding.severity === "warning" ? outage : undefined;
+    };
+
+    // A recurring timer's waits and retries are reported with its task's.
+    const taskKind = timerId !== undefined && outageOf({ tenant, task })?.kind;
+    if (
+      finding.kind !== "dead-timer" &&
+      finding.kind !== "hung" &&
+      (taskKind === "no-process" || taskKind === "retry-storm")
+    )
+      return false;
+
     switch (finding.kind) {
       case "dead-jobs":
-        return !has("failure-rate");
+        return outageOf(finding)?.filter?.state !== "dead";
       case "missed":
-        return !has("hung") && !has("no-process");
-      case "late":
-        return !has("hung") && !has("no-process") && !has("retry-storm") && !has("dead-timer");
+        return outageOf(finding) === undefined;
+      case "backlog":
+        return workloads
+          .filter((workload) => workload.tenant === tenant && workload.queue === finding.queue && workload.waiting)
+          .some((workload) => outageOf(workload.waiting?.blockedBy ?? workload)?.severity !== "critical");
       case "process-unresponsive":
         return !runtime.unresponsive.some(
           (process) =>
@@ -267,7 +305,7 @@ function collapseTimerIssues(findings: readonly KeyedFinding[], { tenants, nowMs
 
 /** Within a severity, ongoing outages sort before failures that have already happened. */
 const urgency: readonly HealthCheckName[] = [
-  ...(["runtime", "task-coverage", "failure-rate", "retry-storms", "hung-runs"] as const),
+  ...(["runtime", "task-coverage", "progress", "failure-rate", "retry-storms", "hung-runs"] as const),
   ...(["dead-jobs", "backlog-age", "missed-runs", "pauses"] as const),
 ];
 

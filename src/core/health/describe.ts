@@ -29,6 +29,15 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
   const name = nameOf(issue);
   const age = formatDurationLabel(nowMs - issue.sinceMs);
   switch (issue.kind) {
+    case "stalled":
+      return describeStall(issue, name, age);
+    case "crash-loop":
+      return {
+        label: "Crash loop",
+        title: `${name} keeps crashing its process`,
+        cause: `The process has died ${formatCount(issue.crashCount)} times while running ${issue.jobId}.`,
+        nextStep: "Cancel the run, and check the process's output and memory limit.",
+      };
     case "dead-jobs": {
       const { count, error, errorCount } = issue;
       const share = errorCount === count ? "All have" : `${pluralize(errorCount, "has", "have")}`;
@@ -78,7 +87,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
       return {
         label: "Retry storm",
         title: `Retry storm in ${name}`,
-        ...withError(`${formatPercent(rate)} of attempts are failing and ${jobs}`, error),
+        ...withError(`${formatPercent(rate)} of recent jobs are failing and ${jobs}`, error),
         nextStep: "Fix the cause, or pause the queue so that the jobs don't use up their attempts.",
       };
     }
@@ -129,7 +138,7 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
       const holders = names.length === 1 ? "the only process that registers" : "the processes that register";
       const why =
         names.length === 0
-          ? "No running process has a handler for it."
+          ? `No running process has a handler for it.${issue.hint === undefined ? "" : ` ${issue.hint}`}`
           : `${formatList(names)}, ${holders} this task, stopped responding.`;
       return {
         label: "No process",
@@ -249,6 +258,57 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
   }
 }
 
+function describeStall(issue: Extract<DescribedIssue, { kind: "stalled" }>, name: string, age: string): IssueText {
+  const { cause, count, reason, error } = issue;
+  const title = `${name} has made no progress for ${age}`;
+  switch (cause) {
+    case "failing":
+      return {
+        label: "Failing",
+        title,
+        ...withError("Its attempts keep failing", error),
+        nextStep: "Fix the cause. This clears with the next success.",
+      };
+    case "snoozing":
+      return {
+        label: "Snoozing",
+        title,
+        cause: "Its attempts keep snoozing, and none has succeeded.",
+        nextStep: "Check what the handler is waiting for.",
+      };
+    case "hanging":
+      return {
+        label: "Hung",
+        title,
+        cause: "Its attempts are taking much longer than usual, and none has succeeded.",
+        nextStep: "Check what the handler is waiting for, or set expect.within if it's meant to take this long.",
+      };
+    case "slots":
+      return {
+        label: "Holding slots",
+        title: `${name} is keeping other work from starting`,
+        cause: `All slots are busy, and ${pluralize(count, "attempt has", "attempts have")} been running for up to ${age}.`,
+        nextStep: "Cancel the runs if they're hung, and give them a timeout or a concurrency limit of their own.",
+      };
+    case "deadlock":
+      return {
+        label: "Deadlocked",
+        title: `${name} is deadlocked`,
+        cause: "Its running jobs are waiting in finished() for jobs that need their slots.",
+        nextStep: "Move the jobs that they wait for to another queue.",
+      };
+    case "waiting":
+      return {
+        label: "Stalled",
+        title,
+        cause: `${formatWaiting(count)}${reason === undefined ? "" : ` (${reason})`}, and none is starting.`,
+        nextStep: "Check that its processes are taking work, and restart any that are stuck.",
+      };
+    default:
+      return unreachable(cause);
+  }
+}
+
 /** Joins an issue's title, cause, and error into `HealthIssue.message`. */
 export function formatIssue(issue: DescribedIssue, nowMs: number): string {
   const { title, cause, error } = describeIssue(issue, nowMs);
@@ -259,6 +319,8 @@ export function formatIssue(issue: DescribedIssue, nowMs: number): string {
 export function describeResolved(issue: ResolvedIssue): string {
   const name = nameOf(issue);
   const texts: Readonly<Record<ResolvedIssue["kind"], string>> = {
+    stalled: `${name} stopped stalling`,
+    "crash-loop": `${name} stopped crashing`,
     "dead-jobs": `Dead ${name} jobs were cleared`,
     "dead-jobs-dropped": "Dropped dead jobs were cleared",
     "dead-timer": `${name}'s failure was cleared`,
@@ -323,6 +385,11 @@ const countOrNone = (count: number): string => (count === 0 ? "None" : formatCou
 const checkTexts: Readonly<
   Record<HealthCheckName, { readonly title: string; readonly rule: string; format(value: number): string }>
 > = {
+  progress: {
+    title: "Progress",
+    rule: "Flagged when due work stops succeeding",
+    format: (count) => (count === 0 ? "Normal" : `${formatCount(count)} stalled`),
+  },
   "dead-jobs": { title: "Dead jobs", rule: "Flagged until retried or dismissed", format: countOrNone },
   "failure-rate": {
     title: "Failure rate",
@@ -331,7 +398,7 @@ const checkTexts: Readonly<
   },
   "retry-storms": {
     title: "Retry storms",
-    rule: "Flagged when 10 jobs retry and 25% of attempts fail",
+    rule: "Flagged when 10 jobs retry and 25% of recent jobs fail",
     format: formatPercent,
   },
   "hung-runs": { title: "Hung runs", rule: "Flagged when a run overruns its expected time", format: countOrNone },

@@ -2,7 +2,8 @@
 
 import type { Tenant } from "../model/ids.ts";
 import { asSeenBy } from "../policy/queue.ts";
-import type { BacklogUsage, HealthCheckName, IssueSubject } from "./health.ts";
+import type { Streak } from "../state/streaks.ts";
+import type { BacklogUsage, HealthCheckName, HealthSeverity, IssueSubject } from "./health.ts";
 
 /** Everything that the rules need, for all tenants or for one. */
 export interface HealthFacts {
@@ -79,6 +80,20 @@ export interface Workload extends IssueSubject {
   lastActiveMs: number;
   lastSuccessMs: number;
   lastDeathMs: number;
+  /** Its `severity` option. If a task's jobs disagree, the one that reports the most wins, and null stands for the default. */
+  severity?: HealthSeverity | null;
+  /** `isPending` means that the work that the streak is about hasn't finished. `error` is its latest one. */
+  streak?: Streak & { readonly isPending: boolean; readonly error?: string | undefined };
+  runningCount?: number;
+  snoozedCount?: number;
+  /** When the first occurrence or request came due that's held back by an unfinished run of the same timer or job. */
+  heldBackSinceMs?: number;
+  /** Set if its attempts hold slots that due work needs, and none of those slots has changed hands for a while. */
+  blocks?: "itself" | "others" | "deadlock";
+  /** The run that's in a crash loop, or the one with the most crashes if there are several. */
+  crashLoop?: { readonly crashCount: number; readonly jobId: string; readonly runId: string; readonly sinceMs: number };
+  /** For a timer with a dead run, whether its next run follows within `thresholds.nextChanceMs`. */
+  hasNextChance?: boolean;
   dead?: DeadFacts;
   waiting?: WaitingFacts;
   retrying?: RetryingFacts;
@@ -105,6 +120,14 @@ export interface WaitingFacts {
   sinceMs: number;
   expectMs?: number | undefined;
   reason?: string | undefined;
+  /** If no process has the task, suggests a similar one. */
+  hint?: string | undefined;
+  /** The queue's rate limit in jobs per millisecond, if that's what they're waiting for. */
+  ratePerMs?: number | undefined;
+  /** The workload whose attempts hold their slots, as in `Workload.blocks`. */
+  blockedBy?: IssueSubject;
+  /** Whether they've been seen waiting for a while, with no running attempt, pause, or rate limit to account for it. */
+  isUnexplained?: boolean;
   /** Waiting jobs that came due within the trend window, and running ones that were already waiting before it. */
   arrivedCount: number;
   drainedCount: number;
@@ -120,7 +143,7 @@ export interface RetryingFacts {
   sinceMs: number;
   /** The latest first failure that's at least `thresholds.stuckRetryMs` old, or 0 if there's none. */
   stuckSinceMs: number;
-  /** When their attempts failed. Has at least the newest `thresholds.maxSample`, in any order. */
+  /** When each of them first failed. Has at least the newest `thresholds.maxSample`, in any order. */
   failedAtMs: number[];
   /** Set if they're all in the same group. */
   group?: string | undefined;
@@ -132,6 +155,8 @@ export interface LongAttempt {
   readonly jobId: string;
   readonly runId: string;
   readonly startedAtMs: number;
+  /** When it started, or last reported progress. */
+  readonly activeAtMs: number;
   readonly expectMs: number | undefined;
   readonly timeoutMs: number;
   readonly graceMs: number;
@@ -152,6 +177,7 @@ export interface RecentRuns {
 export interface RecentRun {
   readonly isDead: boolean;
   readonly isJob: boolean;
+  readonly hasSnoozed?: boolean;
   readonly scheduledAtMs: number;
   readonly startedAtMs: number;
   readonly finishedAtMs: number;

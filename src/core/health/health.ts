@@ -2,8 +2,9 @@
 
 import type { Tenant } from "../model/ids.ts";
 
-/** The nine checks, in display order. docs/operations/health.md has their rules. */
+/** The checks, in display order. docs/operations/health.md has their rules. */
 export const healthCheckNames = [
+  "progress",
   "dead-jobs",
   "failure-rate",
   "retry-storms",
@@ -18,7 +19,7 @@ export const healthCheckNames = [
 /** The name of a health check. */
 export type HealthCheckName = (typeof healthCheckNames)[number];
 
-/** The result of the nine health checks. Times are in epoch milliseconds. */
+/** The result of the health checks. Times are in epoch milliseconds. */
 export interface Health {
   /** When the checks ran. With many jobs, a result is reused for up to ten seconds. */
   readonly asOfMs: number;
@@ -46,8 +47,9 @@ export interface HealthCheck {
   /**
    * What was measured, or undefined if the check is pending:
    *
+   * - `progress`: how many tasks and timers have due work that isn't getting done.
    * - `dead-jobs`, `hung-runs`, `pauses`: how many there are. Every pause counts, even one that isn't an issue.
-   * - `failure-rate`, `retry-storms`: the worst task's share of dead jobs or failed attempts, from 0 to 1.
+   * - `failure-rate`, `retry-storms`: the worst task's share of recent jobs that are dead, or that are dead or retrying, from 0 to 1.
    * - `backlog-age`: how long the oldest waiting job has been due, in milliseconds.
    * - `task-coverage`: how many tasks and timers are due but have no process.
    * - `missed-runs`: how many tasks and timers are late or have missed runs.
@@ -56,7 +58,7 @@ export interface HealthCheck {
   readonly value?: number | undefined;
 }
 
-/** `critical` means that work is failing or has stopped. A `warning` needs a look, but not immediately. */
+/** `critical` means that someone should act now. A `warning` needs a look, but not immediately. */
 export type HealthSeverity = "critical" | "warning";
 
 /** Selects exactly the jobs that an issue is about. */
@@ -82,6 +84,16 @@ export interface IssueSubject {
  * `failure-rate`, it's the latest one.
  */
 export type IssueDetails =
+  /** Due work isn't getting done, and no other kind says why. `reason` lists the limits that it's waiting for. */
+  | {
+      readonly kind: "stalled";
+      readonly cause: StallCause;
+      readonly count: number;
+      readonly reason?: string;
+      readonly error?: string;
+    }
+  /** The process has crashed `crashCount` times during one run of the job or timer `jobId`. */
+  | { readonly kind: "crash-loop"; readonly crashCount: number; readonly jobId: string; readonly runId: string }
   /** A task's dead jobs, `errorCount` of which have `error`. */
   | { readonly kind: "dead-jobs"; readonly count: number; readonly error?: string; readonly errorCount: number }
   /** Dead jobs that history retention deleted before anyone retried or dismissed them. */
@@ -95,7 +107,7 @@ export type IssueDetails =
       readonly sampleCount: number;
       readonly error?: string;
     }
-  /** `rate` is the share of recent attempts that failed. `group` is set if all the retrying jobs are in it. */
+  /** `rate` is the share of recent jobs that are retrying or dead. `group` is set if all the retrying jobs are in it. */
   | {
       readonly kind: "retry-storm";
       readonly count: number;
@@ -118,8 +130,8 @@ export type IssueDetails =
   | { readonly kind: "backlog"; readonly count: number; readonly reason?: string; readonly drainsInMs?: number }
   /** A queue is paused or, without `queue`, everything is. */
   | { readonly kind: "paused"; readonly count: number; readonly reason?: string; readonly by?: string }
-  /** No process can run the task or timer. `names` lists the unresponsive processes that have the task. */
-  | { readonly kind: "no-process"; readonly count: number; readonly names: readonly string[] }
+  /** No process can run the task or timer. `names` lists the unresponsive processes that have the task. `hint` suggests a similar name. */
+  | { readonly kind: "no-process"; readonly count: number; readonly names: readonly string[]; readonly hint?: string }
   /** A timer hasn't succeeded within `limitMs` of its due time or, without `expect`, hasn't started. */
   | { readonly kind: "late"; readonly limitMs?: number }
   /** A timer's latest `count` occurrences, or `count` of a task's jobs, were missed. */
@@ -136,6 +148,17 @@ export type IssueDetails =
   /** Deliveries are failing for the `notify` rule at this 1-based position. */
   | { readonly kind: "notifications-failing"; readonly rule: number };
 
+/**
+ * What a stalled task or timer is doing instead of succeeding:
+ *
+ * - `failing`, `snoozing`: every attempt ends that way.
+ * - `hanging`: its attempts are taking much longer than usual.
+ * - `slots`: its attempts hold the slots that other work needs.
+ * - `deadlock`: its attempts are waiting in `finished()` for jobs that need their slots.
+ * - `waiting`: its attempts don't start.
+ */
+export type StallCause = "failing" | "snoozing" | "hanging" | "slots" | "deadlock" | "waiting";
+
 /** What limits the backlog: the `maxBacklog` option (`payloads`), Node's heap, the machine's or container's memory, or the disk. */
 export type BacklogResource = "payloads" | "heap" | "memory" | "disk";
 
@@ -149,7 +172,7 @@ export interface BacklogUsage {
 /** Something that needs attention. */
 export type HealthIssue = IssueSubject &
   IssueDetails & {
-    /** Identifies the issue for as long as it's open. */
+    /** Identifies the issue for as long as it's open. An outage keeps its key when its `kind` or `severity` changes. */
     readonly key: string;
     readonly check: HealthCheckName;
     readonly severity: HealthSeverity;

@@ -1,5 +1,7 @@
 /**
- * The nine health checks, as pure functions from facts to findings. `assess.ts` turns the findings into a response.
+ * The health checks, as pure functions from facts to findings. `assess.ts` turns the findings into a response.
+ *
+ * `progress` decides whether work has stopped. The others name the cause, and find the lesser problems of work that's still getting done.
  *
  * The rate and backlog rules clear an issue at a lower threshold than they raise it, so that a value near the limit doesn't flap. That's
  * why rules need to know which issues are already open.
@@ -7,7 +9,9 @@
 
 import type { Tenant } from "../model/ids.ts";
 import type { HealthFacts, LongAttempt, PauseFacts, RecentRun, RecentRuns, Workload } from "./facts.ts";
-import type { HealthCheckName, HealthSeverity, IssueDetails, IssueFilter, IssueSubject } from "./health.ts";
+import { failureShareOf, type JobResult } from "./failure-share.ts";
+import type { HealthCheckName, HealthSeverity, IssueDetails, IssueFilter, IssueSubject, StallCause } from "./health.ts";
+import { findStall, uncoveredSinceMs, unresponsiveHolders, usualLimitMs } from "./progress.ts";
 import { thresholds } from "./thresholds.ts";
 
 /** A condition that a rule has found. */
@@ -31,12 +35,13 @@ export interface RuleResult {
 /** The facts, and a way to look up open issues. */
 export interface RuleInput extends Omit<HealthFacts, "workloads"> {
   readonly workloads: readonly Workload[];
-  /** Returns when the issue began if it's open, and otherwise undefined. */
-  openSinceMs(kind: Finding["kind"], subject: IssueSubject): number | undefined;
+  /** Returns the open issue that a finding of this kind would continue, if there is one. */
+  openIssue(kind: Finding["kind"], subject: IssueSubject): Pick<Finding, "kind" | "severity" | "sinceMs"> | undefined;
 }
 
 /** Each check's rule. */
 export const rules: Readonly<Record<HealthCheckName, (input: RuleInput) => RuleResult>> = {
+  progress: checkProgress,
   "dead-jobs": checkDeadJobs,
   "failure-rate": checkFailureRate,
   "retry-storms": checkRetryStorms,
@@ -50,25 +55,78 @@ export const rules: Readonly<Record<HealthCheckName, (input: RuleInput) => RuleR
 
 /** Whether any rule needs the workload's `recent` runs. Most healthy workloads don't, so they cost no history reads. */
 export function needsRecentRuns(workload: Workload, nowMs: number): boolean {
-  const { timerId, retrying, longAttempts = [], waiting } = workload;
-  if (longAttempts.some(hasNoLimit)) return true;
+  const { timerId, retrying, waiting } = workload;
+  if (dependsOnUsualRuns(workload)) return true;
   if (timerId !== undefined) return false;
   const isBehind = waiting !== undefined && nowMs - waiting.sinceMs >= backlogLimitMs(workload) / 2;
   return retrying !== undefined || isBehind || hasRecentDeaths(workload, nowMs);
 }
 
-function checkDeadJobs({ workloads, runtime, nowMs }: RuleInput): RuleResult {
+function dependsOnUsualRuns({ longAttempts = [], streak, timerId }: Workload): boolean {
+  return longAttempts.some(({ expectMs }) => expectMs === undefined) || (streak !== undefined && timerId === undefined);
+}
+
+function checkProgress(input: RuleInput): RuleResult {
+  const result = { findings: [] as Finding[], value: 0, isComplete: input.runtime.role === "leading" };
+  for (const workload of input.workloads) {
+    if (workload.recent === undefined && dependsOnUsualRuns(workload)) {
+      result.isComplete = false;
+      continue;
+    }
+
+    const finding = progressFindingOf(workload, input);
+    if (finding === undefined) continue;
+    result.findings.push({ ...finding, isSuppressed: workload.isPaused && workload.blocks === undefined });
+  }
+  return { ...result, value: result.findings.filter(({ isSuppressed }) => !isSuppressed).length };
+}
+
+function progressFindingOf(workload: Workload, input: RuleInput): Finding | undefined {
+  const { crashLoop, streak, waiting } = workload;
+  if (crashLoop !== undefined)
+    return { ...subjectOf(workload), kind: "crash-loop", severity: "critical", ...crashLoop };
+
+  const stall = findStall(workload, input);
+  if (stall === undefined) return undefined;
+
+  const [state, count = 0] = stalledJobsOf(workload, stall.cause);
+  return {
+    ...subjectOf(workload, count === 0 ? undefined : state),
+    kind: "stalled",
+    ...stall,
+    count,
+    ...(stall.cause === "failing" && streak?.error && { error: streak.error }),
+    ...(stall.cause === "waiting" && waiting?.reason && { reason: waiting.reason }),
+  };
+}
+
+/** Returns the state that lists the stalled jobs, and how many there are. No state lists only the snoozed ones. */
+function stalledJobsOf(workload: Workload, cause: StallCause): [IssueFilter["state"] | undefined, number | undefined] {
+  const { waiting, retrying, dead, snoozedCount, runningCount } = workload;
+  if (cause === "waiting") return ["waiting", waiting?.count];
+  if (cause === "snoozing") return [undefined, snoozedCount];
+  if (cause !== "failing") return ["running", runningCount];
+  return retrying?.count ? ["retrying", retrying.count] : ["dead", dead?.count];
+}
+
+function checkDeadJobs({ workloads, runtime, nowMs, openIssue }: RuleInput): RuleResult {
   const findings: Finding[] = [];
   let value = 0;
   for (const workload of workloads) {
     if (workload.dead === undefined) continue;
     const { count, sinceMs, error, errorCount } = workload.dead;
-    const common = { ...subjectOf(workload, "dead"), severity: "critical", sinceMs, ...(error && { error }) } as const;
+    const common = { ...subjectOf(workload, "dead"), severity: "warning", sinceMs, ...(error && { error }) } as const;
     value += count;
+    const canWait = workload.hasNextChance && openIssue("dead-timer", workload)?.severity !== "critical";
     findings.push(
       workload.timerId === undefined
         ? { ...common, kind: "dead-jobs", count, errorCount }
-        : { ...common, kind: "dead-timer" },
+        : {
+            ...common,
+            kind: "dead-timer",
+            severity: canWait ? "warning" : "critical",
+            sinceMs: Math.min(sinceMs, workload.streak?.sinceMs ?? sinceMs),
+          },
     );
   }
   const { count = 0, lastAtMs: sinceMs = 0 } = runtime.droppedDeadJobs ?? {};
@@ -77,50 +135,50 @@ function checkDeadJobs({ workloads, runtime, nowMs }: RuleInput): RuleResult {
   return { findings, value, isComplete: true };
 }
 
-/** Whether one of the task's jobs has died recently, or none has succeeded since the last one died. */
-function hasRecentDeaths({ lastDeathMs, lastSuccessMs }: Workload, nowMs: number): boolean {
+/** Whether one of the task's jobs has died recently, or is still dead with no success since. */
+function hasRecentDeaths({ lastDeathMs, lastSuccessMs, dead }: Workload, nowMs: number): boolean {
   if (lastDeathMs === 0 || nowMs - lastDeathMs > thresholds.maxWindowMs) return false;
-  return nowMs - lastDeathMs < thresholds.failureRate.windowMs || lastSuccessMs < lastDeathMs;
+  return nowMs - lastDeathMs < thresholds.failureRate.windowMs || (dead !== undefined && lastSuccessMs < lastDeathMs);
 }
 
-function checkFailureRate({ workloads, nowMs, areDeathsKnown, openSinceMs }: RuleInput): RuleResult {
-  const { windowMs, minDeaths, raiseAt, clearBelow } = thresholds.failureRate;
+function checkFailureRate({ workloads, nowMs, areDeathsKnown, openIssue }: RuleInput): RuleResult {
+  const { windowMs, minDeaths, raiseAt, clearBelow, criticalAt, criticalDeaths } = thresholds.failureRate;
   const result = { findings: [] as Finding[], value: 0, isComplete: areDeathsKnown };
   for (const workload of workloads) {
     const { recent, dead } = workload;
     if (workload.timerId !== undefined || !hasRecentDeaths(workload, nowMs)) continue;
     result.isComplete &&= recent !== undefined;
     const jobs = recent?.runs.filter(({ isJob }) => isJob) ?? [];
-    const sample = inWindow(jobs, ({ finishedAtMs }) => finishedAtMs, nowMs, windowMs);
-    const deaths = sample.filter(({ isDead }) => isDead);
-    const firstDeath = deaths.at(-1);
-    if (firstDeath === undefined) continue;
-    const rate = deaths.length / sample.length;
-    const sinceMs = openSinceMs("failure-rate", workload);
+    const { rate, failedCount, sampleCount, sinceMs } = failureShareOf(jobs.map(resultOf), nowMs, windowMs);
+    // As many successes in a row as there were deaths, with none left, means that they've been retried.
+    if (dead === undefined && !jobs.slice(0, failedCount).some(({ isDead }) => isDead)) continue;
+
+    const open = openIssue("failure-rate", workload);
     result.value = Math.max(result.value, rate);
-    if (sinceMs === undefined ? deaths.length < minDeaths || rate < raiseAt : rate < clearBelow) continue;
+    if (failedCount < minDeaths || rate < (open === undefined ? raiseAt : clearBelow)) continue;
+
+    const isCritical =
+      open?.severity === "critical" ? rate >= raiseAt : rate >= criticalAt && failedCount >= criticalDeaths;
     result.findings.push({
       ...subjectOf(workload, "dead"),
       kind: "failure-rate",
-      severity: "critical",
-      sinceMs: sinceMs ?? Math.min(firstDeath.finishedAtMs, streakStartMs(jobs)),
+      severity: isCritical ? "critical" : "warning",
+      sinceMs,
       count: dead?.count ?? 0,
       rate,
-      sampleCount: sample.length,
+      sampleCount,
       ...(recent?.error && { error: recent.error }),
     });
   }
   return result;
 }
 
-/** Returns when the unbroken series of deaths that ends with the newest run began, or Infinity if that run succeeded. */
-function streakStartMs(runs: readonly RecentRun[]): number {
-  const length = runs.findIndex(({ isDead }) => !isDead);
-  return runs[(length < 0 ? runs.length : length) - 1]?.finishedAtMs ?? Number.POSITIVE_INFINITY;
+function resultOf({ isDead, finishedAtMs, failedAtMs }: RecentRun): JobResult {
+  return { atMs: finishedAtMs, failingSinceMs: isDead ? (failedAtMs[0] ?? finishedAtMs) : undefined };
 }
 
-function checkRetryStorms({ workloads, nowMs, openSinceMs }: RuleInput): RuleResult {
-  const { windowMs, minJobs, raiseAt, clearBelow } = thresholds.retryStorm;
+function checkRetryStorms({ workloads, nowMs, openIssue }: RuleInput): RuleResult {
+  const { windowMs, minJobs, raiseAt, clearBelow, criticalAt } = thresholds.retryStorm;
   const result = { findings: [] as Finding[], value: 0, isComplete: true };
   for (const workload of workloads) {
     const { retrying, recent, timerId } = workload;
@@ -130,18 +188,29 @@ function checkRetryStorms({ workloads, nowMs, openSinceMs }: RuleInput): RuleRes
       continue;
     }
     const { count, unfinishedCount, sinceMs, stuckSinceMs, group, error } = retrying;
-    const attempts = inWindow(attemptsOf(retrying.failedAtMs, recent), ({ atMs }) => atMs, nowMs, windowMs);
-    const rate = attempts.filter(({ isFailed }) => isFailed).length / (attempts.length || 1);
-    const isOpen = openSinceMs("retry-storm", workload) !== undefined;
-    const isStorm = isOpen ? rate >= clearBelow : unfinishedCount >= minJobs && rate >= raiseAt;
+    const unfinished = retrying.failedAtMs.map((atMs) => ({ atMs, failingSinceMs: atMs }));
+    const results = [...(recent?.runs.map(resultOf) ?? []), ...unfinished].sort((a, b) => b.atMs - a.atMs);
+    const { rate, failedCount, sinceMs: stormSinceMs } = failureShareOf(results, nowMs, windowMs);
+
+    const open = openIssue("retry-storm", workload);
+    const isStorm =
+      open === undefined
+        ? Math.min(unfinishedCount, failedCount) >= minJobs && rate >= raiseAt
+        : failedCount >= thresholds.stall.minRuns && rate >= clearBelow;
+    // Retries are there to ride out a short outage.
+    const isLasting =
+      failedCount >= minJobs &&
+      count > 0 &&
+      nowMs - Math.min(stormSinceMs, open?.sinceMs ?? nowMs) >= thresholds.stall.failingMs;
+    const isCritical = isStorm && (open?.severity === "critical" ? rate >= raiseAt : isLasting && rate >= criticalAt);
     const isStuck = stuckSinceMs > workload.lastSuccessMs;
     result.value = Math.max(result.value, rate);
     if (!isStorm && !isStuck) continue;
     result.findings.push({
       ...subjectOf(workload, "retrying"),
       kind: "retry-storm",
-      severity: unfinishedCount >= minJobs ? "critical" : "warning",
-      sinceMs,
+      severity: isCritical ? "critical" : "warning",
+      sinceMs: isStorm ? stormSinceMs : sinceMs,
       count,
       rate,
       ...(group && { group }),
@@ -150,24 +219,6 @@ function checkRetryStorms({ workloads, nowMs, openSinceMs }: RuleInput): RuleRes
     });
   }
   return result;
-}
-
-/** Lists the attempts of unfinished and finished runs, newest first. */
-function attemptsOf(failedAtMs: readonly number[], recent: RecentRuns | undefined) {
-  const attempts = failedAtMs.map((atMs) => ({ atMs, isFailed: true }));
-  for (const run of recent?.runs ?? []) {
-    if (!run.isDead) attempts.push({ atMs: run.finishedAtMs, isFailed: false });
-    for (const atMs of run.failedAtMs) attempts.push({ atMs, isFailed: true });
-  }
-  return attempts.sort((a, b) => b.atMs - a.atMs);
-}
-
-/** Returns the items that a rate covers. `items` must be sorted newest first. */
-function inWindow<Item>(items: readonly Item[], timeOf: (item: Item) => number, nowMs: number, windowMs: number) {
-  const { minSample, maxSample, maxWindowMs } = thresholds;
-  return items
-    .slice(0, maxSample)
-    .filter((item, position) => nowMs - timeOf(item) <= (position < minSample ? maxWindowMs : windowMs));
 }
 
 function checkHungRuns({ workloads, nowMs, runtime }: RuleInput): RuleResult {
@@ -207,7 +258,7 @@ type HungLimit = Pick<Extract<IssueDetails, { kind: "hung" }>, "limit" | "limitM
 
 /** Returns how long an attempt may run, or undefined if that depends on runs that haven't been read yet. */
 function hungLimitOf(attempt: LongAttempt, recent: RecentRuns | undefined): HungLimit | undefined {
-  const { hungMarginMs, hungWithoutSuccessMs, timeoutMarginMs } = thresholds;
+  const { hungWithoutSuccessMs, timeoutMarginMs } = thresholds;
   const { expectMs, timeoutMs, graceMs } = attempt;
   const killAfterMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs + graceMs + timeoutMarginMs;
   if (expectMs !== undefined && expectMs < killAfterMs)
@@ -215,8 +266,8 @@ function hungLimitOf(attempt: LongAttempt, recent: RecentRuns | undefined): Hung
   if (timeoutMs > 0) return { limit: "timeout", limitMs: timeoutMs, afterMs: killAfterMs };
   if (recent === undefined) return undefined;
   const { longestMs } = recent;
-  if (longestMs === undefined) return { limit: "none", limitMs: hungWithoutSuccessMs, afterMs: hungWithoutSuccessMs };
-  return { limit: "longest", limitMs: longestMs, afterMs: longestMs + Math.max(longestMs, hungMarginMs) };
+  const afterMs = attempt.activeAtMs - attempt.startedAtMs + usualLimitMs(recent);
+  return { limit: longestMs === undefined ? "none" : "longest", limitMs: longestMs ?? hungWithoutSuccessMs, afterMs };
 }
 
 function hasNoLimit({ expectMs, timeoutMs }: LongAttempt): boolean {
@@ -228,7 +279,7 @@ function backlogLimitMs({ waiting }: Workload): number {
 }
 
 /** Evaluates each task separately, so that one without a process doesn't hide the others' backlog, but reports one issue per queue. */
-function checkBacklogAge({ workloads, nowMs, runtime, openSinceMs }: RuleInput): RuleResult {
+function checkBacklogAge({ workloads, nowMs, runtime, openIssue }: RuleInput): RuleResult {
   const result = { findings: [] as Finding[], value: 0, isComplete: runtime.role === "leading" };
   const queues = new Map<string, Workload[]>();
   for (const workload of result.isComplete ? workloads : []) {
@@ -241,7 +292,8 @@ function checkBacklogAge({ workloads, nowMs, runtime, openSinceMs }: RuleInput):
     const { tenant, queue = "" } = tasks[0] as Workload;
     const dueMsOf = ({ waiting }: Workload): number => waiting?.sinceMs ?? nowMs;
     const canStart = ({ isPaused, hasProcess }: Workload): boolean => !isPaused && hasProcess;
-    const share = openSinceMs("backlog", { tenant, queue }) === undefined ? 1 : 0.5;
+    const open = openIssue("backlog", { tenant, queue });
+    const share = open === undefined ? 1 : 0.5;
     const behind = tasks.filter((task) => nowMs - dueMsOf(task) >= share * backlogLimitMs(task));
     behind.sort((a, b) => dueMsOf(a) - dueMsOf(b));
     for (const task of tasks.filter(canStart)) result.value = Math.max(result.value, nowMs - dueMsOf(task));
@@ -249,20 +301,29 @@ function checkBacklogAge({ workloads, nowMs, runtime, openSinceMs }: RuleInput):
     const oldest = startable[0] ?? behind[0];
     if (oldest === undefined) continue;
     const isTrendKnown = startable.every(({ recent }) => recent !== undefined);
-    const decrease = sum(startable, (task) => backlogDecrease(task, nowMs));
+    // A rate limit's starts come in bursts, which the trend window may miss entirely.
+    const ratePerMs = oldest.waiting?.ratePerMs;
+    const decrease =
+      ratePerMs === undefined
+        ? sum(startable, (task) => backlogDecrease(task, nowMs))
+        : ratePerMs * thresholds.backlogTrendMs - sum(startable, ({ waiting }) => waiting?.arrivedCount ?? 0);
+    const isShrinking = decrease > 0;
     const drainsInMs = (sum(startable, waitingCountOf) * thresholds.backlogTrendMs) / decrease;
     result.isComplete &&= isTrendKnown;
     if (!isTrendKnown) continue;
+
+    const isUrgent = ({ severity, waiting }: Workload): boolean =>
+      severity ? severity === "critical" : waiting?.expectMs !== undefined;
     result.findings.push({
       kind: "backlog",
       tenant,
       queue,
       filter: { queue, state: "waiting" },
-      severity: decrease > 0 ? "warning" : "critical",
+      severity: startable.some(isUrgent) ? "critical" : "warning",
       sinceMs: dueMsOf(oldest),
       count: sum(tasks, waitingCountOf),
       ...(oldest.waiting?.reason && { reason: oldest.waiting.reason }),
-      ...(decrease > 0 && { drainsInMs: Math.round(drainsInMs) }),
+      ...(isShrinking && { drainsInMs: Math.round(drainsInMs) }),
       isSuppressed: startable.length === 0,
     });
   }
@@ -302,24 +363,24 @@ function checkPauses({ pauses, workloads, nowMs }: RuleInput): RuleResult {
   return { findings, value: pauses.length, isComplete: true };
 }
 
-function checkTaskCoverage({ workloads, nowMs, runtime }: RuleInput): RuleResult {
+function checkTaskCoverage(input: RuleInput): RuleResult {
+  const { workloads, runtime } = input;
   const isComplete = runtime.role === "leading";
   const findings: Finding[] = [];
   for (const workload of isComplete ? workloads : []) {
-    const { waiting, task = "", tenant } = workload;
-    if (waiting === undefined || workload.hasProcess) continue;
-    const holders = runtime.unresponsive.filter((process) => process.tenant === tenant && process.tasks.includes(task));
-    // A deploy briefly leaves an old backlog without a process, so count from when a process was last active.
-    const sinceMs = Math.max(waiting.sinceMs, workload.lastActiveMs, ...holders.map((process) => process.sinceMs));
-    // Likewise, processes need time to find a new leader.
-    if (nowMs - Math.max(sinceMs, runtime.sinceMs) < thresholds.noProcessMs) continue;
+    const sinceMs = uncoveredSinceMs(workload, input);
+    if (sinceMs === undefined) continue;
+
     findings.push({
       ...subjectOf(workload, "waiting"),
       kind: "no-process",
       severity: "critical",
       sinceMs,
-      count: waiting.count,
-      names: holders.slice(0, maxNames).map(({ name }) => name),
+      count: waitingCountOf(workload),
+      ...(workload.waiting?.hint && { hint: workload.waiting.hint }),
+      names: unresponsiveHolders(workload, input)
+        .slice(0, maxNames)
+        .map(({ name }) => name),
       isSuppressed: workload.isPaused,
     });
   }
@@ -335,17 +396,19 @@ function checkMissedRuns({ workloads, runtime }: RuleInput): RuleResult {
     if (missed !== undefined) return [{ ...common, kind: "missed", ...missed }];
     if (late === undefined || !isComplete) return [];
     const { sinceMs, limitMs } = late;
-    return [{ ...common, kind: "late", sinceMs, ...(limitMs && { limitMs }), isSuppressed: isPaused }];
+    return [
+      { ...common, kind: "late", sinceMs, ...(limitMs && { limitMs, severity: "critical" }), isSuppressed: isPaused },
+    ];
   });
   return { findings, value: findings.filter(({ isSuppressed }) => !isSuppressed).length, isComplete };
 }
 
-function checkRuntime({ runtime, nowMs, openSinceMs }: RuleInput): RuleResult {
+function checkRuntime({ runtime, nowMs, openIssue }: RuleInput): RuleResult {
   const { role, isDiskFull, lowFreeBytes, backlog, downNodes, unresponsive, failingRules } = runtime;
   const findings: Finding[] = [];
   const add = (severity: HealthSeverity, details: IssueDetails, sinceMs?: number, tenant: Tenant = null): void => {
     const subject = { ...details, tenant };
-    findings.push({ ...subject, severity, sinceMs: sinceMs ?? openSinceMs(details.kind, subject) ?? nowMs });
+    findings.push({ ...subject, severity, sinceMs: sinceMs ?? openIssue(details.kind, subject)?.sinceMs ?? nowMs });
   };
   if (role === "stopped") add("critical", { kind: "stopped" }, runtime.sinceMs);
   else if (role === "no-leader") add("critical", { kind: "no-leader" });
@@ -376,10 +439,11 @@ const maxFilterIds = 100;
 /** Returns the workload's identity and, for a task, the filter for its jobs in `state`. */
 function subjectOf(
   { tenant, queue, task, timerId }: Workload,
-  state: IssueFilter["state"],
+  state?: IssueFilter["state"],
   ids?: readonly string[],
 ): IssueSubject & { readonly filter?: IssueFilter } {
   if (timerId !== undefined || queue === undefined) return { tenant, ...(task && { queue, task }), timerId };
+  if (state === undefined) return { tenant, queue, task };
   return { tenant, queue, task, filter: { queue, state, task, ...(ids && { ids: ids.slice(0, maxFilterIds) }) } };
 }
 

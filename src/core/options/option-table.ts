@@ -145,7 +145,7 @@ export const policyOptions = {
     inheritBit: 32,
   },
   severity: {
-    type: oneOf("level", ["warning", "critical"]),
+    type: oneOf("level", ["warning", "critical"] as const),
     help: "the severity of its health issues (default: depends on the issue)",
     field: "severity",
     logIndex: 8,

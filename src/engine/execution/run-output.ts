@@ -29,6 +29,7 @@ export class RunOutput {
   readonly #clock: Clock;
   readonly #backPressure: BackPressure;
   readonly #buffered = new ChurnMap<Run, BufferedOutput>();
+  readonly #progressAtMs = new WeakMap<Run, number>();
   #cancelWait: CancelWait | undefined;
 
   constructor(logWriter: LogWriter, clock: Clock, backPressure: BackPressure) {
@@ -47,6 +48,12 @@ export class RunOutput {
   /** Buffers the current attempt's progress, which must be plain data of at most 4 KiB. */
   setProgress(run: Run, progress: unknown): void {
     this.#buffered.set(run, { ...this.#buffered.get(run), progress });
+    this.#progressAtMs.set(run, this.#clock.nowMs());
+  }
+
+  /** Returns when a running attempt started, or last reported progress to this leader. */
+  activeAtMsOf(run: Run): number {
+    return Math.max(run.startedAtMs, this.#progressAtMs.get(run) ?? 0);
   }
 
   /** Returns a run's metadata, including buffered output. */

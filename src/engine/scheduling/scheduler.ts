@@ -234,16 +234,17 @@ export class Scheduler implements SchedulerParts {
   /** Describes every closed gate between the timer's due work and its processes. Undefined if there's none, or no such work. */
   delayedBy(timerIndex: number): string | undefined {
     if (this.#isDue(timerIndex) && this.timeline.isHeldForMemory(timerIndex)) return memoryDelay;
-    return describeDelay(this, this.#state.pauseOf(timerIndex), this.#dueLaneOf(timerIndex));
+    return describeDelay(this, this.#state.pauseOf(timerIndex), this.dueLaneOf(timerIndex));
   }
 
   /** Whether the timer's due work is waiting because the shared slots of the processes that could run it are busy. */
   isAwaitingSharedSlot(timerIndex: number): boolean {
-    const lane = this.#dueLaneOf(timerIndex);
+    const lane = this.dueLaneOf(timerIndex);
     return lane !== undefined && closedProcessGates(this, lane.groupState.queue, lane).includes("slots");
   }
 
-  #dueLaneOf(timerIndex: number): Lane | undefined {
+  /** Returns the lane that a timer's due work is waiting in, if any. */
+  dueLaneOf(timerIndex: number): Lane | undefined {
     this.slots.refresh();
     let lane = this.lanes.laneOf(timerIndex);
     for (const run of lane === undefined ? this.#state.runs.ofTimer(timerIndex) : [])

@@ -112,8 +112,12 @@ function checkRows(checks: readonly HealthCheck[], columns: number, height: numb
   };
   if (height >= 40) return checks.map((check) => row("  ", ...spansOf(check, 14), [describeCheck(check).rule, "dim"]));
   const valueWidth = Math.min(20, Math.floor((columns - 2) / 3) - 16);
-  return checks.slice(0, 3).map((_, line) => {
-    return row("  ", ...checks.filter((_check, at) => at % 3 === line).flatMap((check) => spansOf(check, valueWidth)));
+  const lineCount = Math.ceil(checks.length / 3);
+  return checks.slice(0, lineCount).map((_, line) => {
+    return row(
+      "  ",
+      ...checks.filter((_check, at) => at % lineCount === line).flatMap((check) => spansOf(check, valueWidth)),
+    );
   });
 }
 

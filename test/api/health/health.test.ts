@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import type { HealthIssue } from "../../../src/core/health/health.ts";
-import { Kron, type KronOptions } from "../../../src/index.ts";
+import { Kron, type KronOptions, SnoozeError } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { quiet } from "../../support/quiet.ts";
 import { freshDirectory } from "../../support/runtimes.ts";
@@ -50,9 +50,9 @@ test("a failed timer is an issue until it succeeds, even while its next run caus
       await new Promise<void>((resolve) => clock.wakeAfter(25 * 60_000, resolve));
     });
     await clock.advance("10m");
-    assertHas(await expect("critical dead-timer import"), { error: "No space" });
+    assertHas(await expect("warning dead-timer import"), { error: "No space" });
     await clock.advance("25m");
-    await expect("critical dead-timer import");
+    await expect("warning dead-timer import");
     await clock.advance("11m");
     await expect();
   }));
@@ -74,6 +74,115 @@ test("without expect or timeout, a job counts as hung at twice its task's longes
     await expect();
   }));
 
+test("a slow job that reports progress isn't hung until it stops reporting", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    kron.task<number>("render", { concurrency: 1 }, async ({ payload: minutes, progress }) => {
+      for (let minute = 0; minute < minutes; minute++) {
+        if (minute < 8) progress(minute / minutes);
+        await new Promise<void>((done) => clock.wakeAfter(60_000, done));
+      }
+    });
+    await kron.enqueueMany([1, 12, 1].map((payload) => ({ task: "render", payload })));
+    await clock.advance("9m");
+    await expect();
+    await clock.advance("3m");
+    await expect("critical hung render");
+    await clock.advance("3m");
+    await expect();
+  }));
+
+test("a batch's few bad jobs are a warning, however long they retry after the good ones", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    kron.task<number>("mail", { retry: { maxAttempts: 4, base: "20m" } }, ({ payload }) => {
+      if (payload % 20 === 0) throw new Error("Bounced");
+    });
+    await kron.enqueueMany(jobs("mail", 240).map((job, payload) => ({ ...job, payload })));
+    for (let step = 0; step < 12; step++) {
+      await clock.advance("20m");
+      assert.is.not((await kron.health()).status, "critical");
+    }
+    await expect("warning dead-jobs mail");
+  }));
+
+test("retrying the dead jobs ends an outage, and one more death doesn't bring it back", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    const mail = brokenHandler("Refused");
+    kron.task("mail", { maxAttempts: 1 }, mail.handler);
+    await kron.enqueueMany(jobs("mail", 20));
+    await clock.advance("1m");
+    await expect("critical failure-rate mail");
+
+    mail.isFixed = true;
+    await kron.jobs.retry({ task: "mail", state: ["dead"] });
+    await clock.advance("1s");
+    await expect();
+
+    mail.isFixed = false;
+    await kron.enqueue("mail");
+    await clock.advance("3m");
+    await expect("warning dead-jobs mail");
+  }));
+
+test("snoozing is an issue once it holds back a timer, but not if it's how a task always works", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    kron.task<number>("poll", ({ payload: readyAtMs }) => {
+      if (clock.nowMs() < readyAtMs) throw new SnoozeError("5m");
+    });
+    await kron.schedule("import", { cron: "0 * * * *" }, () => Promise.reject(new SnoozeError("30m")));
+    for (let round = 0; round < 2; round++) {
+      await kron.enqueueMany(jobs("poll", 5).map((job) => ({ ...job, payload: clock.nowMs() + 20 * 60_000 })));
+      await clock.advance("19m");
+      await expect();
+      await clock.advance("30m");
+    }
+    await clock.advance("1h");
+    assertHas(await expect("critical stalled import"), { cause: "snoozing" });
+  }));
+
+test("a deadlocked queue is critical", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    kron.queue("work", { concurrency: 1 });
+    kron.task("child", { queue: "work" }, () => undefined);
+    kron.task("parent", { queue: "work" }, async () => void (await kron.finished((await kron.enqueue("child")).id)));
+    await kron.enqueue("parent");
+    await clock.advance("4m");
+    assertHas(await expect("critical stalled parent"), { cause: "deadlock" });
+  }));
+
+test("an hourly rate limit's backlog is a warning, with an estimate that respects the limit", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    kron.task("geocode", { rate: "10/1h" }, () => undefined);
+    await kron.enqueueMany(jobs("geocode", 30));
+    await clock.advance("61m");
+    assertHas(await expect("warning backlog geocode"), { drainsInMs: 3_600_000 });
+  }));
+
+test("the severity option overrides an issue's own", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    const { handler } = brokenHandler("Declined");
+    kron.task("payout", { maxAttempts: 1, severity: "critical" }, handler);
+    kron.task("preview", { maxAttempts: 1, severity: "warning" }, handler);
+    await kron.schedule("tidy", { every: "2h", maxAttempts: 1, severity: "warning" }, handler);
+    await kron.enqueueMany([...jobs("payout", 1), ...jobs("preview", 20)]);
+    await clock.advance("2h");
+    await expect("critical dead-jobs payout", "warning failure-rate preview", "warning dead-timer tidy");
+  }));
+
+test("a failing timer's issue dates from its first failure, across restarts", async () => {
+  const [dataDir, clock] = [freshDirectory(), new VirtualClock()];
+  const sinceMs = clock.nowMs() + 86_400_000;
+  for (let day = 1; day <= 3; day++) {
+    await withLab(
+      async ({ kron, expect }) => {
+        await kron.schedule("backup", { every: "1d", maxAttempts: 1 }, brokenHandler("Access denied").handler);
+        await clock.advance("1d");
+        if (day === 3) assertHas(await expect("critical dead-timer backup"), { sinceMs });
+      },
+      openLab({ dataDir }, clock),
+    );
+  }
+});
+
 test("occurrences missed during a pause aren't an issue", () =>
   withLab(async ({ kron, clock, expect }) => {
     await kron.schedule("report", { cron: "0 * * * *" }, () => undefined);
@@ -93,7 +202,7 @@ test("hundreds of failing timers collapse into ten issues and a summary", () =>
     );
     await clock.advance("1d");
     const { issues, checks, unhealthyTimerCount } = await kron.health();
-    assert.equal([issues.length, checks[0]?.value, unhealthyTimerCount], [11, 250, 250]);
+    assert.equal([issues.length, checks[1]?.value, unhealthyTimerCount], [11, 250, 250]);
     assertHas(issues[10] as HealthIssue, { kind: "more-timers", count: 240 });
   }));
 
@@ -128,7 +237,7 @@ test("issues survive a restart, and checks that need a runtime stay pending whil
   const issues = ["critical failure-rate backup", "critical retry-storm charge"];
   await withLab(async ({ kron, expect }) => {
     await kron.enqueueMany([...jobs("backup", 5), ...jobs("charge", 10)]);
-    await clock.advance("1m");
+    await clock.advance("2m");
     await expect(...issues);
   }, open());
   const stoppedAtMs = clock.nowMs();

@@ -20,14 +20,14 @@ async function runHealth(flags: readonly string[]): Promise<[exitCode: number | 
 }
 
 for (const mode of modes) {
-  const name = `${mode}: a dead job is critical until it's dismissed`;
+  const name = `${mode}: a critical task's dead job is an issue until it's dismissed`;
   const skipReason = skipReasonOf(mode);
   if (skipReason !== undefined) test.skip(name, skipReason);
   else {
     test(name, async () => {
       const { kron, cliFlags, close } = await deploy(mode);
       try {
-        kron.task("mail", { maxAttempts: 1 }, bounce);
+        kron.task("mail", { maxAttempts: 1, severity: "critical" }, bounce);
         const job = await kron.enqueue("mail");
         await job.finished();
         assert.equal(await runHealth(cliFlags), [8, ["critical dead-jobs mail"]]);

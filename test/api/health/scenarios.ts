@@ -55,6 +55,24 @@ const [minute, hour] = [60_000, 3_600_000];
 /** One scenario per health check. */
 export const scenarios: readonly Scenario[] = [
   {
+    name: "progress: a new task holds every slot",
+    options: { concurrency: 2 },
+    async play({ kron, clock, expect }) {
+      const stuck = new EventTarget();
+      kron.task("scrape", async () => void (await once(stuck, "release")));
+      kron.task("password-reset", () => undefined);
+      await kron.enqueueMany(jobs("scrape", 2));
+      await clock.advance("10m");
+      await expect();
+      await kron.enqueue("password-reset");
+      await clock.advance("20m");
+      assertHas(await expect("critical stalled scrape"), { cause: "slots", count: 2 });
+      stuck.dispatchEvent(new Event("release"));
+      await clock.settle();
+      await expect();
+    },
+  },
+  {
     name: "failure rate: a task's jobs have all died for eight days",
     async play({ kron, clock, expect }) {
       const backup = brokenHandler("Access denied");
@@ -69,7 +87,7 @@ export const scenarios: readonly Scenario[] = [
       backup.isFixed = true;
       await kron.enqueue("backup");
       await clock.settle();
-      await expect("critical dead-jobs backup");
+      await expect("warning dead-jobs backup");
       await kron.jobs.dismiss({ task: "backup", state: ["dead"] });
       await expect();
     },
@@ -86,7 +104,7 @@ export const scenarios: readonly Scenario[] = [
       invoice.isFixed = true;
       await kron.enqueue("invoice");
       await clock.settle();
-      const issue = await expect("critical dead-jobs invoice");
+      const issue = await expect("warning dead-jobs invoice");
       assertHas(issue, { count: 20, error: "No template", errorCount: 20, sinceMs: fridayMs });
       await kron.jobs.retry({ task: "invoice", state: ["dead"] });
       await clock.settle();
@@ -134,7 +152,7 @@ export const scenarios: readonly Scenario[] = [
       await clock.advance("90s");
       assertHas(await expect("warning backlog media"), { count: 14, drainsInMs: 14 * minute });
       await kron.enqueueMany(jobs("resize", 10));
-      assertHas(await expect("critical backlog media"), { count: 24, drainsInMs: undefined });
+      assertHas(await expect("warning backlog media"), { count: 24, drainsInMs: undefined });
       await media.update({ rate: "100/1m" });
       await clock.settle();
       await expect();

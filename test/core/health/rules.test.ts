@@ -60,7 +60,7 @@ test("a failure-rate issue opens at 10% and 3 dead jobs, and clears below 5%", (
   ]);
 });
 
-test("a retry-storm issue opens at 25% of attempts and 10 jobs, and clears below 10%", () => {
+test("a retry-storm issue opens at 25% of recent jobs and 10 jobs, and clears below 10%", () => {
   const retrying = (count: number, successCount: number) => {
     const failedAtMs = Array.from({ length: count }, () => nowMs);
     const facts = { count, unfinishedCount: count, sinceMs: nowMs, stuckSinceMs: 0, failedAtMs };
@@ -85,7 +85,7 @@ test("an issue isn't reported as resolved just because its task is paused or can
 
 test("a check is pending until the history that it needs has been read", () => {
   const { status, checks } = assessHealth(factsOf({ lastDeathMs: nowMs }), noTrackedIssues);
-  assert.equal([status, checks[1]], ["unknown", { name: "failure-rate", status: "pending" }]);
+  assert.equal([status, checks[2]], ["unknown", { name: "failure-rate", status: "pending" }]);
 });
 
 test("a no-process issue replaces the task's backlog and unresponsive-worker issues, and isn't raised during a deploy", () => {
