@@ -3,6 +3,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { RunExplanation } from "../src/api/dashboard/responses.ts";
+import { summarizeMessage } from "../src/core/model/error-fingerprint.ts";
 import { bidiIsolate, formatDurationLabel, sentence, sentences, shortId } from "../src/text/prose.ts";
 import { formatApiError, type WithChildren } from "./components.tsx";
 import { callApi, toApiError } from "./connection.ts";
@@ -220,7 +221,7 @@ function describeTriggeredRun(
   times: TimeFormatter,
 ): readonly [tone: string, text: string] {
   const { entry, run, timer, typicalMs } = details ?? {};
-  const error = bidiIsolate((entry ?? run)?.failures.at(-1)?.error.message.slice(0, 200) ?? "");
+  const error = bidiIsolate(summarizeMessage((entry ?? run)?.failures.at(-1)?.error.message ?? "", 200));
   if (entry?.outcome === "SUCCEEDED")
     return ["", `Succeeded ${times.at(entry.finishedAtMs)} in ${formatDurationLabel(entry.durationMs ?? 0)}.`];
   if (entry?.outcome === "DEAD") return ["bad", sentence(`Failed ${times.at(entry.finishedAtMs)}: ${error}`)];

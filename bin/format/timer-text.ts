@@ -1,6 +1,7 @@
 /** Formats timers, runs and events for both the CLI and the terminal dashboard. */
 
 import { oneShotMisfire, type TargetSpec, type TimerDefinition } from "../../src/core/model/definition.ts";
+import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { lookupId } from "../../src/core/model/ids.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
 import { waitReasons } from "../../src/core/model/run-details.ts";
@@ -169,7 +170,7 @@ export function formatEventDetail(fields: Readonly<Record<string, unknown>>): st
   for (const text of [message, note, isPlainObject(fields.issue) && fields.issue.message])
     if (typeof text === "string") parts.push(truncateText(text, maxEventDetailLength));
   if (isPlainObject(error)) {
-    parts.push(truncateText(`${String(error.name)}: ${String(error.message)}`, maxEventDetailLength));
+    parts.push(truncateText(`${String(error.name)}: ${summarizeMessage(String(error.message))}`, maxEventDetailLength));
   } else if (result !== undefined) parts.push(formatResult(result, maxEventDetailLength));
   return parts.join(" ");
 }
@@ -203,7 +204,7 @@ export function payloadPreview(payload: unknown, maxLength = maxPreviewLength): 
 
 /** Formats an error on one line. */
 export function errorSummary({ name, message }: ErrorInfo, maxLength = maxDetailLength): string {
-  return truncateText(`${name}: ${message}`, maxLength);
+  return truncateText(`${name}: ${summarizeMessage(message, Number.POSITIVE_INFINITY)}`, maxLength);
 }
 
 /** Summarizes anything notable about a history entry on one line. May be empty. */
@@ -216,7 +217,7 @@ export function entryDetail(entry: HistoryEntry): string {
   const failure = entry.failures.at(-1);
   if (failure !== undefined) {
     const { outcome, error } = failure;
-    parts.push(truncateText(`${outcome}: ${error.name}: ${error.message}`, maxDetailLength));
+    parts.push(truncateText(`${outcome}: ${error.name}: ${summarizeMessage(error.message)}`, maxDetailLength));
     if (error.details !== undefined) parts.push(truncateText(formatFields(error.details), maxDetailLength));
   }
   const termination = entry.termination ?? failure?.termination;

@@ -3,6 +3,7 @@
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { FailureGroup, FailureList } from "../../src/api/dashboard/responses.ts";
+import { fingerprintTerm } from "../../src/core/model/error-fingerprint.ts";
 import { formatCount } from "../../src/text/format.ts";
 import { pluralize, sentences } from "../../src/text/prose.ts";
 import { ConfirmDialog, DialogButton } from "../actions.tsx";
@@ -10,7 +11,7 @@ import { describeAfterStart, formatNames } from "../causes.ts";
 import { Icon, type ScreenView, StableList, Title } from "../components.tsx";
 import { callApi, newRequestId } from "../connection.ts";
 import { usePageState } from "../live.ts";
-import { runHref, searchHref, searchTerm, timerGroupSearchTerm } from "../route.ts";
+import { runHref, searchHref, timerGroupSearchTerm } from "../route.ts";
 import { FailureCounts } from "../small-charts.tsx";
 import type { TimeFormatter } from "../text.ts";
 
@@ -136,17 +137,15 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
   );
 }
 
-/** Links to a search for the group's runs, using the longest fragment that their error messages have in common. */
-export function groupHref({ parts, timerGroups, timerGroupCount, firstAtMs }: FailureGroup): string {
-  const shared = parts.filter((_, index) => index % 2 === 0).flatMap((part) => part.split(/["\n]/));
-  const [longest = ""] = shared.map((part) => part.trim().slice(0, 80)).sort((a, b) => b.length - a.length);
+/** Links to a search for the group's runs. */
+export function groupHref({ key, timerGroups, timerGroupCount, firstAtMs, untilMs }: FailureGroup): string {
   const [only] = timerGroupCount === 1 ? timerGroups : [];
-  const since = `since:${new Date(firstAtMs).toISOString().slice(0, 19)}Z`;
   return searchHref(
     "is:failed",
     only ? timerGroupSearchTerm(only) : "",
-    longest && searchTerm("error", longest),
-    since,
+    key === "others" ? "" : fingerprintTerm(key),
+    `since:${new Date(firstAtMs).toISOString()}`,
+    untilMs === undefined ? "" : `until:${new Date(untilMs).toISOString()}`,
   );
 }
 

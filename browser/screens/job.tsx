@@ -8,7 +8,6 @@ import {
   confirmCopy,
   describeCondition,
   describeJobResult,
-  errorFragment,
   estimateWaitMs,
   explainJob,
   isStalled,
@@ -16,6 +15,7 @@ import {
   jobActions,
   jobStateText,
 } from "../../src/api/dashboard/job-text.ts";
+import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
 import type { HistoryEntry, RunView } from "../../src/core/views/views.ts";
 import { capitalize, formatDurationLabel, formatRoughDuration, pluralize, shortId } from "../../src/text/prose.ts";
@@ -316,7 +316,7 @@ function Conditions({ details: { job, conditions } }: { readonly details: JobDet
 
 function SameErrorLink({ job: { queue, state, error } }: { readonly job: JobRow }): VNode | null {
   if (queue === undefined || error === undefined) return null;
-  const q = searchTerm("error", errorFragment(error));
+  const q = fingerprintTerm(fingerprintOf([error.name, error.message, null, error.code ?? null]));
   return <a href={queueHref(queue, { state, q })}>View {state} jobs with this error</a>;
 }
 
@@ -371,7 +371,7 @@ function EarlierRuns({ id, entries }: { readonly id: string; readonly entries: r
               {jobOutcomeLabels[outcome]}
               {attempts > 1 && ` after ${attempts} attempts`}
               {outcome === "DEAD"
-                ? `: ${failures.at(-1)?.error.message ?? ""}`
+                ? `: ${summarizeMessage(failures.at(-1)?.error.message ?? "")}`
                 : reason && `: ${outcomeReasons[reason] ?? reason}`}
             </span>
             {runId !== undefined && (

@@ -3,6 +3,7 @@
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { RunExplanation } from "../../src/api/dashboard/responses.ts";
+import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
 import { waitReasons } from "../../src/core/model/run-details.ts";
 import type { AttemptView, ErrorInfo, HistoryEntry, RunView } from "../../src/core/views/views.ts";
@@ -323,7 +324,7 @@ export function Errors({
       <div
         class={`error ${hasRecovered ? "past" : ""} ${isRetrying ? "retrying" : ""} ${error.message.length > 200 ? "long" : ""}`}
       >
-        <strong dir="auto">{error.message || error.name}</strong>
+        <strong dir="auto">{error.message.trim() || error.name}</strong>
         <p class="soft">
           {sentence(
             error.name !== "Error" && error.name,
@@ -344,7 +345,7 @@ export function Errors({
             <li key={other.attempt}>
               <span class="faint nowrap">Attempt {other.attempt}</span>
               <span class="rest clamped" dir="auto">
-                {other.error.message}
+                {summarizeMessage(other.error.message)}
               </span>
             </li>
           ))}

@@ -3,6 +3,7 @@
 import { Fragment, type VNode } from "preact";
 import { isEarlierRun } from "../../src/api/dashboard/job-text.ts";
 import type { JobSummary } from "../../src/api/dashboard/responses.ts";
+import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { parseSearchQuery } from "../../src/core/views/search-syntax.ts";
 import type { SearchItem, SearchPage } from "../../src/core/views/views.ts";
 import { formatCount, formatIndentedJson } from "../../src/text/format.ts";
@@ -224,12 +225,12 @@ function highlight(text: string, pattern: RegExp): VNode[] {
 
 function describeJob(item: SearchItem, job: JobSummary): readonly [IconName, string] {
   const label = isEarlierRun(item, job) ? `${job.state}. Earlier run` : job.state;
-  const detail = item.delayedBy ?? item.error?.message.slice(0, 300);
+  const detail = item.delayedBy ?? (item.error && summarizeMessage(item.error.message));
   return [stateIcons[job.state], detail ? `${label}: ${bidiIsolate(detail)}` : label];
 }
 
 function describeState({ state, outcome, error, delayedBy, entry }: SearchItem): readonly [IconName, string] {
-  const message = bidiIsolate(error?.message.slice(0, 300) ?? "");
+  const message = bidiIsolate(summarizeMessage(error?.message ?? ""));
   if (outcome === "SUCCEEDED") return ["succeeded", `Completed in ${formatDurationLabel(entry?.durationMs ?? 0)}`];
   if (outcome === "DEAD") return ["failed", `Failed: ${message}`];
   if (outcome !== undefined) return [outcomeLabels[outcome], capitalize(outcomeLabels[outcome])];

@@ -4,6 +4,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { hasJobPage } from "../../src/api/dashboard/job-text.ts";
 import type { CronSpec, TargetSpec } from "../../src/core/model/definition.ts";
+import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import { bidiIsolate, capitalize, formatDurationLabel, pluralize, sentence, shortId } from "../../src/text/prose.ts";
 import {
@@ -222,7 +223,7 @@ function HistoryRow({ entry }: { readonly entry: HistoryEntry }): VNode {
   const { timerId, runId, outcome, count, dueAtMs, durationMs, failures, isManual } = entry;
   const label = outcomeLabels[outcome];
   const when = <Time atMs={dueAtMs} />;
-  const error = outcome === "DEAD" ? `: ${bidiIsolate(failures.at(-1)?.error.message.slice(0, 300) ?? "")}` : "";
+  const error = outcome === "DEAD" ? `: ${bidiIsolate(summarizeMessage(failures.at(-1)?.error.message ?? ""))}` : "";
   return (
     <li>
       <Icon name={label} />

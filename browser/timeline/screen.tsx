@@ -3,6 +3,7 @@
 import { Fragment, type TargetedPointerEvent, type VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { TimelineRow, TimelineView } from "../../src/api/dashboard/responses.ts";
+import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { hourMs, minuteMs } from "../../src/core/time/units.ts";
 import { formatCount } from "../../src/text/format.ts";
 import { bidiIsolate, capitalize, pluralize, sentence, sentences } from "../../src/text/prose.ts";
@@ -248,7 +249,7 @@ function useRunError(spot: Hotspot | undefined): string | undefined {
   const { timerId = "", runId } = spot?.failed ?? {};
   const { key, value } = useLive(runId, () => callApi("run.explain", { id: timerId, runId: runId ?? "" }));
   const message = runId !== undefined && key === runId ? value?.entry?.failures.at(-1)?.error.message : undefined;
-  return message && bidiIsolate(message.slice(0, 300));
+  return message && bidiIsolate(summarizeMessage(message));
 }
 
 /** Finds the closest mark within `hoverRadius`, with a slight bias toward problems. */

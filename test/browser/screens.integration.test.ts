@@ -158,10 +158,10 @@ test("counts errors from before the last 24 hours separately", async () => {
   assert.match(text, "(1 distinct error). The error is unresolved. 2 earlier errors are still unresolved.");
 });
 
-test("links to a failure group whose message is truncated in the middle of an emoji", async () => {
+test("links to a failure group by its fingerprint", async () => {
   const atMs = shop.clock.nowMs();
   const group = {
-    ...{ key: "1", parts: [`${"x".repeat(79)}🔥`], errorName: "Error", count: 1, firstAtMs: atMs, lastAtMs: atMs },
+    ...{ key: "3fa94c07be12", parts: ["🔥"], errorName: "Error", count: 1, firstAtMs: atMs, lastAtMs: atMs },
     ...{ counts: [1], timerGroups: [], timerGroupCount: 0, openCount: 1, openIds: [] },
   };
   const json: FailureList = { atMs, fromMs: atMs - 1, isComplete: true, count: 1, groupCount: 1, groups: [group] };
@@ -169,7 +169,7 @@ test("links to a failure group whose message is truncated in the middle of an em
   await open("failures?zone=UTC");
   const url = await page.getByRole("link", { name: "🔥" }).getAttribute("href");
   await page.unrouteAll();
-  assert.match(url ?? "", /error:x{79}%20/);
+  assert.match(url ?? "", /fingerprint:3fa94c07be12%20/);
 });
 
 test("keeps jobs out of Timers, and elides the middle of a long ID", async () => {

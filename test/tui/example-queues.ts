@@ -198,7 +198,15 @@ export const mediaDetails: QueueDetails = {
     { group: "globex", waitingCount: 1_145, retryingCount: 0, runningCount: 2 },
   ],
   maxGroupRunningCount: 6,
-  errors: [{ name: "Error", message: "Unsupported image format", query: "", retryingCount: 2, deadCount: 0 }],
+  errors: [
+    {
+      name: "Error",
+      message: "Unsupported image format",
+      query: "fingerprint:3fa94c07be12",
+      retryingCount: 2,
+      deadCount: 0,
+    },
+  ],
   tasks: [{ task: "thumbnail", medianMs: 2_100 }, { task: "transcode" }],
   processes: [],
   hasAllErrors: true,

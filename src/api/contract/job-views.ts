@@ -191,7 +191,7 @@ export interface QueueGroup {
   readonly runningCount: number;
 }
 
-/** The jobs in a queue that last failed with the same error, ignoring IDs and numbers in its message. */
+/** The jobs in a queue that last failed with the same error. `message` summarizes one job's. */
 export interface QueueError {
   readonly name: string;
   readonly message: string;

@@ -149,14 +149,16 @@ export class Deadline {
 export class IncrementalAggregate<State extends Aggregate> {
   readonly aggregate: State;
   readonly #filter: HistoryFilter;
+  readonly #isExcluded: ((row: FinishedRun) => Promise<boolean>) | undefined;
   /** Ranges of row sequence numbers, exclusive at both ends. Used as a stack, so the newest rows are read first. */
   readonly #unreadRanges: { readonly above: number; below: number }[] = [];
   #lastSeenSeq = 0;
   #lastRead: Promise<unknown> = Promise.resolve();
 
-  constructor(aggregate: State, filter: HistoryFilter) {
+  constructor(aggregate: State, filter: HistoryFilter, isExcluded?: (row: FinishedRun) => Promise<boolean>) {
     this.aggregate = aggregate;
     this.#filter = filter;
+    this.#isExcluded = isExcluded;
   }
 
   /**
@@ -178,7 +180,8 @@ export class IncrementalAggregate<State extends Aggregate> {
     }
     for (let range = this.#unreadRanges.at(-1); range !== undefined; range = this.#unreadRanges.at(-1)) {
       for await (const { rows, below } of history.read({ ...this.#filter, ...range })) {
-        for (const row of rows) this.aggregate.add(row);
+        const excluded = this.#isExcluded && (await Promise.all(rows.map(this.#isExcluded)));
+        for (const row of excluded ? rows.filter((_, at) => !excluded[at]) : rows) this.aggregate.add(row);
         // Every row scanned costs 0.1, matching or not. A match adds 1, or 10 for a dead run, whose error makes it slower to read.
         cost +=
           (range.below - below) / 10 + rows.reduce((total, { outcome }) => total + (outcome === "DEAD" ? 10 : 1), 0);

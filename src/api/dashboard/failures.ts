@@ -3,16 +3,16 @@
  * caught up, since partial history could point to the wrong one.
  */
 
-import { errorPattern, truncateWithEllipsis } from "../../core/apply/error-pattern.ts";
+import { fingerprintOf, maskValues, summarizeMessage } from "../../core/model/error-fingerprint.ts";
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { lookupId } from "../../core/model/ids.ts";
 import { formatRunId } from "../../core/model/run.ts";
 import { stateOfTombstone } from "../../core/state/tombstones.ts";
 import { dayMs, hourMs, minuteMs } from "../../core/time/units.ts";
-import { stableHash } from "../../primitives/hash.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { QueryContext } from "../handlers/reads.ts";
+import { RemovedJobs } from "../handlers/removed-jobs.ts";
 import {
   type Aggregate,
   cached,
@@ -33,7 +33,7 @@ const maxErrorGroups = 1_000;
 const maxTimerGroups = 200;
 /** The maximum number of timers and jobs tracked as still failing. */
 const maxUnresolvedFailures = 50_000;
-const displayLimits = { groups: 100, timerGroups: 10, ids: 1_000, messageChars: 300 };
+const displayLimits = { groups: 100, timerGroups: 10, ids: 1_000 };
 
 /** One timer group's failures with one error. */
 interface GroupFailures {
@@ -64,11 +64,10 @@ interface UnresolvedFailure {
   readonly run: DeadRun;
 }
 
-/** Returns a dead run's last error, along with its `FailureGroup.key`. */
+/** Summarizes a dead run's last error. `key` is its fingerprint. */
 export function errorOf(row: FinishedRun): { readonly key: string; readonly name: string; readonly message: string } {
-  const [name, message] = row.detail?.failures?.at(-1)?.error ?? ["Error", ""];
-  const text = `${name}: ${errorPattern(message)}`;
-  return { key: [0, 1].map((seed) => stableHash(text, seed).toString(36)).join(""), name, message };
+  const error = row.detail?.failures?.at(-1)?.error ?? ["Error", "", null, null];
+  return { key: fingerprintOf(error), name: error[0], message: summarizeMessage(error[1]) };
 }
 
 class FailureAggregate implements Aggregate {
@@ -104,15 +103,14 @@ class FailureAggregate implements Aggregate {
     const isRecent = atMs >= this.#detailsFromMs;
     // Keep old failures of recurring timers, since a weekly timer is still failing days later.
     if (!isRecent && row.isOneShot) return;
-    if (group.messages.size < maxComparedMessages)
-      group.messages.add(truncateWithEllipsis(message, displayLimits.messageChars));
+    if (group.messages.size < maxComparedMessages) group.messages.add(message);
     const name = this.#grouping.nameOf(timerId);
     const run = {
       timerId: name,
       runId: formatRunId(row.run),
       atMs,
       attempts,
-      message: truncateWithEllipsis(message, displayLimits.messageChars),
+      message,
     };
     const groupKey = this.#grouping.ofRow(row);
     const timerGroup =
@@ -162,13 +160,13 @@ export async function listFailures(
   const { tenant, prefixes } = grouping;
   const atMs = engine.clock.nowMs();
   const detailsFromMs = floorToMultiple(period.fromMs, 6 * hourMs);
-  const incremental = cached(engine, tenant, ["failures", prefixes, detailsFromMs], () => {
-    const sinceMs = detailsFromMs - lookbackMs;
-    return new IncrementalAggregate(new FailureAggregate(grouping, detailsFromMs), {
-      tenant,
-      sinceMs,
-      outcomes: ["DEAD"],
-    });
+  const cacheKey = ["failures", prefixes, detailsFromMs, engine.data.tombstones.removedFailureCount];
+  const incremental = cached(engine, tenant, cacheKey, () => {
+    const filter = { tenant, sinceMs: detailsFromMs - lookbackMs, outcomes: ["DEAD"] } as const;
+    const removedJobs = new RemovedJobs(context);
+    return new IncrementalAggregate(new FailureAggregate(grouping, detailsFromMs), filter, (row) =>
+      removedJobs.hasRow(row),
+    );
   });
   const isComplete = await incremental.catchUp(context, deadline);
   const timeSlice = new TimeSlice(systemClock());
@@ -253,6 +251,7 @@ function toFailureGroup(
   });
   if (timerGroups.length === 0) return undefined;
   const latest = timerGroups.reduce((a, b) => (b.last.atMs > a.last.atMs ? b : a)).last;
+  const hasLaterRuns = [...group.byTimerGroup.values()].some(({ last }) => last.atMs >= toMs);
   const openIds = [...group.byTimerGroup.values()]
     .flatMap((failures) => unresolved.get(failures) ?? [])
     .map(({ timerId }) => timerId);
@@ -264,6 +263,7 @@ function toFailureGroup(
     count: timerGroups.reduce((total, { count }) => total + count, 0),
     firstAtMs: Math.min(...timerGroups.map(({ firstAtMs }) => firstAtMs)),
     lastAtMs: latest.atMs,
+    ...(hasLaterRuns && { untilMs: toMs - 1 }),
     counts,
     timerGroups: timerGroups.slice(0, displayLimits.timerGroups),
     timerGroupCount: timerGroups.length,
@@ -272,7 +272,7 @@ function toFailureGroup(
   };
 }
 
-/** Splits a message's first line into `FailureGroup.parts`. */
+/** Splits a summary into `FailureGroup.parts`. */
 function differingParts(message: string, messages: readonly string[]): string[] {
   const compared = messages.map(splitMessage);
   const parts = [""];
@@ -283,10 +283,9 @@ function differingParts(message: string, messages: readonly string[]): string[] 
   return parts;
 }
 
-/** Splits a message's first line wherever its pattern has a `…`. */
-function splitMessage(message: string): string[] {
-  const [line = ""] = message.split("\n");
-  const [first = "", ...fixed] = errorPattern(line).split("…");
+/** Splits a summary wherever its pattern has a `…`. */
+function splitMessage(line: string): string[] {
+  const [first = "", ...fixed] = maskValues(line).split("…");
   const parts = [first];
   let at = first.length;
   for (const text of fixed) {

@@ -3,8 +3,8 @@
  * it. The text includes user data, such as IDs and errors, so escape it for display.
  */
 
-import { errorPattern } from "../../core/apply/error-pattern.ts";
-import type { ErrorInfo, SearchItem, TimerRow } from "../../core/views/views.ts";
+import { summarizeMessage } from "../../core/model/error-fingerprint.ts";
+import type { SearchItem, TimerRow } from "../../core/views/views.ts";
 import { formatCount } from "../../text/format.ts";
 import {
   bidiIsolate,
@@ -186,7 +186,7 @@ function nameJobs(jobs: string | number): string {
 export function describeJobRow(job: JobRow, times: Times): readonly [detail: string, time: string] {
   const { atMs, error } = job;
   const age = formatRoughDuration(times.nowMs - atMs);
-  const message = error === undefined ? "" : error.message || error.name;
+  const message = error === undefined ? "" : summarizeMessage(error.message) || error.name;
   switch (job.state) {
     case "waiting":
       return [job.delayedBy?.replace(/^concurrency$/, "concurrency limit") ?? "", age];
@@ -363,16 +363,4 @@ export function describePause(
   const { untilMs, reason, by } = pause;
   const end = untilMs === undefined ? "resumed" : times.when(untilMs);
   return `Paused${by ? ` by ${bidiIsolate(by)}` : ""} until ${end}${reason ? `: ${bidiIsolate(reason)}` : ""}`;
-}
-
-/** A shorter fragment of a message would match unrelated errors. */
-const minFragmentLength = 4;
-
-/** Returns the longest part of a message that doesn't vary between jobs, and that a search term can quote. */
-export function errorFragment({ name, message }: Pick<ErrorInfo, "name" | "message">): string {
-  const parts = errorPattern(message)
-    .split(/[…"]/)
-    .map((part) => part.trim());
-  const longest = parts.reduce((a, b) => (b.length > a.length ? b : a));
-  return longest.length >= minFragmentLength ? longest : `${name.replaceAll('"', "")}:`;
 }

@@ -63,7 +63,7 @@ export interface DeadRun {
   readonly runId: string;
   readonly atMs: number;
   readonly attempts: number;
-  /** The last error's message, truncated to 300 characters. */
+  /** A summary of the last error, up to 300 characters. */
   readonly message: string;
 }
 
@@ -82,7 +82,7 @@ export interface FailedTimerGroup extends GroupKey {
 
 /** Dead runs with the same error. */
 export interface FailureGroup {
-  /** Identifies the error. It's stable over time and across nodes, so the UI can store it. */
+  /** The error's fingerprint, or `others` if there are too many errors to tell apart. */
   readonly key: string;
   /** The latest message, split into parts. Odd-indexed parts, such as numbers and IDs, vary between runs. */
   readonly parts: readonly string[];
@@ -90,6 +90,8 @@ export interface FailureGroup {
   readonly count: number;
   readonly firstAtMs: number;
   readonly lastAtMs: number;
+  /** The period's inclusive end, if the error also occurred after it. */
+  readonly untilMs?: number;
   /** Run counts in 28 equal buckets across the requested period, oldest first. */
   readonly counts: readonly number[];
   /** Up to 10. Groups with unresolved failures come first, then the most recent. */

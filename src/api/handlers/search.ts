@@ -5,6 +5,7 @@
  * position, or `f` plus a history row's sequence number.
  */
 
+import { fingerprintOf } from "../../core/model/error-fingerprint.ts";
 import type { FinishedRun, HistoryDetail, HistoryFilter } from "../../core/model/history.ts";
 import { hasPrefix, lookupId, splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { isFinishedStatus } from "../../core/model/outcome.ts";
@@ -237,10 +238,15 @@ export class Matcher {
 
   /** Checks the group, prefix, error and text conditions, reading only the properties it needs. */
   matchesText(searchable: SearchableFields, readPayload: () => EncodedValue | undefined): boolean {
-    const { group, prefix } = this.filter;
+    const { group, prefix, fingerprint } = this.filter;
     if (group !== undefined && searchable.group !== group) return false;
     const { tenant, name } = splitScopedId(searchable.timerId);
     if (prefix !== undefined && !hasPrefix({ tenant, name }, prefix)) return false;
+    if (fingerprint !== undefined) {
+      const last = searchable.detail?.failures?.at(-1);
+      if (last === undefined || fingerprintOf(last.error) !== fingerprint) return false;
+    }
+
     if (this.#text.length + this.#error.length === 0) return true;
     const { detail } = searchable;
     const errors = detail?.failures?.map(({ error }) => errorTexts(error));

@@ -3,7 +3,7 @@
 import type { RecentRun, RecentRuns } from "../../core/health/facts.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
 import type { FinishedRun, HistoryFilter, HistorySource } from "../../core/model/history.ts";
-import { summarizeError } from "./workload-scan.ts";
+import { summarizeError } from "../queues/error-tally.ts";
 
 const noFailures: readonly number[] = [];
 

@@ -4,52 +4,25 @@
  */
 
 import { latenessOf } from "../../core/apply/apply-alerts.ts";
-import { errorPattern, truncateWithEllipsis } from "../../core/apply/error-pattern.ts";
 import type { LongAttempt, RetryingFacts, TenantFacts, WaitingFacts, Workload } from "../../core/health/facts.ts";
 import type { HealthCheckName } from "../../core/health/health.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { outcomeOf, Status } from "../../core/model/outcome.ts";
-import type { LoggedError } from "../../core/model/record.ts";
 import { formatRunId, limitsOf, type Run } from "../../core/model/run.ts";
 import { parseProcess } from "../../core/model/run-details.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import { lastErrorOf, statusOf, type TimerStatus } from "../../core/views/timer-status.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { getOrCreate, increment } from "../dashboard/aggregates.ts";
+import { increment } from "../dashboard/aggregates.ts";
 import { isAlive } from "../dashboard/groups.ts";
+import { ErrorTally, summarizeError } from "../queues/error-tally.ts";
 import type { EvictedFailures } from "../queues/job-counts.ts";
 import { addRunProgress, explainWaits, hasFailed, hasSetback } from "./progress-facts.ts";
 
 /** How many of a tenant's timers get a workload for each check. The rest are only counted. */
 const maxTimerWorkloads = 200;
-/** How many of a workload's errors are compared, and how many distinct ones are tracked. */
-const maxComparedErrors = 10_000;
-const maxDistinctErrors = 100;
-const maxErrorChars = 200;
-
-/** Returns the first line of an error's message. */
-export function summarizeError([name, message]: LoggedError): string {
-  return truncateWithEllipsis(message.split("\n", 1)[0] || name, maxErrorChars);
-}
-
-/** Finds the most common error. Messages that differ only in their numbers and IDs count as the same. */
-class ErrorTally {
-  readonly #byPattern = new Map<string, { readonly error: string; errorCount: number }>();
-  #count = 0;
-
-  add(error: LoggedError | undefined): void {
-    if (error === undefined || this.#count++ >= maxComparedErrors) return;
-    const pattern = errorPattern(error[1]);
-    if (this.#byPattern.size >= maxDistinctErrors && !this.#byPattern.has(pattern)) return;
-    getOrCreate(this.#byPattern, pattern, () => ({ error: summarizeError(error), errorCount: 0 })).errorCount += 1;
-  }
-
-  get mostCommon(): { readonly error: string; readonly errorCount: number } | undefined {
-    return [...this.#byPattern.values()].sort((a, b) => b.errorCount - a.errorCount)[0];
-  }
-}
 
 /** A workload, plus scratch state for the scan. */
 interface Draft {
@@ -140,7 +113,7 @@ export class WorkloadScan {
   }
 
   /** Records dead or missed jobs that have left the state. Those without a task are only counted. */
-  addEvicted({ tenant, task, reason, count, sinceMs, lastAtMs }: EvictedFailures): void {
+  addEvicted({ tenant, task, reason, count, sinceMs, lastAtMs, errors }: EvictedFailures): void {
     if (task === undefined) {
       const draft = this.#tenantOf(tenant);
       const check = reason === "dead" ? "dead-jobs" : "missed-runs";
@@ -149,10 +122,13 @@ export class WorkloadScan {
       return;
     }
 
-    const workload = this.workloadOf(tenant, task);
+    const draft = this.#taskOf(this.#tenantOf(tenant), task);
+    const { workload } = draft;
     if (reason === "dead") {
       workload.dead ??= { count: 0, sinceMs, errorCount: 0 };
       workload.dead.count += count;
+      draft.deadErrors ??= new ErrorTally();
+      draft.deadErrors.merge(errors);
     } else this.#addMissed(workload, { reason, count, sinceMs }, lastAtMs);
   }
 

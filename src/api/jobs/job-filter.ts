@@ -141,9 +141,10 @@ export class JobMatcher {
       return status && visit(timerIndex, status);
     };
 
-    // Checking text may decode a large payload.
+    // Checking text may decode a large payload, and a fingerprint parses an error.
+    const { text, fingerprint } = this.#terms.filter;
     if (this.ids === undefined)
-      await scanTimers(data, check, { ...options, isCheap: this.#terms.filter.text === undefined });
+      await scanTimers(data, check, { isCheap: (text ?? fingerprint) === undefined, ...options });
 
     const timeSlice = new TimeSlice(systemClock());
     for (const id of this.ids ?? []) {
@@ -262,7 +263,7 @@ export class JobMatcher {
     if (filter.tags !== undefined && !hasTags(data.tagsOf(timerIndex), filter.tags)) return false;
 
     // The rest needs the ID and maybe the payload, which are slow to decode.
-    if ((filter.prefix ?? filter.text ?? filter.error) === undefined) return true;
+    if ((filter.prefix ?? filter.text ?? filter.error ?? filter.fingerprint) === undefined) return true;
     const timerId = data.timers.idOf(timerIndex) as string;
     const error = lastErrorOf(data, timerIndex);
     const searchable = {

@@ -17,6 +17,7 @@ import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
 import { yieldToEventLoop } from "../../system/system.ts";
 import { scanTimers } from "../handlers/scan-timers.ts";
+import { ErrorTally } from "./error-tally.ts";
 
 /** The states that are counted. */
 const phases = ["waiting", "scheduled", "retrying", "running", "paused", "dead"] as const;
@@ -53,6 +54,7 @@ export interface EvictedFailures {
   /** When the oldest one died, or was due if it was missed. */
   sinceMs: number;
   count: number;
+  readonly errors: ErrorTally;
 }
 
 /** Changed timers are recounted in batches of this size, which bounds the work that's left for a read. */
@@ -225,8 +227,17 @@ function addFailure(found: Map<string, EvictedFailures>, row: FinishedRun): void
 
   const tenant = tenantOf(row.timerId);
   const key = `${reason} ${queueKey(tenant, task ?? "")}`;
-  const failures = found.get(key) ?? { tenant, task, reason, lastAtMs: finishedAtMs, sinceMs: finishedAtMs, count: 0 };
+  const failures = found.get(key) ?? {
+    tenant,
+    task,
+    reason,
+    lastAtMs: finishedAtMs,
+    sinceMs: finishedAtMs,
+    count: 0,
+    errors: new ErrorTally(),
+  };
   failures.count += 1;
+  if (!failures.errors.isPartial) failures.errors.add(row.detail?.failures?.at(-1)?.error);
   failures.sinceMs = Math.min(failures.sinceMs, reason === "dead" ? finishedAtMs : row.scheduledAtMs);
   found.set(key, failures);
 }

@@ -1,14 +1,14 @@
 /** Implements `queue.details`: what a queue's counts are made of. Unlike `queue.get`, this scans its jobs. */
 
+import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../core/model/error-fingerprint.ts";
 import type { LoggedError } from "../../core/model/record.ts";
-import { lastErrorOf } from "../../core/views/timer-status.ts";
+import { lastErrorOf, type TimerStatus } from "../../core/views/timer-status.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { QueueDetails, QueueError, QueueGroup, QueueProcess } from "../contract/job-views.ts";
 import type { InputOf } from "../contract/operations.ts";
 import type { QueueView } from "../contract/queue-schemas.ts";
 import { cachedScan, type Deadline, getOrCreate, increment } from "../dashboard/aggregates.ts";
-import { errorFragment } from "../dashboard/job-text.ts";
 import { median } from "../dashboard/median.ts";
 import type { QueryContext } from "../handlers/reads.ts";
 import { JobMatcher } from "../jobs/job-filter.ts";
@@ -19,7 +19,6 @@ const topCount = 5;
 const durationSampleSize = 100;
 
 type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
-type ErrorCounts = Mutable<Omit<QueueError, "query">>;
 
 /** Rejects with `KRON_QUEUE_NOT_FOUND`, or a history read error. */
 export async function getQueueDetails(
@@ -38,17 +37,17 @@ export async function getQueueDetails(
 async function scanJobs(context: QueryContext, queue: string, tenant: string | undefined, deadline: Deadline) {
   const { data } = context.engine;
   const groups = new Map<string, Mutable<QueueGroup>>();
-  const errors = new Map<string, ErrorCounts>();
+  const errors = new Map<string, Mutable<QueueError>>();
   const runningByWorker = new Map<number, number>();
   const countError = (error: LoggedError | undefined, state: "retrying" | "dead"): void => {
     if (error === undefined) return;
     const [name, message] = error;
-    getOrCreate(errors, `${name}: ${message}`, () => ({ name, message, retryingCount: 0, deadCount: 0 }))[
-      `${state}Count`
-    ] += 1;
+    const query = fingerprintTerm(fingerprintOf(error));
+    const create = () => ({ name, message: summarizeMessage(message), query, retryingCount: 0, deadCount: 0 });
+    getOrCreate(errors, query, create)[`${state}Count`] += 1;
   };
   const filter = await JobMatcher.create(context, "queued", { queue, tenant });
-  await filter.scan((timerIndex, [state]) => {
+  const visit = (timerIndex: number, [state]: TimerStatus): void => {
     if (state === "retrying" || state === "dead") countError(lastErrorOf(data, timerIndex), state);
     const running = state === "running" ? data.runs.ofTimer(timerIndex).filter((run) => run.state === "running") : [];
     for (const { worker } of running) increment(runningByWorker, worker);
@@ -58,10 +57,16 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
     if (state === "waiting") counts.waitingCount += 1;
     else if (state === "retrying") counts.retryingCount += 1;
     else counts.runningCount += running.length;
-  });
+  };
+  await filter.scan(visit, { isCheap: false });
+
+  const timeSlice = new TimeSlice(systemClock());
   let hasAllErrors = true;
   for await (const { jobs, below } of filter.readEvicted(["dead"])) {
-    for (const { row } of jobs) countError(row.detail?.failures?.at(-1)?.error, "dead");
+    for (const { row } of jobs) {
+      countError(row.detail?.failures?.at(-1)?.error, "dead");
+      if (timeSlice.isOver) await timeSlice.next();
+    }
     hasAllErrors = below <= 1 || !deadline.isExpired;
     if (!hasAllErrors) break;
   }
@@ -69,7 +74,7 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
   return {
     groups: topOf(groups.values(), (a, b) => backlogOf(b) - backlogOf(a) || b.runningCount - a.runningCount),
     maxGroupRunningCount: [...groups.values()].reduce((max, { runningCount }) => Math.max(max, runningCount), 0),
-    errors: await topErrors(errors),
+    errors: topOf(errors.values(), (a, b) => b.retryingCount + b.deadCount - a.retryingCount - a.deadCount),
     hasAllErrors,
     runningByWorker,
   };
@@ -84,34 +89,6 @@ function topOf<Item>(items: Iterable<Item>, compare: (a: Item, b: Item) => numbe
     top.sort(compare).splice(topCount);
   }
   return top;
-}
-
-/**
- * Groups errors that differ only in IDs and numbers. A group is identified by the text that its messages share, and then recounted by
- * searching for that text, so that its `query` lists the jobs that it counts.
- */
-async function topErrors(errors: ReadonlyMap<string, ErrorCounts>): Promise<QueueError[]> {
-  const timeSlice = new TimeSlice(systemClock());
-  const totalOf = ({ retryingCount, deadCount }: ErrorCounts): number => retryingCount + deadCount;
-  const groups = new Map<string, ErrorCounts & { readonly fragment: string; total: number }>();
-  for (const counts of errors.values()) {
-    const fragment = errorFragment(counts);
-    const create = () => ({ ...counts, retryingCount: 0, deadCount: 0, fragment, total: 0 });
-    getOrCreate(groups, fragment.toLowerCase(), create).total += totalOf(counts);
-    if (timeSlice.isOver) await timeSlice.next();
-  }
-  const top = topOf(groups.values(), (a, b) => b.total - a.total);
-  for (const [text, counts] of errors) {
-    const lowercase = text.toLowerCase();
-    for (const group of top.filter(({ fragment }) => lowercase.includes(fragment.toLowerCase()))) {
-      group.retryingCount += counts.retryingCount;
-      group.deadCount += counts.deadCount;
-    }
-    if (timeSlice.isOver) await timeSlice.next();
-  }
-  return top
-    .map(({ fragment, total: _, ...counts }) => ({ ...counts, query: `error:"${fragment}"` }))
-    .sort((a, b) => totalOf(b) - totalOf(a));
 }
 
 async function readDurations(

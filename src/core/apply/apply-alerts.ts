@@ -12,6 +12,7 @@
 
 import { oneShotMisfire } from "../model/definition.ts";
 import { encodeDefinition } from "../model/definition-codec.ts";
+import { fingerprintOf, summarizeMessage } from "../model/error-fingerprint.ts";
 import { lookupId, splitScopedId } from "../model/ids.ts";
 import type { DeadJob, NotifiedTimer } from "../model/notification.ts";
 import { Status } from "../model/outcome.ts";
@@ -97,17 +98,23 @@ function onRunFinished(context: ApplyContext, record: LogRecord, run: Run): void
   }
 }
 
-function onRunDead(context: ApplyContext, run: Run, [name, message, , code]: LoggedError): void {
+function onRunDead(context: ApplyContext, run: Run, logged: LoggedError): void {
   const { state } = context;
+  const [name, message, , code] = logged;
   const { onDead } = state.definitionOf(run.timerIndex);
   const error = { name, message, ...(code !== null && { code }) };
   const { timer, isOneOff } = alertSubjectOf(state, run.timerIndex, run.scheduledAtMs);
   if (onDead !== undefined) createOnDeadJob(context, run, onDead, error);
+
+  if (state.alerts.rules.length === 0) return;
+  const hasFingerprint = state.format >= 2;
+  const shorten = hasFingerprint && message.length > maxErrorChars ? summarizeMessage : truncateWithEllipsis;
   report(context, {
     event: "dead",
     timer: { ...timer, runId: formatRunId(run.id) },
     isOneOff,
-    error: { ...error, message: truncateWithEllipsis(message, maxErrorChars) },
+    error: { ...error, message: shorten(message, maxErrorChars) },
+    ...(hasFingerprint && { fingerprint: fingerprintOf(logged) }),
   });
 }
 

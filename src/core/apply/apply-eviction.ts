@@ -36,7 +36,10 @@ export function evictTimers(state: State, atMs: number, references: readonly num
 /** Applies `TIMER_REMOVED`. Returns a rejection if it doesn't apply. */
 export function removeTimer(state: State, id: string, applied: Applied): Rejection | undefined {
   const timerIndex = state.timers.indexOf(id);
-  if (timerIndex === undefined && state.tombstones.get(id) === undefined) return timerGone;
+  const tombstone = state.tombstones.get(id);
+  if (timerIndex === undefined && tombstone === undefined) return timerGone;
+
+  const mayHaveDied = tombstone !== undefined || state.timers.deadCount.get(timerIndex as number) > 0;
   if (timerIndex !== undefined) {
     // If an earlier record in this entry touched the timer, it must still exist when that record's outcome is processed.
     if (!state.evictable.has(timerIndex) || applied.timerIndexes.includes(timerIndex)) {
@@ -46,6 +49,7 @@ export function removeTimer(state: State, id: string, applied: Applied): Rejecti
     state.timers.remove([timerIndex]);
   }
   state.tombstones.delete(id);
+  if (mayHaveDied) state.tombstones.removedFailureCount += 1;
   return undefined;
 }
 

@@ -52,7 +52,7 @@ export interface ApplyContext {
 }
 
 /** Something to report about one subject. */
-export interface AlertEvent extends Pick<NotificationFacts, "error" | "reason"> {
+export interface AlertEvent extends Pick<NotificationFacts, "error" | "fingerprint" | "reason"> {
   readonly event: NotifyEvent;
   readonly timer: NotifiedTimer;
   /** Whether the subject is a single one-time timer, as opposed to a recurring timer or a task. */
@@ -382,10 +382,10 @@ function isExpired({ state, atMs }: ApplyContext, group: NotificationGroup): boo
 }
 
 /** Returns "" for an error beyond the rule's limit on causes. Also evicts the expired groups it comes across. */
-function causeOf(context: ApplyContext, ruleKey: string, { error, reason }: AlertEvent): string {
+function causeOf(context: ApplyContext, ruleKey: string, { error, fingerprint, reason }: AlertEvent): string {
   if (error === undefined) return reason ?? "";
   const { groups } = context.state.alerts;
-  const cause = `${error.name} ${error.code} ${errorPattern(error.message)}`;
+  const cause = fingerprint ?? `${error.name} ${error.code} ${errorPattern(error.message)}`;
   const causes = new Set<string>();
   for (const [key, group] of groups) {
     if (isExpired(context, group)) groups.delete(key);
@@ -401,7 +401,7 @@ function factsOf(
   { 5: name, 6: dashboardUrl }: NotifyRule,
   alert: AlertEvent,
 ): NotificationFacts {
-  const { event, timer, count = 1, error, reason } = alert;
+  const { event, timer, count = 1, error, fingerprint, reason } = alert;
   return {
     event,
     ...(name !== "" && { name }),
@@ -411,6 +411,7 @@ function factsOf(
     lastAtMs: atMs,
     timers: [count === 1 ? timer : { ...timer, count }],
     ...(error && { error }),
+    ...(fingerprint && { fingerprint }),
     ...(reason && { reason }),
   };
 }

@@ -1,4 +1,4 @@
-/** Groups errors by cause. `apply` uses this to group notifications, so any change requires a new log format (`format.ts`). */
+/** How log format 1 grouped notifications, which replaying it must reproduce. Later formats use `error-fingerprint.ts`. */
 
 const maxChars = 200;
 

@@ -41,7 +41,8 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
     case "dead-jobs": {
       const { count, error, errorCount } = issue;
       const share = errorCount === count ? "All have" : `${pluralize(errorCount, "has", "have")}`;
-      const lead = count === 1 || errorCount < 2 ? "Failed permanently" : `${share} the same error`;
+      const example = count > 1 && errorCount === 1 ? "Each has a different error, such as" : "Failed permanently";
+      const lead = errorCount < 2 ? example : `${share} the same error`;
       return {
         label: "Dead jobs",
         title: pluralize(count, `dead ${name} job`),

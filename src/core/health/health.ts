@@ -94,7 +94,7 @@ export type IssueDetails =
     }
   /** The process has crashed `crashCount` times during one run of the job or timer `jobId`. */
   | { readonly kind: "crash-loop"; readonly crashCount: number; readonly jobId: string; readonly runId: string }
-  /** A task's dead jobs, `errorCount` of which have `error`. */
+  /** A task's dead jobs, `errorCount` of which have `error`. That's 0 if there are too many to compare. */
   | { readonly kind: "dead-jobs"; readonly count: number; readonly error?: string; readonly errorCount: number }
   /** Dead jobs that history retention deleted before anyone retried or dismissed them. */
   | { readonly kind: "dead-jobs-dropped"; readonly count: number }

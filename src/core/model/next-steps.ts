@@ -2,14 +2,13 @@
 
 import { shellQuote } from "../../text/shell.ts";
 import type { IssueReport } from "../health/issue-report.ts";
+import { fingerprintTerm } from "./error-fingerprint.ts";
 import { lookupId, type Tenant } from "./ids.ts";
 import type { NotificationFacts, NotifiedTimer } from "./notification.ts";
 
 /** Returns the dashboard route, such as `#/job/mail:1`, of the most specific page that covers the whole notification. */
-export function dashboardRoute(
-  { event, count, timers }: NotificationFacts,
-  queueOf: (task: string, tenant: Tenant) => string,
-): string {
+export function dashboardRoute(facts: NotificationFacts, queueOf: (task: string, tenant: Tenant) => string): string {
+  const { event, count, timers } = facts;
   const [timer] = timers;
   if (timer === undefined) return route("overview");
   if (timers.every(({ isNode }) => isNode)) return route("processes");
@@ -22,7 +21,11 @@ export function dashboardRoute(
   if (count === 1 && event !== "recovered") return route("job", timerId, { tenant });
   const queue = queueOf(task, tenant ?? null);
   if (event !== "dead") return route("queue", queue, { tenant });
-  return route("queue", queue, { state: "dead", q: taskQuery(task, queue), tenant });
+  return route("queue", queue, {
+    state: "dead",
+    q: [taskQuery(task, queue), errorQuery(facts)].join(" ").trim(),
+    tenant,
+  });
 }
 
 function issueRoute(issue: IssueReport, hasRecovered: boolean): string {
@@ -52,9 +55,11 @@ function encode(text: string): string {
 
 /**
  * Returns the shell commands that retry the dead runs of `timers`. A notification only has the ID of each task's first job, so for several
- * jobs, the command selects all of the task's dead ones.
+ * jobs, the command selects the task's dead jobs that have the same error.
  */
-export function retryCommands(timers: readonly NotifiedTimer[]): string[] {
+export function retryCommands(facts: NotificationFacts): string[] {
+  const { timers } = facts;
+  const query = errorQuery(facts);
   const isSeveralJobs = ({ isTask, count = 1 }: NotifiedTimer): boolean => isTask === true && count > 1;
   const byId = (noun: "job" | "timer"): string[][] => {
     const ids = timers
@@ -64,10 +69,15 @@ export function retryCommands(timers: readonly NotifiedTimer[]): string[] {
     return [[noun, "retry", ...(ids.some((id) => id.startsWith("-")) ? ["--"] : []), ...ids]];
   };
   const byTask = timers.filter(isSeveralJobs).map(({ task = "", tenant }) => {
-    return ["job", "retry", "--task", task, "--state", "dead", ...(tenant === undefined ? [] : ["--tenant", tenant])];
+    const flags = Object.entries({ task, state: "dead", query, tenant });
+    return ["job", "retry", ...flags.flatMap(([name, value]) => (value === undefined ? [] : [`--${name}`, value]))];
   });
 
   return [...byId("timer"), ...byId("job"), ...byTask].map((args) => `kron ${args.map(shellQuote).join(" ")}`);
+}
+
+function errorQuery({ fingerprint, hasOtherErrors }: NotificationFacts): string | undefined {
+  return fingerprint === undefined || hasOtherErrors ? undefined : fingerprintTerm(fingerprint);
 }
 
 function scoped(tenant: string | undefined, name: string): string {

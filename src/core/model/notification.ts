@@ -14,6 +14,7 @@ import { decodeValue, type EncodedValue } from "../values/encoded-value.ts";
 import { redactErrorText } from "../views/redact-text.ts";
 import type { ErrorInfo } from "../views/views.ts";
 import type { TimerDefinition } from "./definition.ts";
+import { summarizeMessage } from "./error-fingerprint.ts";
 import type { Tenant } from "./ids.ts";
 import { dashboardRoute, retryCommands } from "./next-steps.ts";
 import { encodePayload } from "./payload.ts";
@@ -107,6 +108,8 @@ export interface Notification {
   readonly hasMoreTimers?: true;
   /** For `dead`, the first error, without its stack or details. */
   readonly error?: ErrorInfo;
+  /** Identifies `error`. Search for `fingerprint:<value>` to find the jobs and runs that failed the same way. */
+  readonly fingerprint?: string;
   /** Set if there were too many distinct errors to report separately, so the other runs may have failed for different reasons. */
   readonly hasOtherErrors?: true;
   /** For `missed`, either `"late"` or `"orphaned"`. */
@@ -142,7 +145,7 @@ export function renderNotification(
   { zoneOf, queueOf }: NotificationContext,
 ): Notification {
   const facts = { ...redactError(stored), timers: stored.timers.map(redactError) };
-  const commands = facts.event === "dead" ? retryCommands(facts.timers) : [];
+  const commands = facts.event === "dead" ? retryCommands(facts) : [];
   const url = dashboardUrl && `${dashboardUrl}${dashboardRoute(facts, queueOf)}`;
   const lines = [formatNotification(facts, zoneOf), ...commands.map((command) => `Retry: ${command}`), url ?? []];
   return {
@@ -174,6 +177,7 @@ const headlines: Readonly<Record<NotifyEvent, readonly [single: string, jobs: st
   "quorum-lost": ["has no quorum, so it's running no timers or jobs", "", ""],
   recovered: ["has recovered", "have recovered", "timers and tasks have recovered"],
 };
+const maxErrorChars = 500;
 /** Errors shown next to a timer's name are truncated to this length. */
 const maxInlineErrorChars = 160;
 
@@ -232,7 +236,7 @@ function issueLine(event: NotifyEvent, { message, nextStep, tenant }: IssueRepor
 }
 
 function formatError({ name, message }: ErrorInfo): string {
-  return `${name}: ${message}`;
+  return `${name}: ${summarizeMessage(message, maxErrorChars)}`;
 }
 
 function labelOf(event: NotifyEvent, { timerId, tenant, task, isTask, isNode }: NotifiedTimer): string {

@@ -106,6 +106,8 @@ export class Tombstones {
   usedThroughMs = 0;
   /** Increases whenever a dead or missed job's tombstone is added or removed. It's for invalidating caches, so it isn't stored. */
   failedRevision = 0;
+  /** How many removed jobs may have had a dead run. It isn't stored, and only invalidates cached counts. */
+  removedFailureCount = 0;
   /** Indexed by part number. Empty until the first tombstone is added. */
   #parts: (Entries | undefined)[] = [];
   readonly #changedGroups = new Set<number>();

@@ -28,6 +28,8 @@ export interface SearchFilter {
   readonly text?: readonly string[];
   /** A case-insensitive substring of an error. */
   readonly error?: string;
+  /** The fingerprint of the last error. */
+  readonly fingerprint?: string;
   /** The earliest time, inclusive. */
   readonly since?: number;
   /** The latest time, exclusive. */
@@ -68,6 +70,7 @@ const termParsers: ReadonlyMap<string, TermParser> = new Map<string, TermParser>
   ["group", (group) => ({ group })],
   ["tag", (tag) => ({ tags: parseTags([tag], "tag:") })],
   ["error", (error) => ({ error })],
+  ["fingerprint", parseFingerprint],
   ["since", (value, context) => ({ since: parseMoment(value, "since:", context) })],
   ["until", (value, context) => ({ until: parseMoment(value, "until:", context, true) })],
   ["late", (value) => ({ late: parseDuration(value, "late:", { minMs: 1 }) })],
@@ -112,6 +115,12 @@ function parseTerm(word: string, context: TimeContext): SearchFilter {
   if (value !== "") return parse(value, context);
   const hint = `Remove the space after the colon, or use quotes to search for this text: "${word}"`;
   throw optionError("words", `Missing value after ${describe(text)}`, hint);
+}
+
+function parseFingerprint(value: string): SearchFilter {
+  if (/^[\da-f]{12}$/i.test(value)) return { fingerprint: value.toLowerCase() };
+  const message = `Expected fingerprint: to be 12 hex digits, got ${describe(value)}`;
+  throw optionError("words", message, "Use error: to search for text in an error");
 }
 
 /** Returns the filter for a state or outcome, such as `waiting` or `dead`. Throws `KRON_OPTION_INVALID`. */

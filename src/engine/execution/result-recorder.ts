@@ -1,7 +1,7 @@
 /** Builds the records for attempt results, including when to retry, the next due time, and the return value or error for the history. */
 
-import { errorPattern } from "../../core/apply/error-pattern.ts";
 import { type AbortReason, isCancellation } from "../../core/model/abort-reasons.ts";
+import { maskValues, summarizeMessage } from "../../core/model/error-fingerprint.ts";
 import { maxDetailsBytes } from "../../core/model/logged-error.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import type { StoredResult } from "../../core/model/payload.ts";
@@ -205,7 +205,7 @@ export class ResultRecorder {
 /** Leaves out everything that varies between attempts, so that a repeat of the error takes almost no memory. */
 function abbreviate([name, message, , code]: LoggedError): LoggedError {
   // A single character outside Latin-1 would make V8 use two bytes for every character of the run's failures.
-  return [name, errorPattern(message).replaceAll("…", "..."), null, code];
+  return [name, maskValues(summarizeMessage(message)).replaceAll("…", "..."), null, code];
 }
 
 /** Estimates an upper bound on a failure record's size. An error can have a long message, which its stack repeats. */

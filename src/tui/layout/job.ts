@@ -2,6 +2,7 @@
 
 import type { JobDetails } from "../../api/contract/job-views.ts";
 import { describeCondition, estimateWaitMs, explainJob } from "../../api/dashboard/job-text.ts";
+import { summarizeMessage } from "../../core/model/error-fingerprint.ts";
 import { wrapText } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import { formatDurationLabel } from "../../text/prose.ts";
@@ -65,7 +66,7 @@ function attemptRows({ zone }: Model, { run, history }: JobDetails): Row[] {
       [`  ${dayTime(endedAtMs, zone)}  ${cell(`#${attempt}`, 4)}`, "dim"],
       [cell(outcome.toLowerCase().replace("_", " "), 10), toneOf(outcome)],
       [cell(formatDurationLabel(durationMs), 7, "right"), "dim"],
-      `  ${error.message || error.name}`,
+      `  ${summarizeMessage(error.message) || error.name}`,
     ),
   );
 }

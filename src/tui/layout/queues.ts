@@ -192,15 +192,21 @@ function detailRows(model: Model, { name, details }: QueuePane, columns: number,
       heading("Tasks", columns - left - 2),
       ...(tasks.length > 0 ? taskLines : none),
     ]),
-    ...(errors.length === 0 ? [] : [heading("Top errors", columns), ...errors.map(errorRow)]),
+    ...(errors.length === 0
+      ? []
+      : [heading("Top errors", columns), ...errors.map((error) => errorRow(error, columns))]),
   ];
   const chart = activityRows(model, activityOf(model, name), columns, maxRows - sections.length >= 24 ? 2 : 1);
   return [...(sections.length + chart.length <= maxRows ? chart : []), ...sections].slice(0, Math.max(0, maxRows));
 }
 
-function errorRow({ name, message, retryingCount, deadCount }: QueueDetails["errors"][number]): Row {
+/** A wide terminal also shows the filter that lists the jobs. */
+function errorRow(
+  { name, message, query, retryingCount, deadCount }: QueueDetails["errors"][number],
+  columns: number,
+): Row {
   const count: Span = [cell(formatCount(retryingCount + deadCount), 8, "right"), deadCount > 0 ? "bad" : "warn"];
-  return row(count, [`  ${name}: `, "dim"], message);
+  return row(count, [`${columns >= 120 ? `  ${query}` : ""}  ${name}: `, "dim"], message);
 }
 
 function stateTabsRow(pane: QueuePane, columns: number): Row {

@@ -50,11 +50,23 @@ test("a failed timer is an issue until it succeeds, even while its next run caus
       await new Promise<void>((resolve) => clock.wakeAfter(25 * 60_000, resolve));
     });
     await clock.advance("10m");
-    assertHas(await expect("warning dead-timer import"), { error: "No space" });
+    assertHas(await expect("warning dead-timer import"), { error: "No space left" });
     await clock.advance("25m");
     await expect("warning dead-timer import");
     await clock.advance("11m");
     await expect();
+  }));
+
+test("counts the dead jobs that have the same error, and shows what it says", () =>
+  withLab(async ({ kron, clock }) => {
+    kron.task<string>("parse", { retry: false }, ({ payload }) => {
+      if (payload !== "") throw new Error(JSON.stringify([{ path: [payload], message: "Required" }], null, 2));
+    });
+    for (const field of ["name", "email", "email", ...Array<string>(100).fill("")]) await kron.enqueue("parse", field);
+    await clock.advance("1m");
+
+    const { issues } = await kron.health();
+    assertHas(issues[0] as HealthIssue, { count: 3, errorCount: 2, error: "email: Required" });
   }));
 
 test("without expect or timeout, a job counts as hung at twice its task's longest successful run", () =>

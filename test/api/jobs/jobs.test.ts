@@ -202,6 +202,32 @@ test("queue.details returns groups, processes, and errors, with a query that fin
   );
 });
 
+test("an error's count, list, and bulk change agree, even if other errors contain its text", async () => {
+  const shop = new Shop();
+  const payloads = ["Request 1 failed", "Request 2 failed twice", "\nRequest 3 failed:\n\nno route"];
+  for (const [at, payload] of payloads.entries()) await shop.enqueue(names(`old${at}`, 3 - at), { payload });
+  await shop.evict();
+  await shop.enqueue("new", { payload: "Request 4711 failed" });
+  const failureCounts = async () =>
+    (await shop.call("failure.list", {})).groups.map(({ key, count }) => [`fingerprint:${key}`, count]);
+
+  const { errors } = await shop.call("queue.details", { queue: "mail", tenant: "" });
+  equal(
+    errors.map(({ deadCount }) => deadCount),
+    [4, 2, 1],
+  );
+  for (const [at, { query, deadCount }] of errors.entries()) {
+    equal(
+      await failureCounts(),
+      errors.slice(at).map((error) => [error.query, error.deadCount]),
+    );
+    is((await shop.ids("dead", { query })).length, deadCount);
+    is((await shop.call("search", { query })).items.length, deadCount);
+    is((await shop.change("remove", { query, state: ["dead"] })).changedCount, deadCount);
+  }
+  is(await codeOf(() => shop.start("job.count", { query: "fingerprint:timeout" })), "KRON_OPTION_INVALID");
+});
+
 test("a bulk retry covers evicted jobs and several batches, preserves idempotency keys, and runs only once", async () => {
   const shop = new Shop();
   await shop.enqueue(names("old", 600), { payload: "Down" });

@@ -132,6 +132,22 @@ test("truncating an error doesn't expose part of a password", async () => {
   assert.match(rig.sent[0]?.text ?? "", "x postgres://…\n");
 });
 
+test("groups long errors by what they say, even if that's at the end", async () => {
+  const rig = Rig.with();
+  const call = `\nInvalid \`prisma.user.create()\` invocation:\n\n{\n${"  field: true,\n".repeat(100)}}\n\n`;
+  for (const [n, field] of ["email", "name", "email"].entries()) await rig.mail(`m${n}`, `${call}No ${field}`);
+  await rig.clock.advance("1m");
+
+  assert.equal(
+    rig.sent.map(({ count, error }) => [count, error?.message]),
+    [
+      [2, "prisma.user.create(): No email"],
+      [1, "prisma.user.create(): No name"],
+    ],
+  );
+  rig.assertConsistent();
+});
+
 test("batches 100 failures with the same cause into one message", async () => {
   const rig = Rig.with();
   for (let n = 0; n < 100; n++) await rig.mail(`m${n}`, `Mailbox ${n} is full`);
@@ -140,7 +156,7 @@ test("batches 100 failures with the same cause into one message", async () => {
   assert.equal(rig.lines, ["00:00:10 dead 100 m0", "00:00:10 dead 1 other"]);
   assert.match(
     rig.sent[0]?.text ?? "",
-    /^Kron: 100 mail jobs have failed\nError: Mailbox 0 is full\nfirst: m0, due .*\nRetry: .* --task mail --state dead$/,
+    /^Kron: 100 mail jobs have failed\nError: Mailbox 0 is full\nfirst: m0, due .*\nRetry: .* --task mail --state dead --query fingerprint:\w+$/,
   );
   assert.match(rig.sent[1]?.text ?? "", "other (task mail, tenant acme) has failed");
   assert.is(rig.sent[1]?.error?.code, "ETIMEDOUT");
