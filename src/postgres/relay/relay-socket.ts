@@ -98,10 +98,14 @@ export class RelaySocket extends Duplex {
     this.#resumeIfRoom();
 
     this.#receivedBytes += bytes?.length ?? 0;
-    if (bytes?.length !== 0 && this.push(bytes)) this._read();
+    if (bytes?.length !== 0 && this.push(bytes)) this.#markConsumed();
   }
 
   override _read(): void {
+    this.#markConsumed();
+  }
+
+  #markConsumed(): void {
     this.#consumedBytes = this.#receivedBytes;
     if (this.#consumedBytes - this.#reportedBytes >= windowBytes / 2) this.ping();
   }
