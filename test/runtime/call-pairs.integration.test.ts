@@ -21,7 +21,7 @@ const test = suite("call pairs");
 
 /** The changes that neither `Kron` nor `Client` makes to jobs and timers. */
 type OtherChange =
-  | `${"runtime" | "notify" | "clock" | "journal" | "sync" | "token" | "cluster"}.${string}`
+  | `${"runtime" | "notify" | "clock" | "journal" | "outbox" | "sync" | "token" | "cluster"}.${string}`
   | "job.act"
   | "job.copy";
 

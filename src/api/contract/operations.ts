@@ -1041,6 +1041,19 @@ export const operations = {
       "`{ asOfEntry, before, after }`",
     ),
   },
+  "outbox.report": {
+    ...change,
+    ...serverAdmin,
+    requiresLeader: false,
+    summary: "Report what's in the outbox table, for the health checks and metrics",
+    input: object({
+      waiting: integer("Rows that haven't been picked up", 0),
+      oldestWaitingMs: integer("The oldest one's age", 0),
+      rejected: integer("Rows that have an error", 0),
+      error: optional(string("The newest one's error")),
+    }),
+    output: typed<null>("null"),
+  },
   "sync.marks": {
     ...read,
     ...serverAdmin,

@@ -45,6 +45,7 @@ import type { InputOf, MethodName, OutputOf, ResponseOf, TimerOperationName } fr
 import { isList, type ListName } from "../contract/operations.ts";
 import type { TestNotification } from "../contract/results.ts";
 import type { DashboardQueryName } from "../dashboard/queries.ts";
+import { saveOutboxReport } from "../health/outbox-reports.ts";
 import { listPauses, pauseAll, resumeAll } from "./pause-all.ts";
 import { getRun, getTimer, listAll, type QueryContext } from "./reads.ts";
 import { waitForRunResult } from "./run-result.ts";
@@ -105,6 +106,7 @@ export const handlers = {
   "sync.marks": ({ engine }) => engine.data.syncMarks.all,
   "sync.mark": setMarks,
   health: async (context, input) => (await loadHealth()).checkHealth(context, input),
+  "outbox.report": saveOutboxReport,
   overview: dashboardQuery("overview"),
   activity: dashboardQuery("activity"),
   timeline: dashboardQuery("timeline"),

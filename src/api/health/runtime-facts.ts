@@ -8,6 +8,7 @@ import { diskSpace } from "../../system/disk-space.ts";
 import { type DashboardContext, isLive, processesOf } from "../dashboard/processes.ts";
 import type { ProcessRow } from "../dashboard/responses.ts";
 import { directorySizes, type ServedRuntime } from "../handlers/served-runtime.ts";
+import { outboxFactsOf } from "./outbox-reports.ts";
 
 /** What the health checks read: a live runtime, or offline data. */
 export type HealthContext = DashboardContext & Partial<Pick<ServedRuntime, "disk" | "isRunningElsewhere">>;
@@ -35,6 +36,7 @@ export function runtimeFactsOf(context: HealthContext, processes: ReturnType<typ
     isClockBehind: data.untrustedClock !== undefined,
     lowFreeBytes: lowFreeBytes(context),
     backlog: backPressure.usage().sort((a, b) => b.usedBytes / b.limitBytes - a.usedBytes / a.limitBytes)[0],
+    outbox: outboxFactsOf(context.engine),
     downNodes: (view === undefined ? [] : clusterHealthOf(view).unreachable).map((name) => ({
       name,
       sinceMs: data.lostNodes.get(name),

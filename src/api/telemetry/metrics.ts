@@ -24,6 +24,7 @@ import type { QueryContext } from "../handlers/reads.ts";
 import { scanTimers } from "../handlers/scan-timers.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { checkHealth } from "../health/health-monitor.ts";
+import { outboxMetrics } from "../health/outbox-reports.ts";
 import { queueMetrics } from "./queue-metrics.ts";
 import { type ApiMetrics, type Histogram, type Stats, statsOf } from "./server-stats.ts";
 
@@ -74,6 +75,7 @@ async function collectOwnMetrics(context: MetricsContext, input: InputOf<"runtim
       ? [
           ...engineMetrics(stats.read()),
           ...backlogMetrics(engine),
+          ...outboxMetrics(engine),
           channelMetric(engine),
           ...clusterMetrics(context.cluster?.()?.view()),
         ]

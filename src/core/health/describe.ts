@@ -247,6 +247,21 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
         cause: `It stopped responding ${age} ago, so it gets no new runs.`,
         nextStep: "Restart it, or check what's blocking its event loop.",
       };
+    case "outbox-rejected":
+      return {
+        label: "Jobs rejected",
+        title: `${pluralize(issue.count, "rejected job")} in the outbox table`,
+        cause: "Rejected jobs never run. The latest error:",
+        error: issue.error,
+        nextStep: "Delete the rows that have an `error`, or fix them and set `error` to null.",
+      };
+    case "outbox-behind":
+      return {
+        label: "Outbox behind",
+        title: `${pluralize(issue.count, "job")} waiting in the outbox table`,
+        cause: `The oldest was written ${formatDurationLabel(issue.oldestWaitingMs)} ago.`,
+        nextStep: "Check whether the backlog is full, or a transaction has locked the rows.",
+      };
     case "notifications-failing":
       return {
         label: "Notifications failing",
@@ -343,6 +358,8 @@ export function describeResolved(issue: ResolvedIssue): string {
     "backlog-limit": "The backlog had room again",
     "node-down": "A node outage ended",
     "process-unresponsive": "A process outage ended",
+    "outbox-rejected": "Rejected jobs cleared",
+    "outbox-behind": "The outbox caught up",
     "notifications-failing": "Notifications recovered",
   };
   return `${texts[issue.kind]} after ${formatDurationLabel(issue.resolvedAtMs - issue.sinceMs)}`;

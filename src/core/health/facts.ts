@@ -4,6 +4,7 @@ import type { Tenant } from "../model/ids.ts";
 import { asSeenBy } from "../policy/queue.ts";
 import type { Streak } from "../state/streaks.ts";
 import type { BacklogUsage, HealthCheckName, HealthSeverity, IssueSubject } from "./health.ts";
+import type { OutboxFacts } from "./outbox-rule.ts";
 
 /** Everything that the rules need, for all tenants or for one. */
 export interface HealthFacts {
@@ -35,6 +36,7 @@ export interface RuntimeFacts {
   readonly lowFreeBytes?: number | undefined;
   /** The resource that the backlog is closest to using up. */
   readonly backlog?: BacklogUsage | undefined;
+  readonly outbox?: OutboxFacts | undefined;
   readonly downNodes: readonly { readonly name: string; readonly sinceMs: number | undefined }[];
   readonly unresponsive: readonly UnresponsiveProcess[];
   readonly failingRules: readonly { readonly rule: number; readonly sinceMs: number }[];

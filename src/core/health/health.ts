@@ -145,6 +145,10 @@ export type IssueDetails =
   /** Unfinished jobs use over half of what Kron allows them. The issue is critical from 95%, and at the limit, new jobs are rejected. */
   | ({ readonly kind: "backlog-limit" } & BacklogUsage)
   | { readonly kind: "node-down" | "process-unresponsive"; readonly names: readonly string[] }
+  /** Rows in the outbox table were rejected, the newest with `error`. */
+  | { readonly kind: "outbox-rejected"; readonly count: number; readonly error?: string }
+  /** Rows are waiting in the outbox table, the oldest for over a minute. */
+  | { readonly kind: "outbox-behind"; readonly count: number; readonly oldestWaitingMs: number }
   /** Deliveries are failing for the `notify` rule at this 1-based position. */
   | { readonly kind: "notifications-failing"; readonly rule: number };
 

@@ -11,6 +11,7 @@ import type { Tenant } from "../model/ids.ts";
 import type { HealthFacts, LongAttempt, PauseFacts, RecentRun, RecentRuns, Workload } from "./facts.ts";
 import { failureShareOf, type JobResult } from "./failure-share.ts";
 import type { HealthCheckName, HealthSeverity, IssueDetails, IssueFilter, IssueSubject, StallCause } from "./health.ts";
+import { checkOutbox } from "./outbox-rule.ts";
 import { findStall, uncoveredSinceMs, unresponsiveHolders, usualLimitMs } from "./progress.ts";
 import { thresholds } from "./thresholds.ts";
 
@@ -420,6 +421,8 @@ function checkRuntime({ runtime, nowMs, openIssue }: RuleInput): RuleResult {
   }
   if (role === "leading") {
     if (runtime.isClockBehind) add("critical", { kind: "clock-behind" });
+    for (const issue of runtime.outbox === undefined ? [] : checkOutbox(runtime.outbox))
+      add(issue.kind === "outbox-rejected" ? "critical" : "warning", issue);
     for (const { name, sinceMs } of downNodes) add("warning", { kind: "node-down", names: [name] }, sinceMs);
     for (const { name, sinceMs, tenant } of unresponsive)
       add("warning", { kind: "process-unresponsive", names: [name] }, sinceMs, tenant);

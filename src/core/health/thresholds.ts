@@ -33,6 +33,7 @@ export const thresholds = {
   backlogTrendMs: 5 * minuteMs,
   openEndedPauseMs: hourMs,
   noProcessMs: minuteMs,
+  outboxAgeMs: minuteMs,
   failingNotificationsMs: minuteMs,
   droppedDeadJobsMs: 7 * dayMs,
   /** The fractions of a limit at which the backlog's size is a warning, and critical. */

@@ -8,6 +8,7 @@
  *   error       why Kron rejected the job; the row then stays until it's deleted manually
  */
 
+import type { OutboxFacts } from "../../core/health/outbox-rule.ts";
 import type { Clock } from "../../ports.ts";
 import { codeOf, messageOf } from "../../primitives/errors.ts";
 import { sleep } from "../../system/waiting.ts";
@@ -34,6 +35,7 @@ export const maxJobBytes = 16 * 1024 * 1024;
 /** A transaction stops taking rows at either limit. */
 const batchSize = 200;
 const maxBatchBytes = 1024 * 1024;
+const maxReportedErrorLength = 200;
 
 /**
  * Builds the statement that inserts `jobs`, each of which is ASCII-only JSON. It takes no parameters, because every database library passes
@@ -129,6 +131,24 @@ function rejectRow(query: Query, table: string, id: unknown, reason: string): Pr
 /** Escapes non-ASCII characters the way JSON does. A character missing from the database's encoding would fail the whole transaction. */
 export function escapeNonAscii(text: string): string {
   return text.replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
+}
+
+/** Counts the waiting and rejected rows. Rejects with database errors. */
+export async function readOutboxFacts(database: Database, schema: string): Promise<OutboxFacts> {
+  const table = `"${schema}".outbox`;
+  const { rows } = await database.query(
+    `select count(*) - count(error) as waiting, count(error) as rejected,
+       extract(epoch from clock_timestamp() - min(created_at) filter (where error is null and isfinite(created_at))) as age,
+       (select left(error, ${maxReportedErrorLength}) from ${table} where error is not null order by id desc limit 1) as error
+     from ${table}`,
+  );
+  const { waiting, rejected, age, error } = rows[0] ?? {};
+  return {
+    waiting: Number(waiting),
+    oldestWaitingMs: Math.max(0, Math.round(Number(age) * 1_000)),
+    rejected: Number(rejected),
+    error: error ? String(error) : undefined,
+  };
 }
 
 /** Resolves once the jobs currently in the table have been processed, or after about a second. Rejects with database errors. */

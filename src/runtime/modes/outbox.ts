@@ -67,6 +67,7 @@ import {
   maxJobBytes,
   type OutboxJob,
   type OutboxResult,
+  readOutboxFacts,
   waitUntilDrained,
 } from "../../postgres/tables/outbox-table.ts";
 import { describe } from "../../primitives/describe.ts";
@@ -122,6 +123,8 @@ export interface OutboxDeps {
 /** The polling interval, which doubles while the table is empty. */
 const minPollIntervalMs = 10;
 const maxPollIntervalMs = 1_000;
+/** How often the engine is told what's left in the table. */
+const reportIntervalMs = 10_000;
 const maxConnections = 2;
 const databaseTimeoutMs = 2_000;
 /** How long a call waits to look up existing timers. The app's transaction is held open in the meantime. */
@@ -158,6 +161,8 @@ export class Outbox {
   /** Whether the last poll failed or timed out. If so, calls don't wait for another. */
   #isUnavailable = false;
   #hasDrainedJobs = false;
+  #pollStartedMs = 0;
+  #nextReportMs = 0;
   #detachClock: (() => void) | undefined;
 
   constructor(deps: OutboxDeps) {
@@ -348,6 +353,7 @@ export class Outbox {
     if (this.#pollIntervalMs === maxPollIntervalMs && !isForced && !this.#isUnavailable && !isPrimaryPoller()) return;
     this.#pollIntervalMs = Math.min(this.#pollIntervalMs * 2, maxPollIntervalMs);
     this.#failure = undefined;
+    this.#pollStartedMs = this.#clock.monotonicMs();
     try {
       const count = await drainOutbox(await this.#connect(), outbox.schema, (jobs) => this.#consume(jobs));
       if (count > 0) this.#pollIntervalMs = minPollIntervalMs;
@@ -368,9 +374,24 @@ export class Outbox {
       settings.logger.info({}, "The outbox table is readable again");
     }
     this.#lastFailure = this.#failure;
+    this.#reportIfDue();
+  }
+
+  /** Tells the engine what's in the table, for its health checks. A poll logs any failure that would affect this too. */
+  #reportIfDue(): void {
+    const nowMs = this.#clock.monotonicMs();
+    if (this.#database === undefined || nowMs < this.#nextReportMs) return;
+    this.#nextReportMs = nowMs + reportIntervalMs;
+
+    readOutboxFacts(this.#database, this.#deps.outbox.schema)
+      .then((facts) => this.#deps.call((runtime) => runtime.execute("outbox.report", facts)))
+      .catch(ignore);
   }
 
   #consume(jobs: readonly OutboxJob[]): Promise<OutboxResult[]> {
+    // A poll never ends while rows arrive faster than we can take them.
+    if (this.#clock.monotonicMs() - this.#pollStartedMs > reportIntervalMs) this.#reportIfDue();
+
     const rows = jobs.map((job) => this.#parseRow(job));
     // If several rows schedule the same one-time timer, only the last counts. Otherwise, reprocessing them would move the timer each time
     // and cause an extra run.
@@ -429,6 +450,7 @@ export class Outbox {
       const rejection = messageOf(error);
       const details = { job: text?.slice(0, 200), reason: rejection };
       this.#deps.settings.logger.error(details, "Rejected an invalid job, which stays in the outbox table");
+      this.#nextReportMs = 0;
       return { rejection };
     };
     if ("error" in row) return reject(row.error);
