@@ -370,7 +370,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     callback: Callback<Received<Payload>, Result>,
   ): Task<Payload, Received<Awaited<Result>>>;
   task(name: unknown, ...args: readonly unknown[]): Task {
-    const { task, schema, queue } = this.#tasks.add(name, args, this.#lifecycle.runtime);
+    const { task, schema, queue } = this.#tasks.add(name, args, this.#lifecycle.taskRuntime);
     const handle: Task = withCallerStacks<Task>({
       name: task,
       jobs: createJobsHandle(this.#jobCallerFor(null), task),
@@ -400,7 +400,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * ```
    */
   queue(name: string, options?: QueueOptions): Queue {
-    return this.#queueFor(undefined, this.#tasks.addQueue(name, options, this.#lifecycle.runtime));
+    return this.#queueFor(undefined, this.#tasks.addQueue(name, options, this.#lifecycle.taskRuntime));
   }
 
   #queueFor(tenant: string | undefined, queue: string): Queue {
@@ -469,7 +469,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     onEnqueued: (results: readonly ScheduleResult[]) => Enqueued,
   ): Promise<Enqueued> {
     try {
-      const jobs = this.#tasks.parseJobs(call).map((job) => withActiveTrace(scopeToTenant(tenant, job)));
+      const { producer } = this.#lifecycle;
+      const prepared = producer && this.#outbox?.prepare(call, tenant);
+      const jobs =
+        prepared?.jobs ?? this.#tasks.parseJobs(call).map((job) => withActiveTrace(scopeToTenant(tenant, job)));
       const areIdsNew = hasOnlyGeneratedIds(call);
       // An ID that the caller chose may belong to a job in any queue.
       const scope = {
@@ -478,8 +481,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
         queue: areIdsNew ? this.#tasks.queueOf(jobs) : undefined,
         pipeline: timerPipeline,
       };
-      const enqueue = () => this.#lifecycle.requireRuntime().enqueue(jobs, areIdsNew);
-      return this.#lifecycle.admit(scope, enqueue, this.#tasks.checkAll(jobs, call)).then(onEnqueued);
+      const enqueue = () =>
+        producer && prepared
+          ? producer.enqueue(prepared, areIdsNew)
+          : this.#lifecycle.requireRuntime().enqueue(jobs, areIdsNew);
+      return this.#lifecycle.admitJobs(scope, enqueue, this.#tasks.checkAll(jobs, call)).then(onEnqueued);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -767,7 +773,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const result = await this.#lifecycle.call((runtime) => {
       const timerId = parseId(id);
       const { runId, signal } = parseFinishedOptions(options);
-      const wait = (linked?: AbortSignal) => runtime.finished(timerId, { runId, signal: linked });
+      const { producer } = this.#lifecycle;
+      const wait = async (linked?: AbortSignal) => {
+        if (producer?.hasPendingRows) await producer.whenDelivered(linked);
+        return runtime.finished(timerId, { runId, signal: linked });
+      };
       // Derive a new signal for each call, because Node warns when one signal has more than ten listeners.
       return lendSlotUntil(id, signal === undefined ? wait() : withLinkedSignal([signal], wait));
     }, null);
@@ -966,7 +976,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       abandoned: 0,
     };
     // A runtime in another process can't be queried once this one has disconnected from it.
-    const runtime = this.state === "stopped" ? undefined : this.#lifecycle.runtime;
+    const isIdleProducer = this.#settings.role === "producer" && this.#lifecycle.runtime?.isConnected !== true;
+    const runtime = this.state === "stopped" || isIdleProducer ? undefined : this.#lifecycle.runtime;
     const stats = (await runtime?.stats()) ?? { ...idleStats, isWritable: false };
     return { state: this.state, dataDir: this.#lifecycle.dataDir, ...stats };
   }

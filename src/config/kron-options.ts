@@ -62,6 +62,12 @@ export interface KronOptions {
    */
   readonly outbox?: string | OutboxOptions | undefined;
   /**
+   * A `"producer"` makes calls, but never leads, holds the backlog, or runs a handler. Its tasks only provide types and validation. With a
+   * `store` or `outbox`, it can enqueue without `start()`, and while no worker is running. Not available with `cluster`. Default:
+   * `"worker"`. See [Producers](docs/guide/producers.md).
+   */
+  readonly role?: "worker" | "producer" | undefined;
+  /**
    * When writes are acknowledged. `"always"` (the default) waits for an fsync. `"group:5ms"` (1 ms to 1 minute) also waits, but shares one
    * fsync among all writes in that window. `"everysec"` doesn't wait, so a machine crash can lose up to 2 seconds of writes.
    */
@@ -162,6 +168,7 @@ export interface KronSettings {
   readonly cluster: EmbeddedNodeSettings | undefined;
   /** Defaults to the `store` database. */
   readonly outbox: OutboxSettings | undefined;
+  readonly role: "worker" | "producer";
   readonly durability: Durability;
   readonly profile: "standard" | "edge";
   readonly concurrency: number;
@@ -199,6 +206,7 @@ export const kronOptionNames: ReadonlySet<string> = new Set([
   "store",
   "cluster",
   "outbox",
+  "role",
   "durability",
   "profile",
   "concurrency",
@@ -243,6 +251,7 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
     store,
     cluster: "cluster" in raw ? parseExclusiveCluster(raw) : undefined,
     outbox: raw.outbox === undefined ? store : parseOutbox(raw.outbox),
+    role: parseChoice(raw.role ?? "worker", "role", ["worker", "producer"]),
     durability: parseDurability(raw.durability, labelFor("durability")),
     profile,
     concurrency: parseInteger(raw.concurrency ?? 64, labelFor("concurrency"), 1, maxConcurrency),
@@ -298,6 +307,10 @@ function parseExclusiveStore({ store, dataDir }: RawOptions): StoreSettings {
 function parseExclusiveCluster(raw: RawOptions): EmbeddedNodeSettings {
   const other = ["store", "clock", "disk"].find((name) => raw[name] !== undefined);
   if (other !== undefined) throw optionError("cluster", `Pass either cluster or ${other}, not both`);
+  if (raw.role === "producer") {
+    const hint = "Every node holds the whole backlog. To enqueue from outside a cluster, use a server and a Client";
+    throw optionError("role", "A cluster node can't be a producer", hint);
+  }
   if (raw.cluster !== undefined) return parseCluster(raw.cluster);
   throw optionError(
     "cluster",

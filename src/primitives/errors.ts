@@ -71,6 +71,11 @@ export function outcomeUnknown(cause: KronError): KronError {
   });
 }
 
+/** Whether the call definitely wasn't executed, so it's safe to send to the next leader. */
+export function isNotReceived(error: unknown): boolean {
+  return isKronError(error) && ["KRON_NOT_LEADER", "KRON_STOPPED", "KRON_UNREACHABLE"].includes(error.code);
+}
+
 /** Returns an error's message, or any other thrown value as a string. Never throws. */
 export function messageOf(thrown: unknown): string {
   try {

@@ -121,6 +121,11 @@ export function checkCallback({ definition }: Registration, callback: Callback |
   });
 }
 
+/** The error for a call that can't be made before `start()`. */
+export function notStartedError(): KronError {
+  return new KronError("KRON_NOT_STARTED", "Kron hasn't been started", { hint: "Call await kron.start() first" });
+}
+
 /** The error for a call made after shutdown. */
 export function stoppedError(): KronError {
   return new KronError("KRON_STOPPED", "Kron has been shut down", {

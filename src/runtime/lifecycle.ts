@@ -30,6 +30,7 @@ import { trackHttpActivity } from "../system/net/http-activity.ts";
 import { shutDownOnSignals } from "../system/process/stop-signals.ts";
 import { BeforeStart, type ChangeScope } from "./before-start.ts";
 import {
+  notStartedError,
   parseStartOptions,
   type ShutdownOptions,
   type StartOptions,
@@ -43,6 +44,7 @@ import { type CallSite, findCallSite, openWithHotReload } from "./hot-reload.ts"
 import { type LifecycleAction, type LifecycleEvent, type LifecycleState, lifecycleTable } from "./lifecycle-table.ts";
 import { LocalRuntime, type LocalRuntimeDeps } from "./local/local-runtime.ts";
 import type { Outbox } from "./modes/outbox.ts";
+import { Producer } from "./modes/producer.ts";
 import type { ClusterNode } from "./node/cluster-node.ts";
 import type { Runtime, TimerCalls } from "./runtime.ts";
 import { stopHandlers } from "./stop-handlers.ts";
@@ -81,10 +83,14 @@ export class Lifecycle {
   /** Calls that a shutdown waits for. */
   readonly calls = new InFlightCalls();
   readonly beforeStart = new BeforeStart(async () => {
+    // The copy would hold the whole backlog.
+    if (this.#isProducer) throw notStartedError();
     const { InMemoryCopy } = await import("./storage/offline-engine.ts");
     const { dataDir } = parseStartOptions({}, this.#settings.dataDir, supervision);
     return new InMemoryCopy(dataDir, this.#settings, this.#deps.recurrences);
   });
+  /** Set for a producer that has an outbox. */
+  readonly producer: Producer | undefined;
   readonly #deps: LifecycleDeps;
   readonly #admission = new AdmissionQueue();
 
@@ -116,6 +122,7 @@ export class Lifecycle {
   constructor(settings: KronSettings, deps: LifecycleDeps) {
     this.#settings = settings;
     this.#deps = deps;
+    this.producer = this.#isProducer && deps.outbox !== undefined ? new Producer(deps.outbox, this) : undefined;
   }
 
   get settings(): KronSettings {
@@ -137,6 +144,15 @@ export class Lifecycle {
     return this.#runtime;
   }
 
+  /** The runtime to register tasks and queues with. A producer leaves that to the workers. */
+  get taskRuntime(): Runtime | undefined {
+    return this.#isProducer ? undefined : this.#runtime;
+  }
+
+  get #isProducer(): boolean {
+    return this.#settings.role === "producer";
+  }
+
   get dataDir(): string | undefined {
     return this.#dataDir;
   }
@@ -155,7 +171,7 @@ export class Lifecycle {
   requireRuntime(): Runtime {
     if (this.#state === "stopped") throw stoppedError();
     if (this.#runtime !== undefined) return this.#runtime;
-    throw new KronError("KRON_NOT_STARTED", "Kron hasn't been started", { hint: "Call await kron.start() first" });
+    throw notStartedError();
   }
 
   /** Whether calls go to `beforeStart`. */
@@ -168,9 +184,20 @@ export class Lifecycle {
    * Call it before any `await`. A shutdown waits for the change.
    */
   admit<Result>(scope: Scope, change: () => Promise<Result>, validation?: Promise<unknown>): Promise<Result> {
+    const { producer } = this;
+    if (producer === undefined) return this.admitJobs(scope, change, validation);
+
+    const afterOwnJobs = () =>
+      producer.hasPendingRows && !this.#isBeforeStart ? producer.whenDelivered().then(change) : change();
+    return this.admitJobs(scope, afterOwnJobs, validation);
+  }
+
+  /** Like `admit`, but doesn't wait for a producer's earlier jobs to leave the outbox, since new ones can follow them there. */
+  admitJobs<Result>(scope: Scope, change: () => Promise<Result>, validation?: Promise<unknown>): Promise<Result> {
     const starting = this.#starting;
     const ready = validation?.then(() => starting) ?? starting;
-    return this.#admission.run(scope, change, ready);
+    // A producer's calls take two routes, so they can't be pipelined.
+    return this.#admission.run(this.producer ? { ...scope, pipeline: undefined } : scope, change, ready);
   }
 
   /** Makes later changes to this timer wait until the ones in flight have settled. */
@@ -244,6 +271,12 @@ export class Lifecycle {
     callback: Callback | undefined,
     validation: Promise<unknown> | undefined,
   ): Promise<ScheduleResult> {
+    if (this.#isProducer && callback !== undefined) {
+      // Workers that share this startup code declare the timer themselves.
+      if (this.#state === "new") return Promise.resolve({ timerId: registration.id, action: "unchanged" });
+      throw optionError("role", "A producer can't run a timer's handler", "Schedule a task instead");
+    }
+
     // An app may declare 100,000 timers, and queuing one takes effect at once.
     if (this.#state === "new" && this.#admission.isIdle && validation === undefined)
       return this.#schedule(registration, callback);
@@ -291,7 +324,7 @@ export class Lifecycle {
 
     await this.#deps.tasks.stop(task, async () => {
       if (this.#closing !== undefined) await this.#closing.catch(() => undefined);
-      else if (this.#runtime !== undefined)
+      else if (this.#runtime !== undefined && !this.#isProducer)
         await stopHandlers(this.#runtime, { task: task?.name, drainMs, clock: this.#settings.clock });
     });
   }
@@ -307,6 +340,11 @@ export class Lifecycle {
     }
     if (action === "close") this.#closing = this.#close(drainMs);
     await this.#closing;
+
+    // A producer opens connections without being started.
+    if (this.producer === undefined || this.#state !== "new") return;
+    await this.#admission.settled();
+    if (this.#state === "new") await this.#deps.outbox?.close();
   }
 
   #step(event: LifecycleEvent): LifecycleAction | undefined {
@@ -396,12 +434,16 @@ export class Lifecycle {
     if (tasks.hasUnloadedModules) await tasks.loadModules();
     if (store !== undefined) this.#runtime = await this.#joinStore(store);
     else if (cluster !== undefined) this.#runtime = await this.#joinCluster(dataDir, cluster, shouldAttach);
-    else this.#runtime = shouldAttach ? await this.#joinDirectory(dataDir) : await this.#openLocal(dataDir);
+    else
+      this.#runtime =
+        shouldAttach || this.#isProducer ? await this.#joinDirectory(dataDir) : await this.#openLocal(dataDir);
     if (!(this.#runtime instanceof LocalRuntime)) this.#forwardListenerChanges();
     this.#step("opened");
-    tasks.registerWith(this.#runtime);
+    if (!this.#isProducer) tasks.registerWith(this.#runtime);
     if (outbox !== undefined) await outbox.open();
     if (metrics !== undefined && cluster === undefined) await this.#serveMetrics(metrics);
+    if (this.producer?.hasPendingRows && this.beforeStart.timerCount > 0)
+      await this.producer.whenDelivered(this.#startAbort.signal);
     await this.beforeStart.applyTo(this.#runtime);
     if (!this.#isService && !this.#isStopping) await this.#runtime.ready();
     if (!this.#isStopping) outbox?.start();
@@ -503,7 +545,7 @@ export class Lifecycle {
     const { kron } = this.#deps;
     this.#stopMetrics = await serveMetrics(address, (options) => kron.metrics(options), this.#settings.logger);
     // Counters start with the first query, which must come before the first run. A cluster node starts its own.
-    await this.#runtime?.execute("runtime.metrics", { maxTimers: 0 });
+    if (!this.#isProducer) await this.#runtime?.execute("runtime.metrics", { maxTimers: 0 });
   }
 
   /** Handles a shutdown request from another process, such as the CLI. */

@@ -34,6 +34,8 @@ export interface Runtime {
   readonly isFailed: boolean;
   /** Whether the engine is in this process. */
   readonly hasEngine: boolean;
+  /** Whether a call would be sent right away, rather than wait for a leader. */
+  readonly isConnected: boolean;
   /** Whether a change can take effect without this process hearing of it, and so needs a request ID. */
   readonly canLoseResponses: boolean;
   /** The attempts that are executing in this process. */

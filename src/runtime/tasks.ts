@@ -103,7 +103,7 @@ type TaskRuntime = Pick<Runtime, "queue" | "task">;
 
 type TasksSettings = Pick<
   KronSettings,
-  "clock" | "random" | "middleware" | "logger" | "baseDir" | "threads" | "hostModules"
+  "role" | "clock" | "random" | "middleware" | "logger" | "baseDir" | "threads" | "hostModules"
 >;
 
 /** A task whose module has yet to load. Until it does, this process doesn't take its jobs. */
@@ -222,7 +222,8 @@ export class Tasks {
     const { task, options, callback } = parseTaskArguments(name, args, this.#tasks);
     const settings = parseTaskOptions(options);
     const withDefaults = this.queues.withDefaults(task, settings.placement, settings.attempts);
-    const { module } = settings;
+    // A producer never calls the handler, so its module doesn't have to be deployed there.
+    const module = this.#settings.role === "producer" ? undefined : settings.module;
     const inner = module === undefined ? (callback as Callback) : this.#modules.createHandler(task, module);
     const handler = withMiddleware(this.#settings.middleware, inner);
     const { options: defaults, callback: withRetry } = extractRetryWhen(withDefaults, handler);

@@ -37,7 +37,10 @@ export interface FinishedOptions {
 export interface EnqueueResult {
   /** The job's ID. */
   readonly id: string;
-  /** `"created"`, or `"queued"` in a transaction. `"unchanged"` or `"updated"` if the call was merged into a job with the same ID. */
+  /**
+   * `"created"`, or `"queued"` if it's in the outbox, because of a transaction or a producer with no leader. `"unchanged"` or `"updated"` if
+   * the call was merged into a job with the same ID.
+   */
   readonly action: ScheduleResult["action"];
 }
 

@@ -421,8 +421,7 @@ function checkRuntime({ runtime, nowMs, openIssue }: RuleInput): RuleResult {
   }
   if (role === "leading") {
     if (runtime.isClockBehind) add("critical", { kind: "clock-behind" });
-    for (const issue of runtime.outbox === undefined ? [] : checkOutbox(runtime.outbox))
-      add(issue.kind === "outbox-rejected" ? "critical" : "warning", issue);
+    for (const issue of runtime.outbox === undefined ? [] : checkOutbox(runtime.outbox)) add("warning", issue);
     for (const { name, sinceMs } of downNodes) add("warning", { kind: "node-down", names: [name] }, sinceMs);
     for (const { name, sinceMs, tenant } of unresponsive)
       add("warning", { kind: "process-unresponsive", names: [name] }, sinceMs, tenant);

@@ -10,9 +10,9 @@
 
 import type { OutboxFacts } from "../../core/health/outbox-rule.ts";
 import type { Clock } from "../../ports.ts";
-import { codeOf, messageOf } from "../../primitives/errors.ts";
+import { codeOf, KronError, messageOf, outcomeUnknown } from "../../primitives/errors.ts";
 import { sleep } from "../../system/waiting.ts";
-import { type Database, type Query, requirePrimarySql } from "../database.ts";
+import { type Database, type Query, requirePrimarySql, throwStoreError } from "../database.ts";
 
 /** A job in the outbox. */
 export interface OutboxJob {
@@ -47,6 +47,25 @@ export function insertIntoOutbox(schema: string, jobs: readonly string[]): strin
     return `(convert_from(decode('${text}', 'base64'), 'UTF8')::json)`;
   });
   return `insert into "${schema}".outbox (job) values ${rows.join(", ")}`;
+}
+
+/**
+ * Inserts `jobs` atomically, and resolves to the last row's ID. Rejects with `KRON_OUTCOME_UNKNOWN` if they may have been committed, and
+ * with `KRON_STORE_FAILED` otherwise.
+ */
+export async function commitToOutbox(database: Database, schema: string, jobs: readonly string[]): Promise<string> {
+  let isCommitting = false;
+  try {
+    // Unlike a lone insert, `begin` can be retried on a connection that died while a serverless function was frozen.
+    return await database.transaction(async (query) => {
+      const { rows } = await query(`${insertIntoOutbox(schema, jobs)} returning id`);
+      isCommitting = true;
+      return String(rows.at(-1)?.id);
+    });
+  } catch (cause) {
+    if (isCommitting) throw outcomeUnknown(new KronError("KRON_STORE_FAILED", messageOf(cause), { cause }));
+    throwStoreError(cause);
+  }
 }
 
 /**
@@ -151,14 +170,19 @@ export async function readOutboxFacts(database: Database, schema: string): Promi
   };
 }
 
+/** Returns the ID of the newest waiting row, up to `maxId`, or undefined if there's none. Rejects with database errors. */
+export async function findLastWaiting(database: Database, schema: string, maxId: string): Promise<string | undefined> {
+  const text = `select max(id)::text as last from "${schema}".outbox where error is null and id <= $1`;
+  const { rows } = await database.query(text, [maxId]);
+  return (rows[0]?.last as string | null) ?? undefined;
+}
+
 /** Resolves once the jobs currently in the table have been processed, or after about a second. Rejects with database errors. */
 export async function waitUntilDrained(database: Database, schema: string, clock: Clock): Promise<void> {
-  const text = `select max(id) as last from "${schema}".outbox where error is null and id <= $1`;
-  let last: unknown = "9223372036854775807";
+  let last: string | undefined = "9223372036854775807";
   for (let waitMs = 10; waitMs < 1_000; waitMs *= 2) {
-    const { rows } = await database.query(text, [last]);
-    last = rows[0]?.last;
-    if (last === null) return;
+    last = await findLastWaiting(database, schema, last);
+    if (last === undefined) return;
     await sleep(clock, waitMs);
   }
 }

@@ -230,10 +230,10 @@ export class AppConnection implements AppCalls {
     await this.client.call("app.remove", { tasks: task === undefined ? [] : [task] }).catch(() => undefined);
   }
 
-  /** Sends this process's `notify` option to the leader, if it's set. */
+  /** Sends a worker's `notify` option to the leader, if it's set. */
   async declareRules(): Promise<void> {
-    const { notify } = this.#options.settings;
-    if (notify.rules !== undefined) await this.client.call("app.notify", notify);
+    const { notify, role } = this.#options.settings;
+    if (notify.rules !== undefined && role === "worker") await this.client.call("app.notify", notify);
   }
 
   /** Starts accepting runs. */

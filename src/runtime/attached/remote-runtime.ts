@@ -26,6 +26,7 @@ import type { Supervision } from "../../supervisor/supervision.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
 import { shutdownTimeoutError } from "../call-arguments.ts";
+import { isLeaderGone } from "../election/attach-or-lead.ts";
 import type { Runtime, RuntimeStats, TaskHandler } from "../runtime.ts";
 import { AppAttempts } from "./app-attempts.ts";
 import { type AppCalls, AppConnection, AppHandlers, type DialedLeader } from "./app-connection.ts";
@@ -146,6 +147,11 @@ export class RemoteRuntime implements Runtime {
       runtime.#use(await runtime.#connect());
       return runtime;
     } catch (error) {
+      // A producer starts even if no worker is running.
+      if (runtime.#isProducer && isLeaderGone(error)) {
+        runtime.#startReconnecting(undefined);
+        return runtime;
+      }
       if (!isKronError(error, "KRON_UNREACHABLE") || deps.dial !== undefined) throw error;
       throw new KronError("KRON_UNREACHABLE", error.message, {
         cause: error,
@@ -254,6 +260,11 @@ export class RemoteRuntime implements Runtime {
   }
 
   async ready(): Promise<void> {
+    if (this.#isProducer && !this.isConnected) {
+      if (this.#phase === "starting") this.#phase = "ready";
+      return;
+    }
+
     const connection = this.#requireConnection();
     // Rules are declared only once, so that an old process reconnecting after a deploy doesn't restore its outdated ones.
     await Promise.all([this.#registerAllTasks(connection), connection.declareRules()]);
@@ -305,9 +316,17 @@ export class RemoteRuntime implements Runtime {
         ? target.fatalError === undefined
         : target.kind === "connected" && attempts.results.length > 0;
     // With a store or cluster, there's no shared directory to spool results to. See `NodeElection.close`.
-    if (isUnrecorded && this.#deps.dial === undefined)
+    if (isUnrecorded && this.#deps.dial === undefined && !this.#isProducer)
       spoolResults(this.#dataDir, attempts.id, [...attempts.results, [FromApp.LEAVE]]);
     await this.#connection?.close();
+  }
+
+  get isConnected(): boolean {
+    return this.#target.kind !== "disconnected";
+  }
+
+  get #isProducer(): boolean {
+    return this.#deps.settings.role === "producer";
   }
 
   get #isClosing(): boolean {
@@ -400,7 +419,8 @@ export class RemoteRuntime implements Runtime {
 
   #unreachable(cause?: KronError): KronError {
     if (this.#fatalError !== undefined) return this.#fatalError;
-    return new KronError("KRON_UNREACHABLE", `Lost the connection to the leader of ${this.#dataDir}`, {
+    const problem = this.#lastLeader === undefined ? "Cannot reach" : "Lost the connection to";
+    return new KronError("KRON_UNREACHABLE", `${problem} the leader of ${this.#dataDir}`, {
       cause,
       hint: "Kron reconnects automatically. Try again in a moment",
     });
@@ -436,7 +456,16 @@ export class RemoteRuntime implements Runtime {
   }
 
   #onDisconnected(cause: KronError | undefined): void {
-    const { events, remoteEvents, settings, supervision, dial } = this.#deps;
+    this.#startReconnecting(cause);
+    if (this.#isClosing) return;
+
+    const { events, settings } = this.#deps;
+    settings.logger.warn({ location: this.#dataDir }, "The leader has exited or is unreachable");
+    events.emit("warning", this.#unreachable(cause));
+  }
+
+  #startReconnecting(cause: KronError | undefined): void {
+    const { remoteEvents, settings, supervision, dial } = this.#deps;
     const disconnected: Disconnected = {
       kind: "disconnected",
       sinceMs: this.#clock.monotonicMs(),
@@ -463,9 +492,6 @@ export class RemoteRuntime implements Runtime {
       cancelAbort?.();
       reconnector.stop();
     };
-    if (this.#isClosing) return;
-    settings.logger.warn({ location: this.#dataDir }, "The leader has exited or is unreachable");
-    events.emit("warning", this.#unreachable(cause));
   }
 
   /** Rejects if it should be retried. */

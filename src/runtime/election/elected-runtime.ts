@@ -14,7 +14,7 @@ import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { Attempt } from "../../engine/execution/attempt.ts";
 import type { Clock } from "../../ports.ts";
-import { isKronError, isMissingResponse, KronError, outcomeUnknown } from "../../primitives/errors.ts";
+import { isKronError, isMissingResponse, isNotReceived, KronError, outcomeUnknown } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
 import { withLinkedSignal } from "../../system/link-signals.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
@@ -100,6 +100,10 @@ export class ElectedRuntime implements Runtime {
 
   get hasEngine(): boolean {
     return this.#current?.hasEngine === true || this.#node?.isLeading === true;
+  }
+
+  get isConnected(): boolean {
+    return this.#current?.isConnected === true;
   }
 
   get canLoseResponses(): boolean {
@@ -360,9 +364,4 @@ export class ElectedRuntime implements Runtime {
     this.#changes.hold();
     this.#current = runtime;
   }
-}
-
-/** Whether the call definitely wasn't executed, so it's safe to send to the next leader. */
-function isNotReceived(error: unknown): boolean {
-  return isKronError(error) && ["KRON_NOT_LEADER", "KRON_STOPPED", "KRON_UNREACHABLE"].includes(error.code);
 }

@@ -36,14 +36,14 @@ const expectedFailoverCodes: readonly string[] = ["KRON_UNREACHABLE", "KRON_STOR
 const ignore = (): undefined => undefined;
 
 /**
- * Connects to the database, then leads or joins the leader. `directory` is this process's private temporary directory. Rejects like
+ * Connects to the database, then leads or joins the leader. `directory` is a worker's private temporary directory. Rejects like
  * `StoreNode.open`, `StoreNode.lockJournal` and `ElectedRuntime.open`.
  */
 export async function joinStore(
   store: StoreSettings,
   deps: LocalRuntimeDeps,
   signal: AbortSignal,
-): Promise<{ readonly runtime: ElectedRuntime; readonly directory: string }> {
+): Promise<{ readonly runtime: ElectedRuntime; readonly directory: string | undefined }> {
   const { settings } = deps;
   const { random, durability, logger } = settings;
   const node = await StoreNode.open(store, {
@@ -68,7 +68,7 @@ export async function joinStore(
     election = new StoreElection(store, node, withClock);
     const runtime = await ElectedRuntime.open(election, withClock, signal);
     if (!runtime.hasEngine && store.application === undefined) election.watchForReplacedTimers();
-    return { runtime, directory: node.directory };
+    return { runtime, directory: settings.role === "worker" ? node.directory : undefined };
   } catch (error) {
     clock?.close();
     await (election?.close(0) ?? node.close()).catch(ignore);
@@ -138,8 +138,12 @@ export class StoreElection implements NodeElection, AppHooks {
     }
   };
 
+  get #isWorker(): boolean {
+    return this.#deps.settings.role === "worker";
+  }
+
   get #canLead(): boolean {
-    return !this.#candidacy.isDeferring && this.failure === undefined;
+    return this.#isWorker && !this.#candidacy.isDeferring && this.failure === undefined;
   }
 
   async #dialOtherProcess(): Promise<DialedLeader> {
@@ -151,7 +155,7 @@ export class StoreElection implements NodeElection, AppHooks {
       onAttached: (client) => {
         this.#followedJournalId = client.server.uuid;
         this.#lastFailoverCode = undefined;
-        return this.#candidacy.offerTo(client);
+        return this.#isWorker ? this.#candidacy.offerTo(client) : Promise.resolve();
       },
     };
   }
@@ -202,7 +206,8 @@ export class StoreElection implements NodeElection, AppHooks {
     const early = types.every((type) => buffered?.names.has(eventTypes[type as EventType])) ? buffered : undefined;
 
     const lastIndex = early === undefined ? range.lastIndex : Math.min(range.lastIndex, early.firstIndex - 1);
-    const log = this.#node.logLocation;
+    // Replaying the log loads the whole state, which a producer may not have room for.
+    const log = this.#isWorker ? this.#node.logLocation : undefined;
     if (firstIndex <= lastIndex) {
       if (log === undefined) onEvent({ kind: "dropped", firstIndex, lastIndex });
       else await replayFrom(log)({ types, firstIndex, lastIndex }, onEvent, signal);

@@ -46,6 +46,7 @@ export interface LocalRuntimeDeps {
 export class LocalRuntime implements Runtime {
   readonly canLoseResponses = false;
   readonly hasEngine = true;
+  readonly isConnected = true;
   readonly #host: EngineHost;
   readonly #context: QueryContext;
   readonly #jobs: Jobs;

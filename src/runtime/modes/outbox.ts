@@ -61,8 +61,10 @@ import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import type { Database } from "../../postgres/database.ts";
 import {
+  commitToOutbox,
   drainOutbox,
   escapeNonAscii,
+  findLastWaiting,
   insertIntoOutbox,
   maxJobBytes,
   type OutboxJob,
@@ -101,6 +103,12 @@ export interface WithinTransaction {
     options: DefinedTimerOptions<Definition>,
   ): Promise<ScheduleResult>;
   schedule<Payload = unknown>(id: string, options: ScheduleOptions<Payload> & TaskChoice): Promise<ScheduleResult>;
+}
+
+/** Validated jobs, and the JSON for each one's row. */
+export interface PreparedJobs {
+  readonly jobs: readonly Registration[];
+  readonly rows: readonly string[];
 }
 
 /** Dependencies for `Outbox`. */
@@ -172,38 +180,27 @@ export class Outbox {
   /** Returns the API for making calls inside `transaction`, scoped to `tenant`. Throws `KRON_OPTION_INVALID`. */
   within(transaction: Transaction, tenant: Tenant): WithinTransaction {
     const execute = createExecutor(transaction);
-    const { settings, outbox, tasks } = this.#deps;
+    const { outbox, tasks } = this.#deps;
     const write = async (
-      rawJobs: readonly RawOptions[],
-      timers: readonly Registration[],
+      { jobs, rows }: PreparedJobs,
       schemas: readonly (StandardSchema | undefined)[],
-    ): Promise<ScheduleResult[]> => {
-      if (rawJobs.length === 0) return [];
-      const jobs = rawJobs.map((job) => withActiveTrace(tenant === null ? job : { ...job, tenant }));
-      for (const [index, timer] of timers.entries()) await tasks.check(timer, schemas[index]);
-      const statement = insertIntoOutbox(
-        outbox.schema,
-        jobs.map((job, index) => toJson(job, timers[index]?.payload)),
-      );
+    ): Promise<void> => {
+      if (jobs.length === 0) return;
+      for (const [index, job] of jobs.entries()) await tasks.check(job, schemas[index]);
       await this.#ensureTable();
-      await execute(statement);
+      await execute(insertIntoOutbox(outbox.schema, rows));
       this.#pollSoon();
-      return timers.map(({ id }) => ({ timerId: splitScopedId(id).name, action: "queued" }));
     };
     const enqueue = async (call: EnqueueCall) => {
-      const rawJobs = parseEnqueueCall(call, settings.random).map(({ id, options }) => ({
-        id,
-        ...options,
-        ...(isScheduleRow({ id, ...options }) && { unique: "ever" }),
-      }));
-      const timers = rawJobs.map((item) => this.#parse(item, tenant));
+      const prepared = this.prepare(call, tenant);
+      const timers = prepared.jobs;
       const jobOptions = "jobs" in call ? call.jobs : [call.options];
       const withIds = timers.filter((_, index) => jobOptions[index]?.id !== undefined);
       const existing = await this.#lookUp(withIds);
       rejectTakenIds(withIds, (id) => existing.get(id)?.definition);
 
       const schemas = timers.map((_, index) => schemaOfJob(call, index));
-      await write(rawJobs, timers, schemas);
+      await write(prepared, schemas);
       return timers.map(({ id }) => toEnqueuedJob(id, "queued", this.#deps.finished));
     };
     return {
@@ -219,10 +216,31 @@ export class Outbox {
         const timer = this.#parse(rawJob, tenant);
         const existing = (await this.#lookUp([timer])).get(timer.id);
         if (existing !== undefined) checkChange(existing.definition, timer);
-        const [written] = await write([rawJob], [timer], [schema]);
-        return written as ScheduleResult;
+        await write({ jobs: [timer], rows: [toJson(rawJob, tenant, timer.payload)] }, [schema]);
+        return { timerId: splitScopedId(timer.id).name, action: "queued" };
       },
     };
+  }
+
+  /** Validates `enqueue`'s arguments, and throws the same errors. */
+  prepare(call: EnqueueCall, tenant: Tenant): PreparedJobs {
+    const rawJobs = parseEnqueueCall(call, this.#deps.settings.random).map(({ id, options }) => ({
+      id,
+      ...options,
+      ...(isScheduleRow({ id, ...options }) && { unique: "ever" }),
+    }));
+    const jobs = rawJobs.map((job) => withActiveTrace(this.#parse(job, tenant)));
+    return { jobs, rows: rawJobs.map((job, index) => toJson(job, tenant, jobs[index]?.payload)) };
+  }
+
+  /** Inserts rows over Kron's own connection, and resolves to the last one's ID. Rejects like `createOutbox` or `commitToOutbox`. */
+  async insert(rows: readonly string[]): Promise<string> {
+    return commitToOutbox(await this.#connect(), this.#deps.outbox.schema, rows);
+  }
+
+  /** Whether every row up to `rowId` has been picked up or rejected. Rejects with database errors. */
+  async isDrainedUpTo(rowId: string): Promise<boolean> {
+    return (await findLastWaiting(await this.#connect(), this.#deps.outbox.schema, rowId)) === undefined;
   }
 
   /**
@@ -266,7 +284,8 @@ export class Outbox {
       failure = this.#failure;
       if (this.#database !== undefined) await waitUntilDrained(this.#database, this.#deps.outbox.schema, this.#clock);
     };
-    if (this.#isUnavailable) return this.#lastFailure;
+    // A producer has no regular poll that would notice a recovery.
+    if (this.#isUnavailable && this.#deps.settings.role !== "producer") return this.#lastFailure;
     // The next poll will report any database error.
     const settled = drain().catch(ignore);
     if (!(await resolvesWithin(this.#clock, settled, databaseTimeoutMs))) this.#isUnavailable = true;
@@ -333,6 +352,8 @@ export class Outbox {
   }
 
   #schedulePoll(): void {
+    // A producer leaves the rows to the workers, unless one of its calls needs them.
+    if (this.#deps.settings.role === "producer") return;
     this.#cancelWait?.();
     this.#cancelWait = this.#clock.wakeAfter(this.#pollIntervalMs, () => void this.#pollNow(false), false);
   }
@@ -528,7 +549,8 @@ function isScheduleRow(row: RawOptions): boolean {
 }
 
 /** Other programs write plain JSON to `payload`, where a tag is just data, so a payload that needs tags has a field of its own. */
-function toJson(job: RawOptions, encodedPayload: EncodedValue | undefined): string {
+function toJson(options: RawOptions, tenant: Tenant, encodedPayload: EncodedValue | undefined): string {
+  const job = withActiveTrace(tenant === null ? options : { ...options, tenant });
   const payload = decodeValue(encodedPayload);
   const taggedPayload = toJsonValue(payload, "tagged");
   const row = taggedPayload === payload ? { ...job, payload } : { ...job, payload: undefined, taggedPayload };

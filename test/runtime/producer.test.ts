@@ -1,0 +1,40 @@
+/** Producers that share a data directory. See `postgres/producers.integration.test.ts` for a store. */
+
+import { equal, is } from "uvu/assert";
+import { codeOf, createKron } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("producer");
+
+test("a producer that shares its workers' code leaves the directory, timers, and jobs to them", async () => {
+  const start = async (role: "producer" | "worker", options: object = {}) => {
+    const kron = createKron({ role, ipc: true, ...options });
+    const whoRan = kron.task("who", () => role);
+    await kron.schedule("tick", { every: "1h" }, () => role);
+    await kron.start();
+    return { kron, whoRan };
+  };
+  const { kron: producer, whoRan } = await start("producer");
+  const early = whoRan.enqueue();
+
+  const { kron: worker } = await start("worker", { dataDir: (await producer.runtime()).dataDir });
+  const job = await early;
+  producer.task("late", () => "producer");
+
+  is(await job.result(), "worker");
+  is(await (await producer.trigger("tick")).result(), "worker");
+  equal(
+    (await producer.queues()).map(({ name, processCount }) => [name, processCount]),
+    [["who", 1]],
+  );
+  is(await codeOf(() => producer.schedule("other", { after: "1h" }, () => undefined)), "KRON_OPTION_INVALID");
+  await producer.shutdown();
+  await worker.shutdown();
+});
+
+test("an unknown role is rejected, and so is a producer in a cluster", async () => {
+  is(await codeOf(() => createKron({ role: "web" as never })), "KRON_OPTION_INVALID");
+  is(await codeOf(() => createKron({ role: "producer", cluster: {} as never })), "KRON_OPTION_INVALID");
+});
+
+test.run();
