@@ -127,6 +127,24 @@ test("large rows are read a few at a time", async () => {
   equal(batchSizes, [2, 2, 2, 1]);
 });
 
+test("a reader waits for another's batch, but not forever", async () => {
+  const schema = newSchema();
+  await (await start({ outbox: { url: server.url, schema } })).kron.shutdown();
+  const database = Database.open(server.url);
+  const insert = () => pool.query(`insert into ${schema}.outbox (job) values ('{}')`);
+  const isWaiting = async () => (await pool.query("select from pg_locks where not granted")).rows.length > 0;
+
+  await insert();
+  await drainOutbox(database, schema, async () => {
+    await insert();
+    const second = drainOutbox(database, schema, async () => ["taken"]);
+    await until(isWaiting, "the second reader waits");
+    is(await second, 1);
+    return ["taken"];
+  });
+  await database.close();
+});
+
 test("a virtual clock picks up committed jobs before it advances, including jobs enqueued by handlers", async () => {
   const clock = new VirtualClock(0);
   const kron = createKron({ clock, outbox: { url: server.url, schema: newSchema() } });

@@ -37,6 +37,11 @@ const batchSize = 200;
 const maxBatchBytes = 1024 * 1024;
 const maxReportedErrorLength = 200;
 
+/** "kron" in ASCII. */
+const advisoryLockClass = 0x6b726f6e;
+const turnTimeoutMs = 2_000;
+const lockTimeoutCode = "55P03";
+
 /**
  * Builds the statement that inserts `jobs`, each of which is ASCII-only JSON. It takes no parameters, because every database library passes
  * them differently. Base64 encoding makes the values safe to inline.
@@ -69,9 +74,9 @@ export async function commitToOutbox(database: Database, schema: string, jobs: r
 }
 
 /**
- * Passes the jobs to `consume`, oldest first, and deletes the ones it accepts. Skips jobs that another process has locked. Delivery is
- * at-least-once: jobs are passed again if the process or connection fails midway. Resolves to the number accepted. Rejects with errors from
- * `consume` or the database.
+ * Passes the jobs to `consume`, oldest first, and deletes the ones it accepts. Waits briefly for another reader, then skips
+ * the jobs that it has locked. Delivery is at-least-once: jobs are passed again if the process or connection fails midway. Resolves to
+ * the number accepted. Rejects with errors from `consume` or the database.
  */
 export async function drainOutbox(database: Database, schema: string, consume: OutboxConsumer): Promise<number> {
   const table = `"${schema}".outbox`;
@@ -83,17 +88,26 @@ export async function drainOutbox(database: Database, schema: string, consume: O
   try {
     return await drainBatches(database, table, consume);
   } catch (error) {
+    // The other reader may be suspended, and mustn't hold up every job.
+    if (codeOf(error) === lockTimeoutCode) return drainBatches(database, table, consume, false);
     if (!isDataError(error)) throw error;
     await rejectUnreadable(database, table);
     return drainBatches(database, table, consume);
   }
 }
 
-async function drainBatches(database: Database, table: string, consume: OutboxConsumer): Promise<number> {
+async function drainBatches(
+  database: Database,
+  table: string,
+  consume: OutboxConsumer,
+  takesTurns = true,
+): Promise<number> {
   let count = 0;
   let limit = batchSize;
   for (let isLast = false; !isLast; ) {
     await database.transaction(async (query) => {
+      if (takesTurns) await waitForTurn(query, table);
+
       const { rows } = await query(
         `with locked as (
            select id, job, created_at, octet_length(job::text) as bytes from ${table}
@@ -124,6 +138,12 @@ async function drainBatches(database: Database, table: string, consume: OutboxCo
     });
   }
   return count;
+}
+
+/** Readers take one batch at a time, since they would otherwise overtake each other. */
+function waitForTurn(query: Query, table: string): Promise<unknown> {
+  const lock = `pg_advisory_xact_lock(${advisoryLockClass}, '${table}'::regclass::int)`;
+  return query(`select set_config('lock_timeout', '${turnTimeoutMs}', true), ${lock}`);
 }
 
 /** Rejects rows containing bytes that are invalid in the database's encoding. A single such row fails every statement that reads it. */
