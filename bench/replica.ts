@@ -5,6 +5,7 @@ import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { isKronError, Kron, type KronOptions } from "../test/support/shipped.ts";
+import { rssMb } from "./workload.ts";
 
 type Methods = ReturnType<typeof defineMethods>;
 
@@ -47,6 +48,10 @@ function defineMethods(kron: Kron) {
       jobMs = ms;
     },
     shutdown: () => kron.shutdown({ drain: "1m" }),
+    async connectedRssMb() {
+      await kron.queues();
+      return rssMb();
+    },
     callCount: async () => callCount,
   };
 }

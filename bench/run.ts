@@ -36,6 +36,7 @@ import { workload as latency } from "./workloads/latency.ts";
 import { workload as payloads2Kb } from "./workloads/payloads-2kb.ts";
 import { workload as payloads10Kb } from "./workloads/payloads-10kb.ts";
 import { workload as pool } from "./workloads/pool.ts";
+import { workload as producer } from "./workloads/producer.ts";
 import { workload as queues } from "./workloads/queues.ts";
 import { workload as replicas } from "./workloads/replicas.ts";
 import { workload as scaling } from "./workloads/scaling.ts";
@@ -54,6 +55,7 @@ const workloads = [
   scaling,
   fleet,
   queues,
+  producer,
   pool,
   backlog,
   jobs,
