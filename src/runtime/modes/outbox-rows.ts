@@ -1,0 +1,73 @@
+/** Converts between calls and the JSON in the outbox table. */
+
+import type { KronSettings } from "../../config/kron-options.ts";
+import { withDefaultZone } from "../../config/schedule-call.ts";
+import { scopeToTenant, type Tenant } from "../../core/model/ids.ts";
+import { optionError, type RawOptions } from "../../core/options/option-parser.ts";
+import { builtInTargets } from "../../core/options/target-options.ts";
+import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
+import { toJsonValue } from "../../core/values/json.ts";
+import { parseJobRegistration } from "../../engine/commands/jobs.ts";
+import { parseRegistration, type Registration } from "../../engine/commands/registration.ts";
+import { withActiveTrace } from "../../engine/execution/tracing.ts";
+import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
+import { escapeNonAscii, maxJobBytes } from "../../postgres/tables/outbox-table.ts";
+import { describe } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
+
+/** What parsing a row depends on. */
+export interface RowContext {
+  readonly settings: KronSettings;
+  readonly recurrences: Recurrences;
+}
+
+const taskHint = 'Define a task with kron.task("remind", …), and pass task: "remind" here';
+
+/** Validates the arguments to `enqueue` or `schedule`, and throws the same errors. */
+export function parseRowOptions({ settings, recurrences }: RowContext, row: RawOptions, tenant: Tenant): Registration {
+  const { id, ...rawJob } = row;
+  const nowMs = settings.clock.nowMs();
+  if (typeof rawJob.task !== "string" || builtInTargets.some((name) => rawJob[name] !== undefined)) {
+    const got = builtInTargets.find((name) => rawJob[name] !== undefined) ?? describe(rawJob.task);
+    throw optionError("task", `Expected a task for a job in a transaction, got ${got}`, taskHint);
+  }
+  // Other programs can write rows too, and must not be able to make the app send HTTP requests.
+  if (rawJob.heartbeat !== undefined)
+    throw optionError("heartbeat", "The heartbeat option can't be used in a transaction");
+  const options = withDefaultZone(rawJob, settings.timezone) as RawOptions;
+  const parse = isScheduleRow(row) ? parseRegistration : parseJobRegistration;
+  return scopeToTenant(tenant, parse(id, options, recurrences, nowMs));
+}
+
+/** Whether a row stands for `schedule`. A delayed `enqueue` with an ID would look the same, so its row always sets `unique`. */
+export function isScheduleRow(row: RawOptions): boolean {
+  if (row.cron !== undefined || row.every !== undefined) return true;
+  return (row.after ?? row.at) !== undefined && row.id !== undefined && row.unique === undefined;
+}
+
+/** Other programs write plain JSON to `payload`, where a tag is just data, so a payload that needs tags has a field of its own. */
+export function toRowJson(options: RawOptions, tenant: Tenant, encodedPayload: EncodedValue | undefined): string {
+  const job = withActiveTrace(tenant === null ? options : { ...options, tenant });
+  const payload = decodeValue(encodedPayload);
+  const taggedPayload = toJsonValue(payload, "tagged");
+  const row = taggedPayload === payload ? { ...job, payload } : { ...job, payload: undefined, taggedPayload };
+
+  const json = JSON.stringify(row, (name, value: unknown) => {
+    if (typeof value !== "function") return value;
+    throw optionError(name, `Expected ${name} to be data, got a function`, taskHint);
+  });
+  const text = escapeNonAscii(json);
+  if (text.length > maxJobBytes) throw tooLargeError();
+  return text;
+}
+
+/** The error for a job that exceeds `maxJobBytes`. */
+export function tooLargeError(): KronError {
+  return new KronError(
+    "KRON_PAYLOAD_INVALID",
+    `The job is too large for the outbox (limit: ${maxJobBytes} bytes of JSON)`,
+    {
+      hint: "Store the data in your database, and pass its ID in the payload",
+    },
+  );
+}
