@@ -9,7 +9,7 @@ import type { Kron, RunContext, ScheduleResult } from "../../src/index.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk, PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
-import { drainOutbox } from "../../src/postgres/tables/outbox-table.ts";
+import { drainOutbox, outboxChannel } from "../../src/postgres/tables/outbox-table.ts";
 import { Outbox } from "../../src/runtime/modes/outbox.ts";
 import type { Runtime } from "../../src/runtime/runtime.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
@@ -143,6 +143,27 @@ test("a reader waits for another's batch, but not forever", async () => {
     return ["taken"];
   });
   await database.close();
+});
+
+test("an insert notifies the reader, even in a table from before the trigger", async () => {
+  const schema = newSchema().padEnd(63, "x");
+  const outbox = { url: server.url, schema };
+  await (await start({ outbox })).kron.shutdown();
+  await pool.query(`drop function ${schema}.notify_kron cascade`);
+
+  const { kron } = await start({ outbox });
+  const listeners = "select from pg_stat_activity where strpos(query, $1) > 0";
+  await until(async () => (await pool.query(listeners, [outboxChannel(schema)])).rowCount === 1, "Kron is listening");
+
+  const database = Database.open(server.url);
+  let wakeCount = 0;
+  database.notifications.listen(outboxChannel(schema), () => wakeCount++);
+  await until(() => wakeCount === 1, "the test is listening");
+  await pool.query(`insert into ${schema}.outbox (job) values ('{"task": "note"}')`);
+  await until(() => wakeCount === 2, "the notification");
+
+  await database.close();
+  await kron.shutdown();
 });
 
 test("a virtual clock picks up committed jobs before it advances, including jobs enqueued by handlers", async () => {

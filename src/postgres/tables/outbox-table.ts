@@ -42,6 +42,21 @@ const advisoryLockClass = 0x6b726f6e;
 const turnTimeoutMs = 2_000;
 const lockTimeoutCode = "55P03";
 
+/** The channel that's notified when rows are committed. A name has at most 63 characters. */
+export function outboxChannel(schema: string): string {
+  return `kron_outbox_${schema}`.slice(0, 63);
+}
+
+/** Returns the statements that make every insert notify `outboxChannel`. */
+export function outboxTriggerStatements(schema: string): readonly string[] {
+  const notify = `"${schema}".notify_kron()`;
+  return [
+    `create or replace function ${notify} returns trigger language plpgsql as
+       $$ begin perform pg_catalog.pg_notify(('kron_outbox_' || tg_table_schema)::name, ''); return null; end $$`,
+    `create trigger notify_kron after insert on "${schema}".outbox for each statement execute function ${notify}`,
+  ];
+}
+
 /**
  * Builds the statement that inserts `jobs`, each of which is ASCII-only JSON. It takes no parameters, because every database library passes
  * them differently. Base64 encoding makes the values safe to inline.

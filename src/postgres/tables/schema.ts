@@ -22,6 +22,7 @@ import { codeOf, isKronError, KronError } from "../../primitives/errors.ts";
 import { sleep } from "../../system/waiting.ts";
 import { type Database, isRowSecurityViolation, type Query, throwStoreError } from "../database.ts";
 import { missingDataError } from "./log-table.ts";
+import { outboxTriggerStatements } from "./outbox-table.ts";
 import { relayStatements } from "./relay-tables.ts";
 
 /** The version of the table layout. */
@@ -93,7 +94,7 @@ export async function migrate(
   await findOrCreate(database, schema, clock, find, create);
 }
 
-/** Creates the outbox table if it doesn't exist. Rejects with `KRON_STORE_FAILED` or `KRON_STORE_UNUSABLE`. */
+/** Creates the outbox table and its trigger if they don't exist. Rejects with `KRON_STORE_FAILED` or `KRON_STORE_UNUSABLE`. */
 export async function createOutbox(database: Database, options: SchemaOptions, clock: Clock): Promise<void> {
   const { schema } = options;
   const find = async (): Promise<true | undefined> => {
@@ -110,6 +111,25 @@ export async function createOutbox(database: Database, options: SchemaOptions, c
       job json not null, error text)`);
   };
   await findOrCreate(database, schema, clock, find, create);
+
+  // Another process may be adding it. If not, the next start tries again.
+  await addOutboxTrigger(database, schema).catch(() => undefined);
+}
+
+/** Adds the trigger if it's missing and this role owns the table. Without it, rows wait for the next poll. */
+async function addOutboxTrigger(database: Database, schema: string): Promise<void> {
+  const { rowCount } = await database.query(
+    `select from pg_class where oid = to_regclass($1) and pg_has_role(relowner, 'usage')
+       and not exists (select from pg_trigger where tgrelid = pg_class.oid and tgname = 'notify_kron')`,
+    [`"${schema}".outbox`],
+  );
+  if (rowCount === 0) return;
+
+  await database.transaction(async (query) => {
+    // While we wait for the lock, so do the application's inserts.
+    await query("set local lock_timeout = '500ms'");
+    for (const statement of outboxTriggerStatements(schema)) await query(statement);
+  });
 }
 
 /** Creates the schema if it doesn't exist. Rejects with `KRON_STORE_UNUSABLE` if it contains other tables and sharing isn't allowed. */

@@ -23,6 +23,7 @@ import {
   drainOutbox,
   type OutboxJob,
   type OutboxResult,
+  outboxChannel,
   readOutboxFacts,
   waitUntilDrained,
 } from "../../postgres/tables/outbox-table.ts";
@@ -88,6 +89,7 @@ export class OutboxReader {
   #hasDrainedJobs = false;
   #pollStartedMs = 0;
   #nextReportMs = 0;
+  #stopListening: (() => void) | undefined;
   #detachClock: (() => void) | undefined;
 
   constructor(deps: OutboxReaderDeps) {
@@ -131,12 +133,13 @@ export class OutboxReader {
     return failure;
   }
 
-  /** Stops polling, and resolves after the current poll. */
+  /** Stops polling, and resolves after the current batch. */
   async stop(): Promise<void> {
     this.#isOpen = false;
     this.#cancelWait?.();
     this.#detachClock?.();
     this.#detachClock = undefined;
+    this.#updateListening();
     await this.#polling;
   }
 
@@ -147,6 +150,22 @@ export class OutboxReader {
     if (this.#pollIntervalMs === minPollIntervalMs) return;
     this.#pollIntervalMs = minPollIntervalMs;
     if (this.#isOpen && this.#polling === undefined) this.#schedulePoll();
+  }
+
+  /** The primary poller listens for inserts. It keeps polling too, because notifications don't get through a pooler. */
+  #updateListening(): void {
+    const { schema, settings, isPrimaryPoller } = this.#deps;
+    if (this.#isOpen && settings.role === "worker" && isPrimaryPoller()) {
+      this.#stopListening ??= this.#database?.notifications.listen(outboxChannel(schema), () => this.#onInsert());
+    } else {
+      this.#stopListening?.();
+      this.#stopListening = undefined;
+    }
+  }
+
+  #onInsert(): void {
+    // More rows won't help if the backlog is full.
+    if (this.#lastFailure === undefined) this.pollSoon();
   }
 
   #schedulePoll(): void {
@@ -175,6 +194,7 @@ export class OutboxReader {
     this.#pollStartedMs = this.#clock.monotonicMs();
     try {
       this.#database = await this.#deps.connect();
+      this.#updateListening();
       const count = await drainOutbox(this.#database, schema, (jobs) => this.#consume(jobs));
       if (count > 0) this.#pollIntervalMs = minPollIntervalMs;
       this.#hasDrainedJobs ||= count > 0;
@@ -209,6 +229,8 @@ export class OutboxReader {
   }
 
   #consume(jobs: readonly OutboxJob[]): Promise<OutboxResult[]> {
+    if (!this.#isOpen) return Promise.resolve(jobs.map(() => "later"));
+
     // A poll never ends while rows arrive faster than we can take them.
     if (this.#clock.monotonicMs() - this.#pollStartedMs > reportIntervalMs) this.#reportIfDue();
 

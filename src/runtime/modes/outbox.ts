@@ -93,7 +93,8 @@ export interface OutboxDeps extends Omit<OutboxReaderDeps, "schema" | "connect">
   readonly starting: () => Promise<void> | undefined;
 }
 
-const maxConnections = 2;
+/** One of them may be listening for notifications. */
+const maxConnections = 3;
 /** How long a call waits to look up existing timers. The app's transaction is held open in the meantime. */
 const lookupTimeoutMs = 500;
 /** One process's view of the outbox. */
