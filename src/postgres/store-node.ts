@@ -42,6 +42,7 @@ import { openRelaySocket } from "./relay/relay.ts";
 import { RelayServer } from "./relay/relay-server.ts";
 import type { LeaderLease } from "./tables/leader-lease.ts";
 import { LogTable } from "./tables/log-table.ts";
+import { type QueueRow, replaceQueueRows } from "./tables/queue-counts-table.ts";
 import { RelayTables } from "./tables/relay-tables.ts";
 import { migrate, readSchemaVersion } from "./tables/schema.ts";
 
@@ -210,6 +211,12 @@ export class StoreNode {
   /** Lets `lockJournal` replace a leader that another thread found to have exited. */
   ignoreLease(exitedEpoch: number | undefined): void {
     this.#exitedEpoch = exitedEpoch;
+  }
+
+  /** Updates the `queue_counts` table, unless this process has lost its lease. Rejects with database errors. */
+  async writeQueueCounts(rows: readonly QueueRow[]): Promise<void> {
+    const lease = this.#lease;
+    if (lease !== undefined && lease.lost === undefined) await replaceQueueRows(this.table, lease.epoch, rows);
   }
 
   /** Calls `listener` once when this process loses its most recent lease, or immediately if it already has. */

@@ -1,14 +1,17 @@
 /** Processes with `role: "producer"`, and what operators can see and do with SQL. */
 
 import { deepStrictEqual } from "node:assert";
+import { readFileSync } from "node:fs";
 import { equal, is, match } from "uvu/assert";
 import type { Kron, KronOptions } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
+import { VirtualClock } from "../../src/testing.ts";
 import { until } from "../support/deadline.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { receivedValue, sentValue } from "../support/typed-values.ts";
+import { repositoryPath } from "../tooling/source-files.ts";
 import { Stores } from "./stores.ts";
 
 const test = suite("producers");
@@ -114,6 +117,30 @@ test("rejected and old outbox rows are health issues in every process", async ()
   equal((await producer.tenant("acme").health()).issues, []);
   await producer.shutdown();
   await worker.shutdown();
+});
+
+test("the documented autoscaling query counts the work that comes due or arrives after the last worker", async () => {
+  const page = readFileSync(repositoryPath("docs/operations/postgres.md"), "utf8");
+  const runSample = (start: string) => sql(page.slice(page.indexOf(start)).split(";")[0] ?? "");
+  const clock = new VirtualClock("2025-06-01T00:00:00Z");
+  const worker = stores.createFactory({ clock })();
+  await worker.start();
+  await sql("insert into kron.queue_counts values ('gone', 9, 0, 0, 0, 0, false), ('due', 9, 0, 0, 0, 0, false)");
+
+  await worker.enqueueMany([{ task: "due" }, { task: "later", after: "1h" }, { task: "paused" }]);
+  await worker.tenant("acme").enqueue("due");
+  await worker.queue("paused").pause();
+  await worker.shutdown();
+
+  const dueMs = `(extract(epoch from oldest_due_at) * 1000 - ${clock.nowMs()})::int`;
+  const rows = await sql(`select name, waiting, scheduled, is_paused, ${dueMs} from kron.queue_counts order by name`);
+  equal(rows.map(Object.values), [
+    ["due", 2, 0, false, 0],
+    ["later", 0, 1, false, 3_600_000],
+    ["paused", 1, 0, true, 0],
+  ]);
+  await runSample("insert into kron.outbox");
+  equal(await runSample("select coalesce"), [{ jobs: "4" }]);
 });
 
 test.run();

@@ -34,6 +34,18 @@ export async function listQueues(context: QueryContext, input: InputOf<"queue.li
   return [...queues.keys()].sort().map((name) => viewQueue(context.engine, name, tenant, queues.get(name)));
 }
 
+/** Returns every queue's counts across all tenants, with the earliest due time of any job that isn't running. That may be in the future. */
+export async function summarizeQueues(context: QueryContext) {
+  return Array.from(await findQueues(context, null, true), ([name, contents]) => {
+    const { waiting, scheduled, running, retrying, dead, isPaused } = viewQueue(context.engine, name, null, contents);
+    const dueMs = contents.counts
+      .flatMap((counts) => [counts.waiting, counts.scheduled, counts.retrying])
+      .reduce((oldestMs, pending) => Math.min(oldestMs, pending.peekDueMs()), Number.POSITIVE_INFINITY);
+    const oldestDueMs = Number.isFinite(dueMs) ? dueMs : undefined;
+    return { name, waiting, scheduled, running, retrying, dead, isPaused, oldestDueMs };
+  });
+}
+
 /** Rejects with `KRON_QUEUE_NOT_FOUND` unless the queue is listed or was once declared, or the caller declares it. */
 export async function getQueue(context: QueryContext, input: InputOf<"queue.get">): Promise<QueueView> {
   const name = parseQueueName(input.queue);

@@ -9,6 +9,7 @@
  *   lease       a sequence that holds the lease's expiry time
  *   witness     reveals whether the database has crashed or been replaced
  *   outbox      jobs enqueued in application transactions (see `outbox-table.ts`)
+ *   queue_counts  each queue's counts, for SQL clients (see `queue-counts-table.ts`)
  *   relay_*     connections to the leader (see `relay-tables.ts`)
  *
  * No row is updated frequently, because its old versions would slow down every reader during any long transaction. No durable table is
@@ -23,6 +24,7 @@ import { sleep } from "../../system/waiting.ts";
 import { type Database, isRowSecurityViolation, type Query, throwStoreError } from "../database.ts";
 import { missingDataError } from "./log-table.ts";
 import { outboxTriggerStatements } from "./outbox-table.ts";
+import { queueCountsStatement } from "./queue-counts-table.ts";
 import { relayStatements } from "./relay-tables.ts";
 
 /** The version of the table layout. */
@@ -31,7 +33,8 @@ export const schemaVersion = 2;
 /** The schema for Kron's tables. */
 export type SchemaOptions = Pick<OutboxSettings, "schema" | "mayShareSchema">;
 
-const kronTablesPattern = "^(store|head|log|snapshot|history|witness|outbox|relay_connection|relay_chunk)$";
+const kronTablesPattern =
+  "^(store|head|log|snapshot|history|witness|outbox|queue_counts|relay_connection|relay_chunk)$";
 const outboxColumns = ["id", "created_at", "job", "error"];
 const uuidBytes = 16;
 const maxAttempts = 10;
@@ -193,6 +196,7 @@ function version2Statements(schema: string): readonly string[] {
     // A publication for all tables forbids updating one that has no replica identity.
     `alter table "${schema}".store drop column secret, replica identity full`,
     ...relayStatements(schema),
+    queueCountsStatement(schema),
   ];
 }
 

@@ -29,6 +29,7 @@ import { serveRuntime } from "../local/serve.ts";
 import { FailureLog } from "../warnings.ts";
 import { type BufferedEvents, EarlyEvents, type EventInterest } from "./early-events.ts";
 import type { NodeContext, StoreEngineSpec } from "./node-messages.ts";
+import { publishQueueCounts } from "./publish-queue-counts.ts";
 
 /** Options for `StoreEngine.lead`. */
 export interface LeadOptions {
@@ -249,10 +250,12 @@ export class StoreEngine {
     ]);
     node.serve(server);
     host.onRecreated(() => void server.relisten());
+    const stopPublishing = publishQueueCounts(service, (rows) => node.writeQueueCounts(rows));
     host.beforeClosing(async () => {
       succession.close();
       node.stopServing();
       await server.close();
+      await stopPublishing();
     });
     return server;
   }
