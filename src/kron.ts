@@ -580,7 +580,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       call: (request) => this.#lifecycle.call(request),
       finished: (id, options) => this.finished(id, options),
       starting: () => this.#lifecycle.starting,
-      isPrimaryPoller: () => store === undefined || this.#lifecycle.runtime?.hasEngine === true,
+      isPrimaryPoller: () =>
+        store === undefined || (!settings.isOutboxInStore && this.#lifecycle.runtime?.hasEngine === true),
     });
   }
 

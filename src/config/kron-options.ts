@@ -168,6 +168,8 @@ export interface KronSettings {
   readonly cluster: EmbeddedNodeSettings | undefined;
   /** Defaults to the `store` database. */
   readonly outbox: OutboxSettings | undefined;
+  /** Whether the outbox is the store's own, which the leader's engine reads. */
+  readonly isOutboxInStore: boolean;
   readonly role: "worker" | "producer";
   readonly durability: Durability;
   readonly profile: "standard" | "edge";
@@ -251,6 +253,7 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
     store,
     cluster: "cluster" in raw ? parseExclusiveCluster(raw) : undefined,
     outbox: raw.outbox === undefined ? store : parseOutbox(raw.outbox),
+    isOutboxInStore: store !== undefined && raw.outbox === undefined,
     role: parseChoice(raw.role ?? "worker", "role", ["worker", "producer"]),
     durability: parseDurability(raw.durability, labelFor("durability")),
     profile,

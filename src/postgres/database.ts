@@ -155,6 +155,11 @@ export class Database {
     return shouldReserve ? new Database(new ReservingPool(target), undefined) : Database.open(target);
   }
 
+  /** Returns a view that never takes the reserved connection, for a transaction that waits for the log. It doesn't need closing. */
+  withoutReservation(): Database {
+    return this.#pool instanceof ReservingPool ? new Database(this.#pool.source, undefined) : this;
+  }
+
   /** Rejects with the driver's or server's error (see `isTransient`). In our own pool, retries a `select` once if its connection breaks. */
   async query(text: string, values: readonly unknown[] = []): Promise<PgResult> {
     const send = (): Promise<PgResult> => this.#withTimeout(this.#pool.query(text, [...values]));

@@ -20,6 +20,11 @@ export class ReservingPool implements PgPool {
     this.#pool = pool;
   }
 
+  /** The application's pool. */
+  get source(): PgPool {
+    return this.#pool;
+  }
+
   async query(text: string, values?: unknown[]): Promise<PgResult> {
     const client = await this.connect();
     let hasFailed = true;

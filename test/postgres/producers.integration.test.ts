@@ -1,6 +1,7 @@
 /** Processes with `role: "producer"`, and what operators can see and do with SQL. */
 
 import { deepStrictEqual } from "node:assert";
+import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { equal, is, match } from "uvu/assert";
 import type { Kron, KronOptions } from "../../src/index.ts";
@@ -141,6 +142,23 @@ test("the documented autoscaling query counts the work that comes due or arrives
   ]);
   await runSample("insert into kron.outbox");
   equal(await runSample("select coalesce"), [{ jobs: "4" }]);
+});
+
+test("a script exits by itself, and its job is picked up while the leader's app is blocked", async () => {
+  const worker = stores.createFactory()();
+  await worker.start();
+  const script = `import { Kron } from "kron-scheduler";
+    const create = () => new Kron({ store: process.argv[1], role: "producer" });
+    await create().enqueue("note");
+
+    const observer = create();
+    await observer.start();
+    while ((await observer.queues()).length === 0);
+    await observer.shutdown();`;
+
+  const args = ["--input-type=module", "-e", script, `${stores.url}?kron_schema=${stores.schema}`];
+  execFileSync(process.execPath, args, { cwd: repositoryPath("."), timeout: 60_000 });
+  await worker.shutdown();
 });
 
 test.run();

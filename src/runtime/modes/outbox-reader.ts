@@ -98,7 +98,9 @@ export class OutboxReader {
 
   /** Starts polling. */
   start(): void {
+    if (this.#isOpen) return;
     this.#isOpen = true;
+    if (!this.#deps.isPrimaryPoller()) this.#pollIntervalMs = maxPollIntervalMs;
     this.#schedulePoll();
     this.#detachClock ??= this.#deps.settings.clock.beforeAdvance?.(() => this.#flushBeforeAdvance());
   }

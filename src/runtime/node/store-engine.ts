@@ -26,8 +26,10 @@ import { shutdownTimeoutError, stoppedError } from "../call-arguments.ts";
 import { EngineHost } from "../local/engine-host.ts";
 import { createLocalService, createOutputEmitter } from "../local/local-service.ts";
 import { serveRuntime } from "../local/serve.ts";
+import { databaseTimeoutMs, type OutboxReader } from "../modes/outbox-reader.ts";
 import { FailureLog } from "../warnings.ts";
 import { type BufferedEvents, EarlyEvents, type EventInterest } from "./early-events.ts";
+import { createEngineOutbox } from "./engine-outbox.ts";
 import type { NodeContext, StoreEngineSpec } from "./node-messages.ts";
 import { publishQueueCounts } from "./publish-queue-counts.ts";
 
@@ -65,6 +67,8 @@ export class StoreEngine {
   #phase: RuntimePhase = "starting";
   #isClosing = false;
   #term: Term | undefined;
+  /** The latest term's reader. */
+  #outbox: OutboxReader | undefined;
   #standby: Standby | undefined;
   /** Changes of role take turns, because they share the directory. */
   #lastChange: Promise<unknown> = Promise.resolve();
@@ -121,6 +125,7 @@ export class StoreEngine {
   async resume(): Promise<void> {
     if (this.#phase === "starting") this.#phase = "running";
     this.#term?.host.markStarted();
+    if (this.#term !== undefined) this.#outbox?.start();
   }
 
   /** Loads the state and follows the log, until `lead` or `standDown`. Resolves to whether it has caught up. */
@@ -174,6 +179,8 @@ export class StoreEngine {
     await this.#inTurn(async () => this.#standby?.close());
     if (this.#term !== undefined)
       await resolvesWithin(this.#clock, this.#term.succession.handOver(), handoverShare * remainingMs());
+    if (this.#outbox !== undefined)
+      await resolvesWithin(this.#clock, this.#outbox.stop(), Math.min(databaseTimeoutMs, remainingMs()));
 
     const term = this.#term;
     this.#term = undefined;
@@ -251,7 +258,9 @@ export class StoreEngine {
     node.serve(server);
     host.onRecreated(() => void server.relisten());
     const stopPublishing = publishQueueCounts(service, (rows) => node.writeQueueCounts(rows));
+    if (settings.isOutboxInStore) this.#outbox = createEngineOutbox(host, service, node.table, settings);
     host.beforeClosing(async () => {
+      void this.#outbox?.stop();
       succession.close();
       node.stopServing();
       await server.close();
