@@ -50,7 +50,8 @@ test("a script enqueues into an empty database without start(), and the jobs run
 
   const payloads = await startWithTask(worker);
   await until(() => payloads.length > numbers.length, "every job has run");
-  deepStrictEqual(payloads, [receivedValue, ...numbers]);
+  equal(payloads.slice(1), numbers);
+  deepStrictEqual(payloads[0], receivedValue);
   is((await worker.tenant("acme").jobs.get("later"))?.state, "scheduled");
   await worker.shutdown();
 });

@@ -1,6 +1,7 @@
 /** Producers that share a data directory. See `postgres/producers.integration.test.ts` for a store. */
 
 import { equal, is } from "uvu/assert";
+import { systemClock } from "../../src/system/system.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
@@ -28,6 +29,31 @@ test("a producer that shares its workers' code leaves the directory, timers, and
     [["who", 1]],
   );
   is(await codeOf(() => producer.schedule("other", { after: "1h" }, () => undefined)), "KRON_OPTION_INVALID");
+  await producer.shutdown();
+  await worker.shutdown();
+});
+
+test("jobs start in call order, even if a later one took longer to send", async () => {
+  const worker = createKron({ ipc: true });
+  await worker.start();
+  const real = systemClock();
+  let [nowMs, stepMs] = [real.nowMs(), 0];
+  const tick = (): number => {
+    nowMs += stepMs;
+    return nowMs;
+  };
+  const clock = { nowMs: tick, monotonicMs: () => real.monotonicMs(), wakeAfter: real.wakeAfter.bind(real) };
+  const producer = createKron({ role: "producer", dataDir: (await worker.runtime()).dataDir, clock });
+  await producer.start();
+
+  const first = await producer.enqueue("note", 1);
+  stepMs = 60_000;
+  const second = await producer.enqueue("note", 2);
+
+  const payloads: unknown[] = [];
+  worker.task("note", ({ payload }) => void payloads.push(payload));
+  await Promise.all([first.result(), second.result()]);
+  equal(payloads, [1, 2]);
   await producer.shutdown();
   await worker.shutdown();
 });

@@ -103,7 +103,13 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
 export function unpackJobs(params: unknown, nowMs: number): readonly Registration[] {
   const jobs = isPlainObject(params) ? params.jobs : undefined;
   if (!Array.isArray(jobs)) throw malformedRequest();
-  return jobs.map((job) => unpackRegistration(job, nowMs));
+
+  return jobs.map((packed) => {
+    const job = unpackRegistration(packed, nowMs);
+    const { schedule } = job.definition;
+    // An age leaves out the time in transit, which varies, so backdating jobs that have no delay would reorder them.
+    return schedule.kind === "after" && schedule.afterMs === 0 ? { ...job, requestedAtMs: nowMs } : job;
+  });
 }
 
 /** Parses the parameters of `app.attach`. Throws `KRON_IPC_PROTOCOL`. */

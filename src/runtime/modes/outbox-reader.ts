@@ -279,7 +279,7 @@ export class OutboxReader {
         ...parseRowOptions(this.#deps, { ...rawJob, payload }, tenant as Tenant),
         traceparent: parseTraceparent(traceparent),
       };
-      if (isJob && rawJob.after === undefined && timer.intent === undefined) return { timer, isJob };
+      if (isJob && rawJob.after === undefined) return { timer, isJob };
       // A virtual clock hasn't moved since the transaction.
       const waitedMs = this.#deps.settings.clock.beforeAdvance === undefined ? ageMs : 0;
       if (waitedMs > timer.requestedAtMs) throw optionError("created_at", "The row's timestamp is before 1970");
