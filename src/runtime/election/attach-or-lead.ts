@@ -51,7 +51,10 @@ export function backOffBeforeAttaching(signal: AbortSignal): Promise<void> {
   return sleep(systemClock(), retryDelayMs, signal);
 }
 
-/** Whether the error means that there's no leader, or that it's about to exit. */
+/** Whether the error means that there's no leader, or that it's been deposed or is about to exit. */
 export function isLeaderGone(error: unknown): boolean {
-  return isKronError(error) && ["KRON_UNREACHABLE", "KRON_STOPPED", "KRON_DISCONNECTED"].includes(error.code);
+  return (
+    isKronError(error) &&
+    ["KRON_UNREACHABLE", "KRON_STOPPED", "KRON_DISCONNECTED", "KRON_NOT_LEADER"].includes(error.code)
+  );
 }

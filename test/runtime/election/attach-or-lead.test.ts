@@ -12,7 +12,9 @@ const { signal } = new AbortController();
 /** A deadline that has passed before the first try, as it would for a suspended process. */
 const expiredTimeoutMs = -1;
 
-function failing(code: "KRON_UNREACHABLE" | "KRON_STOPPED" | "KRON_DIR_LOCKED" | "KRON_STORE_FAILED") {
+function failing(
+  code: "KRON_NOT_LEADER" | "KRON_UNREACHABLE" | "KRON_STOPPED" | "KRON_DIR_LOCKED" | "KRON_STORE_FAILED",
+) {
   return () => Promise.reject(new KronError(code, "Not now"));
 }
 
@@ -29,6 +31,10 @@ test("keeps trying for longer than a leader's default drain timeout", async () =
   const opened = attachOrLead({ attach: failing("KRON_STOPPED"), lead }, signal, undefined, clock);
   await Promise.all([opened, clock.advance("15s")]);
   is(await opened, runtime);
+});
+
+test("keeps trying if the leader is deposed while this process is joining", async () => {
+  is(await attachOrLead({ attach: failing("KRON_NOT_LEADER"), lead: async () => runtime }, signal), runtime);
 });
 
 test("rejects after the deadline if it can neither attach nor lead", async () => {
