@@ -17,13 +17,20 @@ export interface Candidate extends Pools {
   readonly app: App | undefined;
 }
 
+/** The processes that have a route, whether or not they have room. */
+export interface Fleet {
+  readonly candidates: readonly Candidate[];
+  /** Equal for all fleets that draw on the same shared pools. Undefined if the queue stays out of any of them. */
+  readonly sharedKey: string | undefined;
+}
+
 /** Valid for as long as `local`, `ready`, and `poolsVersion` are current. */
 interface Index {
   readonly local: Executor;
   readonly ready: readonly App[];
   readonly poolsVersion: number;
   readonly anyProcess: Executor;
-  readonly candidates: Map<QueueState, Map<string, readonly Candidate[]>>;
+  readonly fleets: Map<QueueState, Map<string, Fleet>>;
 }
 
 /** Spreads jobs over the processes, for one leader's term. */
@@ -46,22 +53,24 @@ export class Balancer {
     return this.#currentIndex().anyProcess;
   }
 
-  /** Returns the processes that have a route, whether or not they have room. */
-  candidatesFor(route: string, queue: QueueState): readonly Candidate[] {
-    const { local, ready, candidates } = this.#currentIndex();
-    const cached = candidates.get(queue)?.get(route);
+  fleetOf(route: string, queue: QueueState): Fleet {
+    const { local, ready, fleets } = this.#currentIndex();
+    const cached = fleets.get(queue)?.get(route);
     if (cached !== undefined) return cached;
 
-    const found: Candidate[] = [];
+    const candidates: Candidate[] = [];
     for (const app of [undefined, ...ready]) {
       const executor = app ?? local;
       if (app?.worker === 0 || !executor.routes.includes(route)) continue;
       const { own, shared } = this.#slots.poolsOf(queue, executor.worker);
-      found.push({ executor, app, own, shared });
+      candidates.push({ executor, app, own, shared });
     }
 
-    candidates.set(queue, (candidates.get(queue) ?? new Map<string, readonly Candidate[]>()).set(route, found));
-    return found;
+    const isShared = candidates.every(({ shared }) => shared !== undefined);
+    const sharedKey = isShared ? candidates.map(({ executor }) => executor.worker).join() : undefined;
+    const fleet = { candidates, sharedKey };
+    fleets.set(queue, (fleets.get(queue) ?? new Map<string, Fleet>()).set(route, fleet));
+    return fleet;
   }
 
   /** Returns the responsive, eligible candidate with the most free slots. Equally busy ones take turns. */
@@ -101,7 +110,7 @@ export class Balancer {
     if (index?.local === local && index.ready === ready && index.poolsVersion === poolsVersion) return index;
 
     const routes = [...new Set([local, ...ready].flatMap((executor) => executor.routes))];
-    this.#index = { local, ready, poolsVersion, anyProcess: { worker: 0, routes }, candidates: new Map() };
+    this.#index = { local, ready, poolsVersion, anyProcess: { worker: 0, routes }, fleets: new Map() };
     return this.#index;
   }
 }

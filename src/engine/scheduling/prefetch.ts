@@ -155,10 +155,11 @@ export class PrefetchBuffer {
   /** Whether these pools can take another job. They can't while jobs are being released, because it would overtake them. */
   hasCredit({ own, shared }: Pools, app: App | undefined): boolean {
     if (app === undefined && this.#releasing.size > 0) return false;
-    return (shared === undefined || this.#hasCredit(shared, app)) && this.#hasCredit(own, app);
+    return (shared === undefined || this.hasCreditIn(shared, app)) && this.hasCreditIn(own, app);
   }
 
-  #hasCredit(pool: Pool, app: App | undefined): boolean {
+  /** Like `hasCredit`, for one pool. */
+  hasCreditIn(pool: Pool, app: App | undefined): boolean {
     if (pool.recalled > 0) return false;
     if (pool.freeCount > 0) return true;
     return pool.prefetchedBytes < maxPrefetchBytes && pool.freeCount + this.targetDepth(pool, pool.limit, app) > 0;

@@ -35,6 +35,8 @@ export class Starter {
   readonly #balancer: Balancer;
   /** The lanes that no process could take in the current pass. Slots only fill up during a pass, so there's no need to ask again. */
   readonly #closedLanes = new Set<Lane>();
+  /** Likewise, the `sharedKey` of each fleet whose shared pools are all full, which closes all of its lanes at once. */
+  readonly #fullFleets = new Set<string | undefined>();
   /** The workers that stop prefetching for the current pass, because their next job needs a free slot. */
   readonly #reservedWorkers = new Set<number>();
   #remainingSteps = 0;
@@ -64,6 +66,7 @@ export class Starter {
   #endPass(): void {
     // Clearing a set allocates, even if it's empty.
     if (this.#closedLanes.size > 0) this.#closedLanes.clear();
+    if (this.#fullFleets.size > 0) this.#fullFleets.clear();
     if (this.#reservedWorkers.size > 0) this.#reservedWorkers.clear();
   }
 
@@ -108,30 +111,37 @@ export class Starter {
     return true;
   }
 
-  readonly #canStartSomewhere = (lane: Lane): boolean => this.#hasCandidate(lane, this.#canStartIn);
+  readonly #canStartSomewhere = (lane: Lane): boolean => this.#hasCandidate(lane, this.#canStartIn, hasSharedSlot);
 
   readonly #canStartIn = (candidate: Candidate, lane: Lane): boolean =>
     freeCountOf(candidate) > 0 && this.#isOpenTo(lane, candidate.executor);
 
-  #hasCandidate(lane: Lane, isEligible: (candidate: Candidate, lane: Lane) => boolean): boolean {
+  #hasCandidate(
+    lane: Lane,
+    isEligible: (candidate: Candidate, lane: Lane) => boolean,
+    hasSharedRoom: (candidate: Candidate) => boolean,
+  ): boolean {
     if (this.#closedLanes.size > 0 && this.#closedLanes.has(lane)) return false;
     const { slots } = this.#parts;
-    const candidates = this.#candidatesOf(lane);
+    const { candidates, sharedKey } = this.#balancer.fleetOf(lane.route, lane.groupState.queue);
 
     // Any process will do for the gates that they all share. Asking also records when a limit held up the queue.
     const gate = candidates[0] && slots.closedGate(lane.groupState.queue, candidates[0].executor.worker);
-    if (gate === "globalConcurrency" || gate === "rate") return false;
+    if (gate === "globalConcurrency" || gate === "rate" || this.#fullFleets.has(sharedKey)) return false;
 
     for (const candidate of candidates) {
       if (isEligible(candidate, lane) && this.#balancer.isResponsive(candidate)) return true;
     }
+    if (candidates.length === 1) return false;
+
+    if (sharedKey !== undefined && !candidates.some(hasSharedRoom)) this.#fullFleets.add(sharedKey);
     // A lane that's behind a suspect opens as soon as another process takes the suspect.
-    if (candidates.length > 1 && slots.suspects.isEmpty) this.#closedLanes.add(lane);
+    else if (slots.suspects.isEmpty) this.#closedLanes.add(lane);
     return false;
   }
 
   #candidatesOf({ route, groupState }: Lane): readonly Candidate[] {
-    return this.#balancer.candidatesFor(route, groupState.queue);
+    return this.#balancer.fleetOf(route, groupState.queue).candidates;
   }
 
   /** Chooses the process for a lane's first job. One that has rejected the job's payload is the last resort, so the lane keeps moving. */
@@ -163,7 +173,11 @@ export class Starter {
     return true;
   }
 
-  readonly #hasCreditSomewhere = (lane: Lane): boolean => this.#hasCandidate(lane, this.#hasCredit);
+  readonly #hasCreditSomewhere = (lane: Lane): boolean =>
+    this.#hasCandidate(lane, this.#hasCredit, this.#hasSharedCredit);
+
+  readonly #hasSharedCredit = ({ shared, app, executor }: Candidate): boolean =>
+    shared !== undefined && this.#deps.prefetch.hasCreditIn(shared, app) && !this.#reservedWorkers.has(executor.worker);
 
   readonly #hasCredit = (candidate: Candidate, lane: Lane): boolean => {
     const { app, executor } = candidate;
@@ -310,7 +324,7 @@ export class Starter {
     if (!lanes.isOpenAt(address)) return undefined;
 
     const queue = lanes.queueAt(address);
-    const candidates = this.#balancer.candidatesFor(address.route, queue);
+    const { candidates } = this.#balancer.fleetOf(address.route, queue);
     return this.#balancer.leastBusy(
       candidates,
       ({ executor }) => slots.closedGate(queue, executor.worker) === undefined,
@@ -327,4 +341,8 @@ export class Starter {
   onCreationSettled(record: LogRecord): void {
     if (record === this.#lastWaitingJob) this.#lastWaitingJob = undefined;
   }
+}
+
+function hasSharedSlot({ shared }: Candidate): boolean {
+  return shared !== undefined && shared.freeCount > 0;
 }
