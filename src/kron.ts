@@ -678,7 +678,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Deletes a timer or job, and frees its ID. Its pending runs are cancelled. `search` still finds a recurring timer's finished
    * runs until they expire.
    *
-   * @throws `KRON_TIMER_NOT_FOUND`, or `KRON_TIMER_STATE` if it's running.
+   * @throws `KRON_TIMER_NOT_FOUND`, or `KRON_TIMER_STATE` if it's running and hasn't outlived its timeout and grace period.
    */
   async remove(id: string): Promise<ChangeResult> {
     return this.#change("timer.remove", id);

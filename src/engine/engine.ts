@@ -478,8 +478,11 @@ export class Engine implements LogWriterListener {
 
   /** There's no point in letting an overdue attempt finish, unless a newer run would overlap it. */
   #shouldAbort(run: Run, { abort, reason }: Cancellation): boolean {
-    return abort || (reason !== "replaced" && this.scheduler.slots.of(run)?.isOverdue === true);
+    return abort || (reason !== "replaced" && this.isOverdue(run));
   }
+
+  /** Whether the run's handler has outlived its timeout and grace period. */
+  readonly isOverdue = (run: Run): boolean => this.scheduler.slots.of(run)?.isOverdue === true;
 
   #onOverdue(run: Run): void {
     this.scheduler.slots.of(run)?.markOverdue();

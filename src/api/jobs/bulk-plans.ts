@@ -91,7 +91,7 @@ async function sharedPlan(
     case "promote":
       return planPromote;
     case "remove":
-      return planRemove;
+      return planRemove(context.engine.isOverdue);
     case "trigger":
       return context.commands.planTrigger(undefined, by);
     case "dismiss":

@@ -365,7 +365,14 @@ function cancel(change: TimerChange, mode: CancelMode): TimerOutcome | Rejection
   if (mode === CancelMode.UNLESS_RUNNING && timers.runningRuns.get(timerIndex) > 0) {
     return rejected("KRON_TIMER_STATE", "the timer is running");
   }
-  if (!hasAnythingToCancel(state, timerIndex, abort)) return rejected("KRON_TIMER_STATE", "there's nothing to cancel");
+
+  if (!hasAnythingToCancel(state, timerIndex, abort)) {
+    // A removal cancels overdue runs first, which may have been all that was left.
+    const isRemovable = mode === CancelMode.UNLESS_RUNNING && timers.status.get(timerIndex) === Status.CANCELLED;
+    if (isRemovable && state.format >= 2) return { kind: "timer", timerIndex };
+    return rejected("KRON_TIMER_STATE", "there's nothing to cancel");
+  }
+
   if (state.isJob(timerIndex)) return { kind: "timer", timerIndex, cancelledRuns: cancelJob(change, abort) };
   if (isDue(state, atMs, timerIndex)) return occurrenceStillDue;
   timers.status.set(timerIndex, Status.CANCELLED);

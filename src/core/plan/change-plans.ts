@@ -10,6 +10,7 @@ import { splitScopedId } from "../model/ids.ts";
 import { wellFormed } from "../model/logged-error.ts";
 import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../model/outcome.ts";
 import { CancelMode, Kind, type LogRecord, type MissReason, type RunTriggered } from "../model/record.ts";
+import type { Run } from "../model/run.ts";
 import { isInherited, policyOptions, withOwnPriority } from "../options/option-table.ts";
 import type { State } from "../state/state.ts";
 import { isOneShot } from "./recurrence.ts";
@@ -59,20 +60,25 @@ function cancelRecords(context: PlanContext, timerIndex: number, mode: CancelMod
   return [...missed, [Kind.TIMER_CANCELLED, context.state.timers.reference(timerIndex), mode]];
 }
 
-/** Deletes a finished timer. For an unfinished one, this only plans the cancellation, and `TIMER_REMOVED` must follow in a later entry. */
-export const planRemove: ChangePlan = (context, timerIndex) => {
-  const { state } = context;
-  if (state.evictable.has(timerIndex)) return [[Kind.TIMER_REMOVED, state.timers.idOf(timerIndex) as string]];
-  if (state.timers.runningRuns.get(timerIndex) === 0)
-    return cancelRecords(context, timerIndex, CancelMode.UNLESS_RUNNING);
-  throw stateError(
-    state,
-    timerIndex,
-    "remove",
-    "it's running",
-    "Cancel it, and remove it once the attempt has stopped",
-  );
-};
+/**
+ * Deletes a finished timer. For an unfinished one, this only plans the cancellation, and `TIMER_REMOVED` must follow in a later entry. A
+ * running attempt prevents that, unless it has outlived its timeout and grace period, in which case it's abandoned.
+ */
+export function planRemove(isOverdue: (run: Run) => boolean): ChangePlan {
+  return (context, timerIndex) => {
+    const { state } = context;
+    if (state.evictable.has(timerIndex)) return [[Kind.TIMER_REMOVED, state.timers.idOf(timerIndex) as string]];
+
+    const running = state.runs.ofTimer(timerIndex).filter((run) => run.state === "running");
+    if (!running.every(isOverdue)) {
+      const hint = "Cancel it, and remove it once the attempt has stopped";
+      throw stateError(state, timerIndex, "remove", "it's running", hint);
+    }
+
+    const abandoned = running.map(({ id }): LogRecord => [Kind.RUN_CANCELLED, id, "timer-cancelled", 0, "abandoned"]);
+    return [...abandoned, ...cancelRecords(context, timerIndex, CancelMode.UNLESS_RUNNING)];
+  };
+}
 
 /** Makes a job's pending run due now. */
 export const planPromote: ChangePlan = ({ state, nowMs }, timerIndex) => {

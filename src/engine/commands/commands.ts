@@ -380,7 +380,7 @@ export class Commands {
     return this.change(id, planPromote, call);
   }
 
-  /** Deletes a timer or job that isn't running, and frees its ID. */
+  /** Deletes a timer or job that isn't running or is overdue, and frees its ID. */
   async remove(id: string, call?: Call): Promise<ChangeResult> {
     const { data, logWriter } = this.#engine;
     const result = { timerId: id, changed: true };
@@ -393,7 +393,7 @@ export class Commands {
         await this.finishRemoval(progress.value as number);
       // Its history has been pruned, so it couldn't be restored, and only the tombstone is left.
       else if (isEvicted(data, id)) await logWriter.submit([Kind.TIMER_REMOVED, id], undefined, call?.receipt(result));
-      else await this.#change(id, planRemove, receiptOf);
+      else await this.#change(id, planRemove(this.#engine.isOverdue), receiptOf);
       return result;
     };
     return this.#withLock(id, remove, call);

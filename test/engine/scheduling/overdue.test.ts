@@ -111,4 +111,29 @@ test("an overdue attempt times out once its worker stops sending heartbeats", as
   assert.is(rig.history("hung")[0]?.failures[0]?.outcome, "TIMED_OUT");
 });
 
+for (const executor of ["engine", "app", "worker"] as const) {
+  test(`${executor}: a hung job can be removed once its grace period is over`, async () => {
+    const rig = new EngineRig();
+    const advance = await startHungJob(rig, executor);
+    await advance(15);
+    assert.is(await rig.settle(rig.commands.remove("hung").catch(({ code }) => code)), "KRON_TIMER_STATE");
+
+    await advance(75);
+    await rig.settle(rig.commands.remove("hung"));
+    await advance(5);
+    assert.equal([rig.engine.data.timers.indexOf("hung"), [...rig.engine.scheduler.slots.values()]], [undefined, []]);
+  });
+}
+
+test("a recurring timer with an overdue handler can be removed", async () => {
+  for (const overlap of ["delay", "skip", "queue"] as const) {
+    const rig = new EngineRig();
+    await rig.add("sync", { every: "1m", overlap, timeout: "30s" }, () => new Promise(() => undefined));
+    await rig.clock.advance("5m");
+    await rig.settle(rig.commands.remove("sync"));
+    rig.restart();
+    assert.equal([rig.engine.data.timers.indexOf("sync"), rig.engine.data.runs.size], [undefined, 0]);
+  }
+});
+
 test.run();
