@@ -26,15 +26,24 @@ function runningIds({ engine: { data } }: EngineRig): string {
   return running.map(({ timerIndex }) => data.timers.idOf(timerIndex)).join(" ");
 }
 
-for (const maxInterruptions of [1, 2, 5]) {
-  test(`only the job that crashes ends up dead, with maxInterruptions: ${maxInterruptions}`, async () => {
+for (const [maxInterruptions, poisonLimit, jobMs] of [
+  [1, 1, 5_000],
+  [2, 2, 5_000],
+  [5, 5, 5_000],
+  [1, 5, 5_000],
+  [2, 2, 70_000],
+] as const) {
+  test(`only the job that crashes ends up dead, with a limit of ${poisonLimit} beside ${jobMs} ms jobs with ${maxInterruptions}`, async () => {
     const rig = new EngineRig();
     const ids = ["a", "poison", "b", "c"];
-    const define = () => rig.task("mail", () => rig.sleep(5_000));
-    for (const id of ids) await rig.add(id, { task: "mail", after: 0, retry: { maxInterruptions, base: "1s" } });
+    const define = () => rig.task("mail", () => rig.sleep(jobMs));
+    for (const id of ids) {
+      const retry = { maxInterruptions: id === "poison" ? poisonLimit : maxInterruptions, base: "1s" };
+      await rig.add(id, { task: "mail", after: 0, retry });
+    }
 
     define();
-    for (let second = 0; second < 60; second++) {
+    for (let second = 0; second < 240; second++) {
       await rig.clock.advance("1s");
       if (rig.view("poison").state !== "running") continue;
       rig.restart();
