@@ -4,6 +4,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
 import type { Readable } from "node:stream";
+import { isInterruption } from "../core/model/abort-reasons.ts";
 import type { CommandTarget } from "../core/model/definition.ts";
 import { encodeResult } from "../core/model/payload.ts";
 import { formatInstant } from "../core/time/instant.ts";
@@ -154,7 +155,8 @@ class CommandAttempt implements AttemptHandle {
 
   /** Sends SIGTERM to the whole group. */
   abort(reason: Error): void {
-    this.#abortReason ??= reason;
+    // A command that has already succeeded is only waiting for its output to drain.
+    if (this.#exit?.exitCode !== 0) this.#abortReason ??= reason;
     this.#signal("SIGTERM");
   }
 
@@ -311,7 +313,10 @@ interface CommandExit {
 /** Converts a process's exit into the attempt's result. */
 function toAttemptResult(target: CommandTarget, exit: CommandExit): AttemptResult {
   const { exitCode, signal, stdout, stderr } = exit;
-  if (exitCode === 0) return { kind: "succeeded", ...encodeResult({ exitCode, ...tail("stdout", stdout) }) };
+  // Many programs handle SIGTERM by exiting cleanly with their work undone.
+  const isComplete = exitCode === 0 && !isInterruption(exit.abortReason);
+  if (isComplete) return { kind: "succeeded", ...encodeResult({ exitCode, ...tail("stdout", stdout) }) };
+
   const details = { exitCode, signal, ...tail("stderr", stderr) };
   const error = exitError(target, exit, details);
   if (exit.wasKilled) return { kind: "failed", error, termination: "process-killed" };

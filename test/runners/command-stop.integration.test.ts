@@ -65,6 +65,19 @@ test("a command can clean up after SIGTERM, and then succeed or fail", async () 
   assert.is(termination, "process-terminated");
 });
 
+test("a command that exits with 0 because of a shutdown hasn't succeeded, unless it had already exited", async () => {
+  const stopped = new KronError("KRON_STOPPED", "Shutting down");
+  const early = startShell("trap 'exit 0' TERM; echo up; while :; do sleep 0.02; done");
+  await early.waitForLine("up");
+  early.handle.abort(stopped);
+  assert.is(failureOf(await early.outcome).code, "KRON_STOPPED");
+
+  const done = startShell("(while kill -0 $$ 2>/dev/null; do sleep 0.02; done; echo exited; sleep 300) & exit 0");
+  await done.waitForLine("exited");
+  done.handle.abort(stopped);
+  assert.is(resultOf(await done.outcome).exitCode, 0);
+});
+
 test("terminate() kills a command that ignores SIGTERM", async () => {
   const { handle, outcome, waitForLine } = startShell("trap '' TERM; echo up; while :; do sleep 1; done");
   await waitForLine("up");
