@@ -3,6 +3,7 @@
 import type { FinishedRun } from "../core/model/history.ts";
 import { Status } from "../core/model/outcome.ts";
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
+import { isPlainObject, type RawOptions } from "../core/options/option-parser.ts";
 import { formatQueueLimits } from "../core/options/queue-options.ts";
 import type { State } from "../core/state/state.ts";
 import { toJsonValue } from "../core/values/json.ts";
@@ -116,7 +117,7 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
     id: timers.idOf(timerIndex),
     status: statusNames.find(([code]) => code === status)?.[1],
     options: {
-      ...scheduleOptionsOf(definition, anchorMs),
+      ...withCrashRecovery(scheduleOptionsOf(definition, anchorMs)),
       ...(timers.tags.has(timerIndex) && { tags: timers.ownTags(timerIndex) }),
       ...(group !== undefined && { group }),
       ...(payload !== undefined && { payload: toJsonValue(payload, "tagged") }),
@@ -129,6 +130,14 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
     unfinishedRuns: timers.liveRuns.get(timerIndex),
     ...(redacted.length > 0 && { redacted }),
   };
+}
+
+/** Moves a single attempt out of `retry` if the job inherits `maxInterruptions`. An import would otherwise read that as at most once. */
+function withCrashRecovery(options: RawOptions): RawOptions {
+  if (!isPlainObject(options.retry)) return options;
+
+  const { maxAttempts, ...retry } = options.retry;
+  return maxAttempts === 1 && retry.maxInterruptions === undefined ? { ...options, maxAttempts, retry } : options;
 }
 
 /** An import derives the due time from the anchor, so work back from a job's actual due time, which may have moved. */

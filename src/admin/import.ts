@@ -188,11 +188,14 @@ export class ImportParser {
   }
 }
 
-/** Version 0.1 exported `retry: false` as one attempt with no `maxInterruptions`. For a task, that omission means it's inherited. */
+/** In an export, `retry.maxAttempts: 1` without `maxInterruptions` means at most once, as it did in version 0.1. */
 function upgradeRetry(options: RawOptions): RawOptions {
   const { retry, task } = options;
   const isAtMostOnce = isPlainObject(retry) && retry.maxAttempts === 1 && retry.maxInterruptions === undefined;
-  return isAtMostOnce && task === undefined ? { ...options, retry: false } : options;
+  if (!isAtMostOnce) return options;
+
+  // A task's job still inherits the other retry options.
+  return { ...options, retry: task === undefined ? false : { ...retry, maxInterruptions: 0 } };
 }
 
 function parseQueue(line: RawOptions): ImportedQueue {

@@ -1,6 +1,8 @@
+import { once } from "node:events";
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../../support/deadline.ts";
 import { quiet } from "../../support/quiet.ts";
 import { Kron, type ScheduleOptions } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
@@ -546,6 +548,26 @@ test("an offline import stops before the backlog outgrows memory", () => {
 
   const importedCount = timersOf(exportOf(dataDir)).length;
   assert.ok(importedCount > 0 && importedCount < jobs.length);
+});
+
+test("a job with one attempt stays at-most-once if 0.1 exported it, and otherwise keeps its crash recovery", async () => {
+  const [source, target] = [fresh(), fresh()];
+  const old = timer("old", { task: "mail", after: 0, retry: { maxAttempts: 1 } });
+  assert.is(importText(source, `${header()}\n${old}`).exitCode, 0);
+  const producer = new Kron({ dataDir: source, logger: quiet });
+  await producer.start();
+  await producer.enqueue("mail", null, { id: "new", retry: { maxAttempts: 1, jitter: true } });
+  await producer.shutdown();
+  assert.is(importText(target, exportOf(source)).exitCode, 0);
+
+  const consumer = new Kron({ dataDir: target, logger: quiet });
+  const task = consumer.task("mail", ({ signal }) => once(signal, "abort"));
+  await consumer.start();
+  await until(async () => (await task.queue.counts()).running === 2, "both jobs are running");
+  await task.stop({ drain: 0 });
+  const states = [(await consumer.status("old"))?.state, (await consumer.status("new"))?.state];
+  await consumer.shutdown();
+  assert.equal(states, ["dead", "waiting"]);
 });
 
 test.run();
