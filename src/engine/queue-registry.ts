@@ -144,9 +144,9 @@ export class QueueRegistry {
   /** Yields this process, then the connected apps, then the live workers. */
   *processes(): Generator<TaskProcess> {
     const { runner, apps } = this.#deps;
-    yield { worker: 0, tenant: null, tasks: runner.tasks ?? [], queues: [...this.#local.values()] };
+    yield { worker: 0, tenant: null, tasks: runner.tasks ?? [], queues: withoutVacated(this.#local) };
     for (const { worker, tasks, declarations } of apps.connected) {
-      yield { worker, tenant: null, tasks: [...tasks], queues: [...declarations.values()] };
+      yield { worker, tenant: null, tasks: [...tasks], queues: withoutVacated(declarations) };
     }
     const { workers } = this.#state;
     for (const { number, id, isLost, tasks, queues = [] } of workers.values()) {
@@ -235,6 +235,13 @@ export class QueueRegistry {
     }
     return merged;
   }
+}
+
+/** Omits the empty declaration that a task leaves in place of its own queue when it's stopped, and then defined in another. */
+function withoutVacated(byName: ReadonlyMap<string, QueueDeclaration>): QueueDeclaration[] {
+  const declarations = [...byName.values()];
+  const isTask = (name: string): boolean => declarations.some(([, tasks]) => tasks.includes(name));
+  return declarations.filter(([name, tasks, ...limits]) => tasks.length > 0 || limits.some(Boolean) || !isTask(name));
 }
 
 function declaredTasksOf({ queues }: TaskProcess): string[] {

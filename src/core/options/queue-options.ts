@@ -117,6 +117,8 @@ export class QueueDefinitions {
   readonly #byName = new Map<string, { settings: QueueSettings | undefined; readonly tasks: string[] }>();
   /** The settings that don't come from a task, and so outlive the queue's tasks. */
   readonly #ownSettings = new Map<string, QueueSettings>();
+  /** The declared queues that a task has left. If its new definition is rejected, the next one still has to update them. */
+  readonly #vacated = new Set<string>();
 
   /** Registers a queue's name without any options, so that tasks can refer to it. */
   ensureRegistered(name: string): void {
@@ -187,12 +189,12 @@ export class QueueDefinitions {
 
   /** Undoes `addTask`, and returns what's left of the queue's declaration, if it had one. */
   removeTask(task: string, { queue = task }: TaskPlacement): QueueDeclaration | undefined {
-    const wasDeclared = this.declarationOf(queue) !== undefined;
+    if (this.declarationOf(queue) !== undefined) this.#vacated.add(queue);
     const { settings, tasks = [] } = this.#byName.get(queue) ?? {};
     const others = tasks.filter((other) => other !== task);
 
     this.#byName.set(queue, { settings: others.length === 0 ? this.#ownSettings.get(queue) : settings, tasks: others });
-    return wasDeclared ? (this.declarationOf(queue) ?? [queue, others, ...noLimits]) : undefined;
+    return this.#vacated.has(queue) ? (this.declarationOf(queue) ?? [queue, others, ...noLimits]) : undefined;
   }
 
   /** Returns undefined if the queue is unknown, or is just a task's own queue with no options. */
