@@ -1,6 +1,8 @@
 /** The same application code gives the same results in every deployment mode. */
 
 import assert from "node:assert/strict";
+import { fork } from "node:child_process";
+import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { kronAsync } from "./bin/kron-process.ts";
 import { module } from "./runners/module/task-handlers.ts";
@@ -90,6 +92,28 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.deepEqual([(await hung.finished()).outcome, (await next.finished()).outcome], ["CANCELLED", "SUCCEEDED"]);
   },
 
+  async "removing a hung job frees its ID and its slot"({ kron }) {
+    const task = kron.task("mute", { concurrency: 1 }, ({ payload }) => payload ?? new Promise(() => undefined));
+    await task.enqueue(null, { id: "mute-1", timeout: 20, grace: 0 });
+    await until(async () => (await task.jobs.remove({ state: "running" })).changedCount === 1, "the job is removed");
+
+    assert.equal(await task.jobs.count({ state: "cancelled" }), 0);
+    assert.equal(await (await task.enqueue("again", { id: "mute-1" })).result(), "again");
+  },
+
+  async "a job that crashes its process dies alone"({ kron, cliFlags }, mode) {
+    // An app that attaches to a follower's directory gets no jobs.
+    if (mode === "cluster follower") return;
+
+    const retry = { maxInterruptions: 1 };
+    const jobs = await kron.enqueueMany(["a", "b", "poison"].map((payload) => ({ task: "fragile", payload, retry })));
+    for (let count = 0; count <= retry.maxInterruptions; count++)
+      await once(fork(new URL("./support/poison-app.js", import.meta.url), [...cliFlags]), "exit");
+
+    const outcomes = await Promise.all(jobs.map(async (job) => (await job.finished()).outcome));
+    assert.deepEqual(outcomes, ["SUCCEEDED", "SUCCEEDED", "DEAD"]);
+  },
+
   async "a paused task stays paused in its new queue"({ kron }) {
     const before = kron.task("charge", { concurrency: 1 }, () => "old");
     await before.queue.pause({ reason: "prices" });
@@ -103,6 +127,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
     await billing.resume();
     assert.equal(await job.result(), "new");
+    assert.ok((await kron.queues()).every(({ name }) => name !== "charge"));
   },
 
   async "asking for a pause never shortens one"({ kron }) {
@@ -204,6 +229,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     await stopped;
     assert.equal((await kron.jobs.get(first.id))?.result, "old");
 
+    assert.equal(await codeOf(async () => kron.task("relay", { queue: "typo" }, () => 0)), "KRON_OPTION_INVALID");
     let startedCount = 0;
     kron.task("relay", async () => {
       startedCount += 1;
@@ -229,7 +255,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
   async "a handler that returns early in a drain runs again for free, unless it's at-most-once"({ kron }) {
     const job = await kron.enqueue("mailing", null, { retry: { maxAttempts: 1, maxInterruptions: 1 } });
-    const once = await kron.enqueue("mailing", null, { retry: false });
+    const single = await kron.enqueue("mailing", null, { retry: false });
 
     for (const expectedCount of [2, 1, 1]) {
       let startedCount = 0;
@@ -243,7 +269,7 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
 
     kron.task("mailing", () => "whole");
     assert.equal(await job.result(), "whole");
-    assert.equal((await once.finished()).outcome, "DEAD");
+    assert.equal((await single.finished()).outcome, "DEAD");
   },
 
   async "drain() stops every handler without waiting for a stuck parent, and calls keep working"({ kron }) {

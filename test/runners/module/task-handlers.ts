@@ -1,5 +1,6 @@
 /** Handlers for the tests of tasks that have a module. */
 
+import { once } from "node:events";
 import { existsSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isMainThread } from "node:worker_threads";
@@ -24,6 +25,17 @@ export const unstorable = (): string => "x".repeat(2 ** 20);
 export function spin({ payload }: RunContext<string | undefined>): never {
   if (payload) writeFileSync(payload, "");
   for (;;);
+}
+
+export const tokenOf = ({ fencingToken }: RunContext): number => fencingToken;
+
+/** The first attempt creates the file named by the payload, and returns once it's aborted. */
+export async function returnEarly({ payload, attempt, signal }: RunContext<string>): Promise<string> {
+  if (attempt > 1) return "whole";
+
+  writeFileSync(payload, "");
+  await once(signal, "abort");
+  return "partial";
 }
 
 export function exitOnce({ attempt }: RunContext): number {

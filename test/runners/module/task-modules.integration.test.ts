@@ -3,9 +3,11 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { Worker } from "../../../src/client.ts";
+import { Client, Worker } from "../../../src/client.ts";
 import { clusterTokenName, httpFileName } from "../../../src/runtime/storage/service-files.ts";
 import { createTestKron, runTask } from "../../../src/testing.ts";
+import { KronProcess } from "../../bin/kron-process.ts";
+import { adminToken, ServerRig } from "../../client/server-rig.ts";
 import { until } from "../../support/deadline.ts";
 import { deploy } from "../../support/modes.ts";
 import { quiet } from "../../support/quiet.ts";
@@ -205,6 +207,107 @@ test("a worker checks its modules, survives a crash, and terminates a hung job",
   await worker.shutdown({ drain: 0 });
   await running;
   await close();
+});
+
+test("jobs start in order of priority", async () => {
+  const kron = createKron({ threads: 1 });
+  const task = kron.task<null, number>("token", { module, export: "tokenOf" });
+  await kron.start();
+  const jobs = await task.enqueueMany([3, 2, 1].map((priority) => ({ payload: null, priority })));
+
+  const tokens = await Promise.all(jobs.map((job) => job.result()));
+  assert.deepEqual(
+    tokens,
+    tokens.toSorted((a, b) => b - a),
+  );
+  await kron.shutdown();
+});
+
+test("each process adds its own threads, and its concurrency caps them across queues", async () => {
+  const dataDir = freshDirectory();
+  const [kron, replica] = [createKron({ dataDir, threads: 1 }), createKron({ dataDir, threads: 1, concurrency: 1 })];
+  for (const each of [kron, replica]) {
+    for (const name of ["a", "b"]) each.task(name, { module, export: "crashOrHold" });
+    await each.start({ attach: each === replica });
+  }
+
+  const inputs = ["a", "a", "b", "b"].map((task) => ({ task, payload: createMarkerPath() }));
+  const jobs = await kron.enqueueMany(inputs);
+  const started = () => inputs.map(({ payload }) => payload).filter((marker) => existsSync(marker));
+  await until(() => started().length >= 3, "every thread is busy");
+  assert.equal(await kron.jobs.count({ state: "running" }), 3);
+
+  await until(async () => {
+    for (const marker of started()) rmSync(marker);
+    return (await kron.jobs.count({ state: "completed" })) === jobs.length;
+  }, "the jobs have finished");
+  for (const each of [replica, kron]) await each.shutdown();
+});
+
+for (const isolate of ["thread", "process"] as const) {
+  test(`a job in a ${isolate} that returns early at shutdown runs again`, async () => {
+    const dataDir = freshDirectory();
+    const [before, after] = [createKron({ dataDir }), createKron({ dataDir })];
+    for (const kron of [before, after]) kron.task("mail", { module, export: "returnEarly", isolate, maxAttempts: 1 });
+    await before.start();
+    const marker = createMarkerPath();
+    const { id } = await before.enqueue("mail", marker);
+    await untilStarted(marker);
+    await before.shutdown({ drain: 0 });
+
+    await after.start();
+    assert.equal((await after.finished(id)).result, "whole");
+    await after.shutdown();
+  });
+}
+
+for (const moment of ["before", "during", "after"] as const) {
+  test(`a task that's stopped ${moment} a failover stays stopped, and its job runs again`, async () => {
+    const dataDir = freshDirectory();
+    const [leader, kron] = [createKron({ dataDir }), createKron({ dataDir })];
+    const task = kron.task("mail", { module, export: "returnEarly", maxAttempts: 1 });
+    for (const each of [leader, kron]) await each.start({ attach: each === kron });
+    const marker = createMarkerPath();
+    const job = await task.enqueue(marker);
+    await untilStarted(marker);
+
+    const left = leader.shutdown();
+    if (moment !== "before") await left;
+    if (moment === "after") await kron.runs();
+    await task.stop({ drain: 0 });
+    await left;
+
+    await (await kron.task("probe", noop).enqueue()).finished();
+    kron.task("mail", () => "new");
+    assert.equal(await job.result(), "new");
+    await kron.shutdown();
+  });
+}
+
+test("kron worker start runs a module, and jobs that return early at its shutdown run again", async () => {
+  const rig = new ServerRig();
+  await rig.start();
+  const client = new Client(rig.address, { token: adminToken });
+  const tasks = writeModule(`
+    import { module, returnEarly } from ${JSON.stringify(module)};
+    export default { plain: returnEarly, isolated: { module, export: "returnEarly" } };`);
+  const tokenFile = join(rig.directory, "token");
+  writeFileSync(tokenFile, adminToken, { mode: 0o600 });
+  const whileWorking = async <Result>(wait: () => Promise<Result>): Promise<Result> => {
+    const flags = ["--server", rig.address, "--token-file", tokenFile, "--drain", "0s"];
+    const worker = new KronProcess(["worker", "start", tasks, ...flags]);
+    const result = await wait().finally(() => worker.child.kill("SIGTERM"));
+    assert.equal((await worker.exited()).exitCode, 0, worker.stderr);
+    return result;
+  };
+
+  const inputs = ["plain", "isolated"].map((task) => ({ task, payload: createMarkerPath(), maxAttempts: 1 }));
+  const jobs = await client.enqueueMany(inputs);
+  await whileWorking(() => Promise.all(inputs.map(({ payload }) => untilStarted(payload))));
+  assert.deepEqual(await whileWorking(() => Promise.all(jobs.map((job) => job.result()))), ["whole", "whole"]);
+
+  client.close();
+  await rig.dispose();
 });
 
 test.run();
