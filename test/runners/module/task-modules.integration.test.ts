@@ -266,7 +266,11 @@ for (const moment of ["before", "during", "after"] as const) {
     const dataDir = freshDirectory();
     const [leader, kron] = [createKron({ dataDir }), createKron({ dataDir })];
     const task = kron.task("mail", { module, export: "returnEarly", maxAttempts: 1 });
-    for (const each of [leader, kron]) await each.start({ attach: each === kron });
+    await leader.start();
+    // Only a process that has tried to lead takes over.
+    await assert.rejects(kron.start(), { code: "KRON_DIR_LOCKED" });
+    await kron.start({ attach: true });
+
     const marker = createMarkerPath();
     const job = await task.enqueue(marker);
     await untilStarted(marker);
