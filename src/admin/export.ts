@@ -3,7 +3,7 @@
 import type { FinishedRun } from "../core/model/history.ts";
 import { Status } from "../core/model/outcome.ts";
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
-import { isPlainObject, type RawOptions } from "../core/options/option-parser.ts";
+import { isPlainObject } from "../core/options/option-parser.ts";
 import { formatQueueLimits } from "../core/options/queue-options.ts";
 import type { State } from "../core/state/state.ts";
 import { toJsonValue } from "../core/values/json.ts";
@@ -133,7 +133,7 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
 }
 
 /** Moves a single attempt out of `retry` if the job inherits `maxInterruptions`. An import would otherwise read that as at most once. */
-function withCrashRecovery(options: RawOptions): RawOptions {
+function withCrashRecovery(options: { readonly retry?: unknown }): object {
   if (!isPlainObject(options.retry)) return options;
 
   const { maxAttempts, ...retry } = options.retry;
