@@ -19,6 +19,8 @@ whole process's, over one interval.`,
   async measure(_, context) {
     const kron = await startWithBacklog(context, 1_000_000 * context.scale, () => ({}));
     kron.task("work", { rate: "1/10s" }, () => undefined);
+    // Loading and compiling the checks is a one-time cost.
+    await kron.health();
     await sleep(settleMs * context.scale);
 
     const before = process.cpuUsage();

@@ -55,6 +55,8 @@ export class WorkloadScan {
   readonly #engine: Engine;
   readonly #state: State;
   readonly #tenants = new Map<Tenant, TenantDraft>();
+  /** The workload of the last job with each definition number, unless it has jitter. */
+  readonly #tasksByDefinition: (Draft | undefined)[] = [];
   readonly #lastMissedMs = new Map<Workload, number>();
 
   constructor(engine: Engine) {
@@ -64,6 +66,10 @@ export class WorkloadScan {
   }
 
   visit(timerIndex: number): void {
+    if (!this.#visitNewJob(timerIndex)) this.#visitFully(timerIndex);
+  }
+
+  #visitFully(timerIndex: number): void {
     const state = this.#state;
     const { timers } = state;
     const definition = state.definitionOf(timerIndex);
@@ -73,6 +79,8 @@ export class WorkloadScan {
     const tenant = this.#tenantOf(timers.tenantOf(timerIndex));
     const task = target.kind === "task" ? this.#taskOf(tenant, target.task) : undefined;
     const isJob = task !== undefined && isOneShot(definition);
+    if (isJob && definition.jitterMs === 0) this.#tasksByDefinition[timers.definition.get(timerIndex)] = task;
+
     const [phase, dueMs] = statusOf(state, timerIndex, this.nowMs);
     this.#updateOutlook(timerIndex, phase, dueMs);
     if (task !== undefined) this.#visitTask(task, timerIndex, phase === "waiting" ? dueMs : undefined);
@@ -169,6 +177,23 @@ export class WorkloadScan {
       workloads: drafts.map(({ workload }) => workload),
       tenants: tenants.map(({ tenant, timerCount, omitted }) => ({ tenant, timerCount, omitted })),
     };
+  }
+
+  /** A shortcut for a job that's like an earlier one and has never run, as nearly all in a large backlog are. Returns whether it applied. */
+  #visitNewJob(timerIndex: number): boolean {
+    const { timers } = this.#state;
+    const task = this.#tasksByDefinition[timers.definition.get(timerIndex)];
+    const dueMs = timers.nextAtMs.get(timerIndex);
+    const hasRuns = timers.liveRuns.get(timerIndex) > 0 || timers.lastOutcome.get(timerIndex) !== 0;
+    if (task === undefined || hasRuns || dueMs === 0 || timers.status.get(timerIndex) !== Status.ACTIVE) return false;
+    if (timers.tenantOf(timerIndex) !== task.workload.tenant) return false;
+
+    if (dueMs > this.nowMs) this.outlook.nextDueMs = Math.min(this.outlook.nextDueMs, dueMs);
+    else {
+      this.outlook.isIdle = false;
+      this.#addWaiting(task, timerIndex, dueMs);
+    }
+    return true;
   }
 
   #updateOutlook(timerIndex: number, phase: TimerStatus[0], dueMs: number): void {
