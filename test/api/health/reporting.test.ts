@@ -73,6 +73,24 @@ test("an outage is reported once, and so is its recovery, however often the lead
   assert.equal([app.events, app.logged, app.alerts], [outage, outage, ["critical mail", "recovered mail"]]);
 });
 
+test("jobs that retry and then die are one outage", async () => {
+  await using app = new App();
+  const kron = await app.start();
+  let isBroken = true;
+  kron.task("charge", { retry: { maxAttempts: 3, base: "2m" } }, () => {
+    if (isBroken) throw new Error("Cannot reach https://shop:s3cret@pay.example");
+  });
+
+  for (let minute = 0; minute < 60; minute += 2) {
+    isBroken = minute < 30;
+    await kron.enqueueMany(jobs("charge", 5));
+    await app.clock.advance("2m");
+  }
+
+  assert.equal(app.alerts, ["critical charge", "recovered charge"]);
+  assert.not.match(JSON.stringify(app.notifications), "s3cret");
+});
+
 test("an alert gets out while hung handlers hold every slot", async () => {
   await using app = new App();
   const kron = await app.start();
