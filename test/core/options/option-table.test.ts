@@ -62,7 +62,7 @@ test("an unknown option, or one that's newer than the format, is a version error
 
 test("no option claims a released format that didn't have it", () => {
   const names = optionalPolicies.filter(({ sinceFormat }) => sinceFormat === 1).map(({ name }) => name);
-  assert.equal(names, ["starts", "times", "expect", "heartbeat", "onDead", "priority", "severity"]);
+  assert.equal(names, ["starts", "times", "expect", "heartbeat", "onDead", "priority"]);
 });
 
 test("value types round-trip valid input, and reject invalid input and invalid stored values", () => {

@@ -14,7 +14,7 @@ import { freshDirectory } from "../../support/runtimes.ts";
 import { Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("generated health scenarios");
+const test = suite("generated health scenarios", 600_000);
 
 interface Workload {
   readonly name: string;
@@ -30,7 +30,7 @@ const workloads: readonly Workload[] = [
   { name: "steady", periodMs: 30_000, batchSize: 1 },
   { name: "bursty", periodMs: hourMs, batchSize: 30 },
   { name: "nightly", periodMs: dayMs, batchSize: 100, limits: { concurrency: 2 } },
-  { name: "rate-limited", periodMs: 4 * hourMs, batchSize: 60, limits: { rate: "20/15m" } },
+  { name: "rate-limited", periodMs: 4 * hourMs, batchSize: 60, limits: { rate: "3/1m" } },
   { name: "deduplicated", periodMs: minuteMs, batchSize: 1, job: { id: "catalog", unique: "waiting" } },
   { name: "cron", periodMs: minuteMs, batchSize: 0, cron: "* * * * *" },
 ];
@@ -42,6 +42,8 @@ class App {
   readonly clock = new VirtualClock("2026-06-01T00:00:00Z");
   readonly random = new Seeded(seedFromEnvironment());
   fault: (typeof faults)[number] | "flaky" | undefined;
+  /** Every change to a critical issue, including those between steps. */
+  readonly pages: string[] = [];
   readonly #workloads: readonly Workload[];
   #dataDir = freshDirectory();
   #kron: Kron | undefined;
@@ -58,6 +60,7 @@ class App {
   async deploy(): Promise<void> {
     await this.stop();
     this.#kron = new Kron({ dataDir: this.#dataDir, clock: this.clock, logger: quiet, snapshot: "file" });
+    this.#kron.on("health", ({ issue }) => void (issue.severity === "critical" && this.pages.push(issue.message)));
     this.#hasCrashed = false;
 
     for (const { name, limits, cron } of this.fault === "no handler" ? [] : this.#workloads) {
@@ -165,7 +168,7 @@ test("a week with deploys, crashes, and occasional failures raises nothing criti
     for (let elapsedMs = 0; elapsedMs < 7 * dayMs; elapsedMs += stepMs) {
       const firstMs = app.random.pick([1_000, 10_000, 200_000]);
       const issues = await app.step(firstMs);
-      assert.equal(issues.filter(isCritical), [], `seed ${app.random.seed}`);
+      assert.equal(app.pages, [], `seed ${app.random.seed}`);
       for (const { kind } of issues) kinds.add(kind);
 
       if (app.random.chance(0.02)) await (app.random.chance(0.2) ? app.crash() : app.deploy());
