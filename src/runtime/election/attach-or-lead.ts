@@ -4,7 +4,7 @@
  */
 
 import type { Clock } from "../../ports.ts";
-import { isKronError } from "../../primitives/errors.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
 import { sleep } from "../../system/waiting.ts";
 import { stoppedEarlyError } from "../call-arguments.ts";
@@ -15,7 +15,7 @@ const retryDelayMs = 100;
 const defaultTimeoutMs = 30_000;
 
 /**
- * Alternates between `attach` and `lead` for up to `timeoutMs`, trying each at least once. Rejects with the last error from `attach`, or
+ * Alternates between `attach` and `lead` for up to `timeoutMs`, trying each at least once. Rejects with `KRON_UNREACHABLE`, or
  * the error for a directory that's reserved for a service. Rejects with `KRON_STOPPED` if `signal` is aborted.
  */
 export async function attachOrLead<Follower extends Runtime, Leader extends Runtime = never>(
@@ -32,7 +32,7 @@ export async function attachOrLead<Follower extends Runtime, Leader extends Runt
       return await strategies.attach();
     } catch (error) {
       if (!isLeaderGone(error)) throw error;
-      lastError = error;
+      lastError = isKronError(error, "KRON_UNREACHABLE") ? error : leaderLeftError(error);
     }
     try {
       if (strategies.lead !== undefined) return await strategies.lead();
@@ -44,6 +44,14 @@ export async function attachOrLead<Follower extends Runtime, Leader extends Runt
     if (clock.monotonicMs() > deadlineMs) throw lastError;
     await sleep(clock, retryDelayMs, signal);
   }
+}
+
+/** The leader's own `KRON_STOPPED` would tell the app that this process is shutting down, and shouldn't start again. */
+function leaderLeftError(cause: unknown): KronError {
+  return new KronError("KRON_UNREACHABLE", "The leader stopped while this process was joining it", {
+    cause,
+    hint: "Try again in a moment",
+  });
 }
 
 /** Backs off before the next `attachOrLead`. A process that's shutting down may still accept connections but reject their calls. */

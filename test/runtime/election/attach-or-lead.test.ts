@@ -38,8 +38,10 @@ test("keeps trying if the leader is deposed while this process is joining", asyn
 });
 
 test("rejects after the deadline if it can neither attach nor lead", async () => {
-  const strategies = { attach: failing("KRON_UNREACHABLE"), lead: failing("KRON_DIR_LOCKED") };
-  is(await codeOf(() => attachOrLead(strategies, signal, expiredTimeoutMs)), "KRON_UNREACHABLE");
+  for (const code of ["KRON_UNREACHABLE", "KRON_STOPPED", "KRON_NOT_LEADER"] as const) {
+    const strategies = { attach: failing(code), lead: failing("KRON_DIR_LOCKED") };
+    is(await codeOf(() => attachOrLead(strategies, signal, expiredTimeoutMs)), "KRON_UNREACHABLE");
+  }
 });
 
 test("names the service that reserved the directory if it doesn't start in time", async () => {
