@@ -5,6 +5,7 @@
 
 import { EventEmitter } from "node:events";
 import { scopeOf } from "./api/contract/call-order.ts";
+import { readChangedTimer } from "./api/contract/read-changed-timer.ts";
 import type {
   DefinedCallback,
   DefinedTimerOptions,
@@ -75,7 +76,7 @@ import { parseQueueName, type QueueOptions } from "./core/options/queue-options.
 import type { Storable } from "./core/options/storable.ts";
 import { checkQueueConcurrency } from "./core/policy/queue.ts";
 import type { Pause } from "./core/state/pauses.ts";
-import type { HistoryEntry, RunView, SearchPage, TimerRow, TimerView } from "./core/views/views.ts";
+import type { HistoryEntry, RunView, SearchPage, TimerView } from "./core/views/views.ts";
 import type { ChangeResult, ScheduleResult } from "./engine/commands/commands.ts";
 import { parseRegistration, type Registration } from "./engine/commands/registration.ts";
 import type { RetryResult, RunCancelResult } from "./engine/commands/run-commands.ts";
@@ -603,7 +604,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return this.#lifecycle.admit(scopeOf(input), async () => {
       if (needsValidation) await this.#validatePayload(id, input.options);
       await this.#lifecycle.change((runtime) => runtime.execute("timer.update", input), { kind: "one", id: input.id });
-      return ((await this.#lifecycle.read("timer.get", { id })) as TimerRow).timer;
+
+      const row = await readChangedTimer(() => this.#lifecycle.read("timer.get", { id, orNull: true }), "updated");
+      return row.timer;
     });
   }
 

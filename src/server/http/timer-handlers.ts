@@ -4,6 +4,7 @@
  */
 
 import { toRunResult } from "../../api/contract/finished.ts";
+import { readChangedTimer } from "../../api/contract/read-changed-timer.ts";
 import { toCamelCase } from "../../api/contract/json-codec.ts";
 import type { ListName } from "../../api/contract/operations.ts";
 import { type InputOf, type OutputOf, operations } from "../../api/contract/operations.ts";
@@ -16,7 +17,6 @@ import { lookupId, scopedId, splitScopedId, type Tenant, withoutTenant } from ".
 import { scheduleChoices } from "../../core/options/options.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import type { Clock } from "../../ports.ts";
-import { KronError } from "../../primitives/errors.ts";
 import { linkSignals } from "../../system/link-signals.ts";
 import type { Identity } from "../auth/identity.ts";
 import { type Call, type Handlers, invalidScheduleError, tenantMismatchError } from "./call.ts";
@@ -40,12 +40,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
   const allowedTargets = (identity: Identity) =>
     api.targets.filter((kind) => kind === "task" || isGlobalAdmin(identity));
   const toScheduleResponse = async ({ timerId: id, action }: OutputOf<"timer.schedule">, isPython: boolean) => {
-    // Sessions don't retain the timer, because a few large payloads would push out everyone's results.
-    const row = await api.call("timer.get", { id, orNull: true });
-    if (row === null) {
-      const message = "The change took effect, but the timer has since been removed";
-      throw new KronError("KRON_TIMER_NOT_FOUND", message, { hint: "Don't repeat the change", details: { action } });
-    }
+    const row = await readChangedTimer(() => api.call("timer.get", { id, orNull: true }), action);
     return { ...toTimerResponse(row, isPython), action } as TimerResponse;
   };
   const define = async ({ identity, tenant, input, isPython }: Call<"timer.define">): Promise<TimerResponse> => {

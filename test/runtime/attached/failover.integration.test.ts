@@ -194,7 +194,7 @@ test("an attached app's calls are rejected after 10 s without a leader", async (
   await attached.shutdown();
 });
 
-test("an update that never got past reading its timer reports that the leader is unreachable", async () => {
+test("a read whose response is lost reports that the leader is unreachable", async () => {
   const dataDir = freshDirectory();
   const pipe = freshDirectory();
   execFileSync("mkfifo", [pipe]);
@@ -205,7 +205,7 @@ test("an update that never got past reading its timer reports that the leader is
   await attached.enqueue("mail", undefined, { id: "mail" });
 
   leader.kill("SIGKILL");
-  is(await codeOf(() => attached.update("mail", { after: "1h" })), "KRON_UNREACHABLE");
+  is(await codeOf(() => attached.status("mail")), "KRON_UNREACHABLE");
   await attached.shutdown();
 });
 
