@@ -3,7 +3,6 @@
 import { checkOutbox, type OutboxFacts } from "../../core/health/outbox-rule.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { systemClock } from "../../system/system.ts";
-import type { Metric } from "../contract/results.ts";
 
 /** A report expires, because the app that sent it may have exited. */
 const reportTtlMs = 60_000;
@@ -26,23 +25,4 @@ export function saveOutboxReport({ engine }: { readonly engine: Engine }, facts:
 export function outboxFactsOf(engine: Engine): OutboxFacts | undefined {
   const report = reports.get(engine);
   return report !== undefined && systemClock().monotonicMs() < report.expiresAtMs ? report.facts : undefined;
-}
-
-/** Returns the outbox's gauges, which are zero without an outbox. */
-export function outboxMetrics(engine: Engine): Metric[] {
-  const facts = outboxFactsOf(engine) ?? { waiting: 0, oldestWaitingMs: 0, rejected: 0 };
-  return [
-    {
-      kind: "gauge",
-      name: "kron_outbox_jobs",
-      help: "Rows in the outbox table that are waiting or were rejected.",
-      samples: (["waiting", "rejected"] as const).map((state) => ({ labels: { state }, value: facts[state] })),
-    },
-    {
-      kind: "gauge",
-      name: "kron_outbox_waiting_seconds",
-      help: "The age of the oldest row that's waiting in the outbox table.",
-      samples: [{ labels: {}, value: facts.oldestWaitingMs / 1_000 }],
-    },
-  ];
 }

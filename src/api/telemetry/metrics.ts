@@ -24,7 +24,7 @@ import type { QueryContext } from "../handlers/reads.ts";
 import { scanTimers } from "../handlers/scan-timers.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { checkHealth } from "../health/health-monitor.ts";
-import { outboxMetrics } from "../health/outbox-reports.ts";
+import { outboxFactsOf } from "../health/outbox-reports.ts";
 import { queueMetrics } from "./queue-metrics.ts";
 import { type ApiMetrics, type Histogram, type Stats, statsOf } from "./server-stats.ts";
 
@@ -115,6 +115,16 @@ function engineMetrics(stats: ApiMetrics): Metric[] {
     gauge("kron_journal_pending_entries", "Entries waiting to be written to disk.", journal.pendingEntries),
     gauge("kron_journal_pending_bytes", "Bytes waiting to be written to disk.", journal.pendingBytes),
     gauge("kron_journal_writable", "Whether the disk accepts writes.", journal.isWritable),
+  ];
+}
+
+function outboxMetrics(engine: Engine): Metric[] {
+  const { waiting = 0, rejected = 0, oldestWaitingMs = 0 } = outboxFactsOf(engine) ?? {};
+  const counts = Object.entries({ waiting, rejected }).map(([state, value]) => ({ labels: { state }, value }));
+
+  return [
+    gauge("kron_outbox_jobs", "Rows in the outbox table that are waiting or were rejected.", counts),
+    gauge("kron_outbox_waiting_seconds", "The age of the outbox table's oldest waiting row.", oldestWaitingMs / 1_000),
   ];
 }
 
