@@ -305,6 +305,9 @@ export class PostgresJournal implements RuntimeJournal {
     this.#cancelQuietCheck?.();
     this.#abortUpload();
     this.archive.close();
+
+    // Nothing more can be written, so the successor needn't wait while we close a large snapshot.
+    await this.lease.close();
   }
 
   close(): Promise<void> {
