@@ -31,7 +31,7 @@ import { ResendQueue } from "../attached/resend-queue.ts";
 import { shutdownTimeoutError, stoppedEarlyError, stoppedError } from "../call-arguments.ts";
 import { LocalRuntime } from "../local/local-runtime.ts";
 import type { Runtime, TaskHandler } from "../runtime.ts";
-import { attachOrLead } from "./attach-or-lead.ts";
+import { attachOrLead, isLeaderGone } from "./attach-or-lead.ts";
 import type { DirectoryElection, Election, NodeElection } from "./election.ts";
 
 const callRetryDelayMs = 50;
@@ -280,8 +280,11 @@ export class ElectedRuntime implements Runtime {
 
       const nowMs = this.#clock.monotonicMs();
       if (kind === "wait" && nowMs - sentMs > timeoutMs / 2) sinceMs = nowMs;
-      if (this.#isStoppedBy(error) || nowMs - sinceMs >= timeoutMs) {
-        const unreachable = isKronError(error, "KRON_UNREACHABLE") ? this.#node?.unreachable : undefined;
+      const isStopped = this.#isStoppedBy(error);
+      if (isStopped || nowMs - sinceMs >= timeoutMs) {
+        // The leader's reason for leaving, such as `KRON_STOPPED`, would seem to be about this process.
+        const hasNoLeader = isLeaderGone(error) && !(isStopped && isKronError(error, "KRON_STOPPED"));
+        const unreachable = hasNoLeader ? this.#node?.unreachable : undefined;
         throw unknownOutcomeError ?? unreachable ?? error;
       }
 

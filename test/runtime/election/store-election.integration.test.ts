@@ -5,6 +5,7 @@ import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import type { PostgresJournal } from "../../../src/postgres/postgres-journal.ts";
 import { StoreNode } from "../../../src/postgres/store-node.ts";
+import { KronError } from "../../../src/primitives/errors.ts";
 import { ElectedRuntime } from "../../../src/runtime/election/elected-runtime.ts";
 import { StoreElection } from "../../../src/runtime/election/store-election.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
@@ -12,7 +13,7 @@ import { systemZones } from "../../../src/system/zone-source.ts";
 import { until } from "../../support/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
 import { quiet } from "../../support/quiet.ts";
-import { noop } from "../../support/runtimes.ts";
+import { codeOf, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("store leadership at startup");
@@ -62,6 +63,25 @@ test("reacquires leadership if the lease is lost during startup", async () => {
   await until(() => openCount === 2 && runtime.hasEngine, "the runtime is the leader again");
   await runtime.closeNow();
   is(logged.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");
+});
+
+test("a call that runs out of time doesn't pass on the last leader's reason for leaving", async () => {
+  const { store, node, deps } = await prepare("leaving");
+  const election = new StoreElection(store, node, deps);
+  const join = election.join.bind(election);
+  let failure: KronError;
+  election.join = async (...args) => Object.assign(await join(...args), { ready: () => Promise.reject(failure) });
+  const runtime = await ElectedRuntime.open(election, deps, new AbortController().signal);
+  Object.assign(election, { callTimeoutMs: 0 });
+
+  const codes = new Set<unknown>();
+  for (const code of ["KRON_NOT_LEADER", "KRON_STOPPED", "KRON_DISCONNECTED"] as const) {
+    failure = new KronError(code, "The leader is leaving");
+    codes.add(await codeOf(() => runtime.ready()));
+  }
+  await runtime.closeNow();
+
+  is([...codes].join(), "KRON_UNREACHABLE");
 });
 
 test.run();
