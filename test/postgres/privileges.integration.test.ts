@@ -25,7 +25,7 @@ test("the documented privileges are enough for an app that uses tenants and tran
   const admin = Database.open(server.url);
   const adminUrl = `${server.url}?schema=${schema}`;
   const url = adminUrl.replace("postgres@", "app@");
-  await admin.query("create role app login");
+  await admin.query("create role app login; alter default privileges revoke execute on functions from public");
   is(await codeOf(() => createKron({ dataDir: undefined, store: url }).start()), "KRON_STORE_UNUSABLE");
   is(command(["store", "migrate", "--store", adminUrl]).exitCode, 0);
   match(documented, /^grant usage on schema "left"/);
@@ -57,6 +57,10 @@ test("the documented privileges are enough for an app that uses tenants and tran
   await (await kron.tenant("acme").enqueue("note", 3)).finished();
   equal(payloads, [1, 2, 3]);
   await pool.end();
+
+  const follower = createKron({ dataDir: undefined, store: url });
+  await follower.start();
+  await follower.shutdown();
   await kron.shutdown();
   match(command(["store", "status", "--store", url]).stdout, /^schema +left$/m);
   match(command(["timer", "history", "--store", url, id]).stdout, /SUCCEEDED/);

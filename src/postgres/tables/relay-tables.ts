@@ -153,5 +153,7 @@ export function relayStatements(schema: string): readonly string[] {
       return query select case when k is null then 'opened' else 'removed' end, coalesce(k, e), 0::bigint, 0::bigint, null::bytea
         from unnest(known) k full join unnest(existing) e on k = e where k is null or e is null;
     end $$`,
+    // That's the default, but many databases revoke it.
+    `grant execute on function "${schema}".relay_exchange to public`,
   ];
 }
