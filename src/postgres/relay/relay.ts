@@ -18,7 +18,8 @@ import { RelaySocket, type SocketOwner } from "./relay-socket.ts";
 export const pingIntervalMs = 10_000;
 
 const minPollMs = 1;
-const maxPollMs = 100;
+/** The longest interval without notifications. */
+export const maxPollMs = 100;
 /** The interval while notifications work. */
 const backstopPollMs = 2_000;
 
@@ -60,13 +61,17 @@ export class Relay implements SocketOwner {
   readonly #stopListening: () => void;
   #state: "idle" | "exchanging" | "backing-off" | "closed" = "idle";
   #shouldRepeat = false;
+  /** Whether a notification has arrived since the latest exchange began. */
+  #isNotified = false;
+  /** Whether input has arrived unannounced. It takes a while to notice that the network has dropped the listening connection. */
+  #hasMissedNotification = false;
   #pollMs = minPollMs;
   #cancelPoll: CancelWait | undefined;
   #cancelKeepAlive: CancelWait | undefined;
 
   constructor(options: RelayOptions) {
     this.#options = options;
-    this.#stopListening = options.tables.listen(options.connection, () => this.wake());
+    this.#stopListening = options.tables.listen(options.connection, () => this.#onNotified());
     this.wake();
   }
 
@@ -85,6 +90,12 @@ export class Relay implements SocketOwner {
     this.#state = "exchanging";
     this.#cancelPoll?.();
     atEndOfTurn(() => void this.#run());
+  }
+
+  #onNotified(): void {
+    this.#isNotified = true;
+    this.#hasMissedNotification = false;
+    this.wake();
   }
 
   onRefChanged(): void {
@@ -118,10 +129,15 @@ export class Relay implements SocketOwner {
     const sockets = [...this.sockets.values()];
     const cursors = sockets.map((socket) => socket.cursor);
     const chunks = sockets.flatMap((socket) => socket.takeChunks());
+    const wasNotified = this.#isNotified;
+    this.#isNotified = false;
 
     const events = await tables.exchange(connection === undefined, cursors, chunks).catch(() => undefined);
     if (events === undefined) return undefined;
-    if (chunks.length > 0 || events.some(({ kind }) => kind === "chunk")) this.#pollMs = minPollMs;
+
+    const hasInput = events.some(({ kind }) => kind === "chunk");
+    if (chunks.length > 0 || hasInput) this.#pollMs = minPollMs;
+    if (hasInput && !wasNotified && !this.#isNotified) this.#hasMissedNotification = true;
 
     for (const socket of sockets) socket.confirm();
     for (const event of events) {
@@ -134,7 +150,8 @@ export class Relay implements SocketOwner {
 
   #scheduleNext(hasFailed: boolean): void {
     const { tables, clock } = this.#options;
-    const delayMs = tables.database.notifications.isListening && !hasFailed ? backstopPollMs : this.#pollMs;
+    const willBeNotified = tables.database.notifications.isListening && !this.#hasMissedNotification;
+    const delayMs = willBeNotified && !hasFailed ? backstopPollMs : this.#pollMs;
     this.#pollMs = Math.min(maxPollMs, this.#pollMs * 2);
 
     const poll = (): void => {

@@ -6,7 +6,7 @@ import { equal, is, ok } from "uvu/assert";
 import { appLeaseMs } from "../../../src/core/state/worker-table.ts";
 import type { Clock, PgPool } from "../../../src/ports.ts";
 import { Database } from "../../../src/postgres/database.ts";
-import { openRelaySocket } from "../../../src/postgres/relay/relay.ts";
+import { maxPollMs, openRelaySocket } from "../../../src/postgres/relay/relay.ts";
 import { RelayServer } from "../../../src/postgres/relay/relay-server.ts";
 import { type RelaySocket, windowBytes } from "../../../src/postgres/relay/relay-socket.ts";
 import { RelayTables } from "../../../src/postgres/tables/relay-tables.ts";
@@ -90,6 +90,23 @@ test("notifications deliver messages without any polling", async () => {
     await send(client, leader, text);
     await send(leader, client, text);
   }
+});
+
+test("polls quickly once notifications have silently stopped arriving", async () => {
+  const delays: number[] = [];
+  const wakeAfter: Clock["wakeAfter"] = (ms, ...rest) => {
+    delays.push(ms);
+    return systemClock().wakeAfter(ms, ...rest);
+  };
+  const { tables, client, leader } = await connect("deaf", stores.url, { ...systemClock(), wakeAfter });
+  await until(() => tables.database.notifications.isListening, "both ends are listening");
+  const { rows } = await stores.pool.query("select pg_get_functiondef('deaf.relay_exchange'::regproc) as text");
+  await stores.pool.query(String(rows[0]?.text).replace("pg_notify", "concat"));
+  await send(client, leader, "late");
+
+  delays.length = 0;
+  await send(client, leader, "later");
+  await until(() => delays.includes(maxPollMs), "the leader is polling", 10_000);
 });
 
 test("a writer waits for a peer that isn't reading", async () => {
