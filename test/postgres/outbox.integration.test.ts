@@ -139,6 +139,8 @@ test("a reader waits for another's batch, but not forever", async () => {
     await insert();
     const second = drainOutbox(database, schema, async () => ["taken"]);
     await until(isWaiting, "the second reader waits");
+    // Any role can take an advisory lock, and could use it to hold up the readers.
+    equal((await pool.query("select from pg_locks where locktype = 'advisory'")).rows, []);
     is(await second, 1);
     return ["taken"];
   });

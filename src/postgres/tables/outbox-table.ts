@@ -37,8 +37,6 @@ const batchSize = 200;
 const maxBatchBytes = 1024 * 1024;
 const maxReportedErrorLength = 200;
 
-/** "kron" in ASCII. */
-const advisoryLockClass = 0x6b726f6e;
 const turnTimeoutMs = 2_000;
 const lockTimeoutCode = "55P03";
 
@@ -121,12 +119,13 @@ async function drainBatches(
   let limit = batchSize;
   for (let isLast = false; !isLast; ) {
     await database.transaction(async (query) => {
-      if (takesTurns) await waitForTurn(query, table);
+      // Readers wait for each other's row locks, since skipping those rows would reorder the jobs.
+      if (takesTurns) await query(`set local lock_timeout = ${turnTimeoutMs}`);
 
       const { rows } = await query(
         `with locked as (
            select id, job, created_at, octet_length(job::text) as bytes from ${table}
-           where error is null order by id limit ${limit} for update skip locked
+           where error is null order by id limit ${limit} for update ${takesTurns ? "" : "skip locked"}
          )
          select id, case when bytes <= ${maxJobBytes} then job::text end as text, locked_count,
            extract(epoch from created_at) * 1000 as created_at, extract(epoch from clock_timestamp()) * 1000 as now
@@ -153,12 +152,6 @@ async function drainBatches(
     });
   }
   return count;
-}
-
-/** Readers take one batch at a time, since they would otherwise overtake each other. */
-function waitForTurn(query: Query, table: string): Promise<unknown> {
-  const lock = `pg_advisory_xact_lock(${advisoryLockClass}, '${table}'::regclass::int)`;
-  return query(`select set_config('lock_timeout', '${turnTimeoutMs}', true), ${lock}`);
 }
 
 /** Rejects rows containing bytes that are invalid in the database's encoding. A single such row fails every statement that reads it. */
