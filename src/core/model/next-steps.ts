@@ -31,6 +31,8 @@ export function dashboardRoute(facts: NotificationFacts, queueOf: (task: string,
 function issueRoute(issue: IssueReport, hasRecovered: boolean): string {
   const { timerId, queue, task, jobState } = issue;
   const tenant = issue.tenant ?? undefined;
+  // The job keeps changing state, so no list is sure to have it. The overview has a button that cancels it.
+  if (issue.kind === "crash-loop" && !hasRecovered) return route("overview", undefined, { tenant });
   if (timerId !== undefined) return route("timer", timerId, { tenant });
   if (queue === undefined) return route("overview", undefined, { tenant });
   if (hasRecovered) return route("queue", queue, { tenant });

@@ -108,6 +108,7 @@ test("renderNotification() links to the most specific page, and says how to retr
       "timer retry -- -x 'acme␟y'",
       byTask,
     ],
+    ["critical", [{ timerId: "mail", issue: { kind: "crash-loop", queue: "mail", tenant: null } }], "overview"],
     ["late", [{ timerId: "import" }], "timer/import"],
     ["recovered", [job], "queue/mail"],
     ["node-lost", [{ timerId: "n2", isNode: true }], "processes"],
