@@ -3,9 +3,11 @@
 import type { RecentRun, RecentRuns } from "../../core/health/facts.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
 import type { FinishedRun, HistoryFilter, HistorySource } from "../../core/model/history.ts";
-import { summarizeError } from "../queues/error-tally.ts";
+import type { AttemptRecord } from "../../core/model/run.ts";
+import { ErrorTally } from "../queues/error-tally.ts";
 
 const noFailures: readonly number[] = [];
+const maxDeaths = 20;
 
 /** The newest succeeded and dead runs that match a filter. Each refresh only reads the rows that have been added since the last one. */
 export class RunSample {
@@ -14,6 +16,8 @@ export class RunSample {
   /** The history's row count as of `recent`. */
   rowCount = 0;
   readonly #filter: HistoryFilter;
+  /** The last attempts of the latest dead runs, newest first. */
+  #deaths: readonly AttemptRecord[] = [];
   #refreshing: Promise<void> | undefined;
 
   constructor(filter: HistoryFilter) {
@@ -33,23 +37,33 @@ export class RunSample {
     if (this.recent !== undefined && rowCount === this.rowCount) return;
     const runs: RecentRun[] = [];
     let longestMs = this.recent?.longestMs;
-    let error: string | undefined;
+    const deaths: AttemptRecord[] = [];
     for await (const { rows } of history.read({ ...this.#filter, above: this.rowCount, below: rowCount + 1 })) {
       for (const row of rows.slice(0, thresholds.maxSample - runs.length)) {
         runs.push(toRecentRun(row));
         if (row.outcome === "SUCCEEDED") longestMs = Math.max(longestMs ?? 0, Math.ceil(row.durationUs / 1_000));
-        const failure = row.outcome === "DEAD" && error === undefined ? row.detail?.failures?.at(-1) : undefined;
-        if (failure !== undefined) error = summarizeError(failure.error);
+        const failure = row.outcome === "DEAD" && deaths.length < maxDeaths ? row.detail?.failures?.at(-1) : undefined;
+        if (failure !== undefined) deaths.push(failure);
       }
       if (runs.length >= thresholds.maxSample) break;
     }
+
+    this.#deaths = [...deaths, ...this.#deaths].slice(0, maxDeaths);
     this.recent = {
       runs: [...runs, ...(this.recent?.runs ?? [])].slice(0, thresholds.maxSample),
       longestMs,
-      error: error ?? this.recent?.error,
+      error: mostCommonError(this.#deaths),
     };
     this.rowCount = rowCount;
   }
+}
+
+/** Ignores deaths from long before the newest one, which belong to an earlier problem. */
+function mostCommonError(deaths: readonly AttemptRecord[]): string | undefined {
+  const fromMs = (deaths[0]?.endedAtMs ?? 0) - thresholds.failureRate.windowMs;
+  const tally = new ErrorTally();
+  for (const { error, endedAtMs } of deaths) if (endedAtMs >= fromMs) tally.add(error);
+  return tally.mostCommon?.error;
 }
 
 function toRecentRun(row: FinishedRun): RecentRun {

@@ -171,7 +171,7 @@ export interface RecentRuns {
   readonly runs: readonly RecentRun[];
   /** The longest successful run seen, or undefined if there was none. */
   readonly longestMs: number | undefined;
-  /** The newest dead run's error. */
+  /** The most common error among the newest dead runs. */
   readonly error: string | undefined;
 }
 

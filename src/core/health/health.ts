@@ -81,7 +81,7 @@ export interface IssueSubject {
 
 /**
  * What went wrong. For an issue about jobs, `count` is how many are involved, and `error` is their most common error message. For
- * `failure-rate`, it's the latest one.
+ * `failure-rate`, only the latest deaths count.
  */
 export type IssueDetails =
   /** Due work isn't getting done, and no other kind says why. `reason` lists the limits that it's waiting for. */

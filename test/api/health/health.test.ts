@@ -69,6 +69,15 @@ test("counts the dead jobs that have the same error, and shows what it says", ()
     assertHas(issues[0] as HealthIssue, { count: 3, errorCount: 2, error: "email: Required" });
   }));
 
+test("an outage shows its most common error, not its latest", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    kron.task<string>("mail", { retry: false }, ({ payload }) => Promise.reject(new Error(payload)));
+    for (const message of [...Array<string>(10).fill("No route"), "Bounced"]) await kron.enqueue("mail", message);
+    await clock.advance("1m");
+
+    assertHas(await expect("critical failure-rate mail"), { error: "No route" });
+  }));
+
 test("without expect or timeout, a job counts as hung at twice its task's longest successful run", () =>
   withLab(async ({ kron, clock, expect }) => {
     kron.task<number>("render", ({ payload }) => new Promise<void>((done) => clock.wakeAfter(payload * 60_000, done)));
