@@ -202,7 +202,12 @@ export function payloadPreview(payload: unknown, maxLength = maxPreviewLength): 
     : truncateText(formatJson(redactValue(abridge(payload, 2 * maxValueLength))), maxLength);
 }
 
-/** Formats an error on one line. */
+/** Formats an error's whole message, for a detail view. */
+export function fullError({ name, message }: ErrorInfo, maxLength: number): string {
+  return truncateText(`${name}: ${message}`, maxLength);
+}
+
+/** Summarizes an error on one line. */
 export function errorSummary({ name, message }: ErrorInfo, maxLength = maxDetailLength): string {
   return truncateText(`${name}: ${summarizeMessage(message, Number.POSITIVE_INFINITY)}`, maxLength);
 }
@@ -243,7 +248,7 @@ export function itemLines(item: SearchItem, time: (ms: number) => string): Label
   const lines: readonly (readonly [label: string, text: string | undefined])[] = [
     ["timer:", printable(scopedIdOf(item))],
     ["state:", `${item.outcome ?? item.state}${attempts > 1 ? `, ${attempts} attempts` : ""}`],
-    ["error:", error && errorSummary(error, maxValueLength)],
+    ["error:", error && fullError(error, maxValueLength)],
     ["", error?.details && truncateText(formatFields(error.details), maxValueLength)],
     ["reason:", entry?.reason && formatReason(entry.reason)],
     ["count:", entry !== undefined && entry.count > 1 ? pluralize(entry.count, "occurrence") : undefined],

@@ -106,7 +106,7 @@ const failure: AttemptView = {
   outcome: "FAILED",
   endedAtMs: nowMs,
   durationMs: 12,
-  error: { name: "Error", message: "the disk\nis \u001b[1mfull", details: { code: "ENOSPC", path: "/var/backup" } },
+  error: { name: "Error", message: "the disk\nis \u001b[2Jfull", details: { code: "ENOSPC", path: "/var/backup" } },
 };
 
 const history: readonly HistoryEntry[] = [

@@ -24,7 +24,7 @@ import {
   type Table,
   withoutEmptyColumns,
 } from "../../format/table.ts";
-import { errorSummary, payloadPreview } from "../../format/timer-text.ts";
+import { errorSummary, fullError, payloadPreview } from "../../format/timer-text.ts";
 import { displayZone, formatFullTime, formatRelativeTime, reportPauses } from "../../format/times.ts";
 import { type FilterFlags, parseFilterFlags } from "./filter-flags.ts";
 import { maxPreviewedBytes, timerHistory, timerStatus, timersTable, warnIfNotRunning } from "./timers.ts";
@@ -180,7 +180,7 @@ function statusLines(context: CommandContext, job: JobView): LabeledValue[] {
     ["finished:", time(job.finishedAtMs)],
     ["attempts:", `${job.attempts} of ${job.maxAttempts}`],
     ...job.failures.map(
-      ({ attempt, error }) => ["error:", `attempt ${attempt}: ${errorSummary(error, maxValueLength)}`] as const,
+      ({ attempt, error }) => ["error:", `attempt ${attempt}: ${fullError(error, maxValueLength)}`] as const,
     ),
     ["progress:", json(job.progress)],
     ["payload:", json(job.payload)],

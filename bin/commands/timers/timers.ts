@@ -30,6 +30,7 @@ import {
   formatPolicies,
   formatSchedule,
   formatTarget,
+  fullError,
   payloadPreview,
 } from "../../format/timer-text.ts";
 import {
@@ -203,7 +204,7 @@ function statusLines(
     ["last_run:", timer.lastFinishedAtMs === undefined ? undefined : time(timer.lastFinishedAtMs)],
     ["duration:", timer.lastDurationMs === undefined ? undefined : formatElapsed(timer.lastDurationMs)],
     ["last_outcome:", timer.lastOutcome],
-    ["last_error:", lastError && errorSummary(lastError, maxValueLength) + errorNote],
+    ["last_error:", lastError && fullError(lastError, maxValueLength) + errorNote],
     ["next_run:", isDue ? time(timer.nextRunAtMs) : "-"],
     ...runs.map((run) => ["run:", formatRun(run, time)] as const),
     ["counts:", `${succeededCount} succeeded, ${deadCount} dead, ${missedCount} missed, ${skippedCount} skipped`],

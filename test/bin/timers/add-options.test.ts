@@ -168,7 +168,7 @@ test("formats an event as one line or one JSON object", () => {
   };
   assert.is(
     formatEventLine({ type: "RUN_FAILED", event }, zone, output),
-    "1970-01-01 00:00:01.500 UTC  RUN_FAILED           a  run_1 attempt 2 in 25ms Error: boom\\nsecond",
+    "1970-01-01 00:00:01.500 UTC  RUN_FAILED           a  run_1 attempt 2 in 25ms Error: boom second",
   );
   assert.equal(eventJson({ type: "RUN_FAILED", event }), { version: 1, ...event });
   assert.match(

@@ -124,10 +124,7 @@ test("timer history shows outcomes, newest first", () => {
     ),
   );
   const flaky = kron(exampleArgs("timer", "history", "flaky", "--limit", "1")).stdout;
-  assert.match(
-    flaky,
-    /\n.* DEAD .* 2 .* FAILED: Error: boom \\u001b\[31mred\\nsecond line, exitCode="2" stderr="bad .*\n$/,
-  );
+  assert.match(flaky, /\n.* DEAD .* 2 .* FAILED: Error: boom red second line, exitCode="2" stderr="bad .*\n$/);
   assert.is(kron(exampleArgs("timer", "history", "paused")).stdout, "(no run history)\n");
 });
 
