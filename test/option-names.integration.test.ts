@@ -37,6 +37,7 @@ const parsers: Readonly<Record<string, (options: never) => unknown>> = {
   OutputOptions: (output) => new Kron({ output }),
   StoreOptions: (store: object) => new Kron({ store: { url: "postgres://localhost/x", ...store } }),
   StartOptions: (options) => new Kron().start(options),
+  DrainOptions: (options) => new Kron().drain(options),
   ShutdownOptions: (options) => new Kron().shutdown(options),
   TimerOptions: (options: object) => ("after" in options ? timer(options) : hourly(options)),
   AttemptOptions: hourly,

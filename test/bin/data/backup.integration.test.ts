@@ -61,7 +61,7 @@ test("backup writes one private file, prints a summary, and leaves the directory
   const json = kronJson(["backup", path, "--data-dir", example]);
   const sum = spawnSync("sha256sum", [path], { encoding: "utf8" }).stdout.slice(0, 64);
   const { asOfEntry, timers, unfinishedRuns, bytes, sha256, file } = json;
-  assert.equal([asOfEntry, timers, unfinishedRuns, file], [33, 6, 0, path]);
+  assert.equal([asOfEntry, timers, unfinishedRuns, file], [34, 6, 0, path]);
   assert.equal([bytes, sha256], [statSync(path).size, sum]);
   assert.is(statSync(path).mode & 0o777, 0o600);
   assert.equal(readdirSync(dirname(path)), ["b"]);
@@ -74,7 +74,7 @@ test("a restored directory has the same timers and history, and passes doctor", 
   assert.is(exitCode, 0, stderr);
   assert.match(
     stdout,
-    /^restored: {2}.*\nas of: {5}entry 33, .*\ntimers: {4}6\njournal: {3}[0-9a-f]{32} \(the original was/,
+    /^restored: {2}.*\nas of: {5}entry 34, .*\ntimers: {4}6\njournal: {3}[0-9a-f]{32} \(the original was/,
   );
   assert.match(stderr, /^note: don't run this copy alongside the original/);
   assert.is(describeDirectory(dataDir), describeDirectory(example));

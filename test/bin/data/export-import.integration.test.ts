@@ -63,7 +63,7 @@ test("export prints a header and the timers sorted by ID, without modifying the 
       version: 1,
       format: 1,
       source: "",
-      asOfEntry: 33,
+      asOfEntry: 34,
       asOfMs: 1_774_834_200_000,
       exportedAtMs: Date.parse(exampleNow),
       timers: 6,

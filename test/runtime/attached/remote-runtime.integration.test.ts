@@ -203,12 +203,11 @@ test("a run abandoned at shutdown is interrupted immediately and retried in anot
   const firstResult = Promise.race([nextRunEvent(leader, "RUN_LOST"), nextRunEvent(leader, "RUN_SUCCEEDED")]);
   await attached.shutdown({ drain: 0 });
   assert.ok(aborted, "the callback was aborted");
-  // That callback stopped in time, so its run wasn't interrupted. The next app's callback ignores the abort.
-  assert.is((await firstResult).type, "RUN_SUCCEEDED");
+  // That callback returned early, so its run goes to the next app, whose callback ignores the abort.
+  assert.is((await firstResult).type, "RUN_LOST");
   const other = await attach(dataDir);
   const handlerStarted = nextRunEvent(leader, "RUN_STARTED");
   await other.schedule("t", options, () => new Promise(() => undefined));
-  await other.trigger("t");
   await handlerStarted;
   const interrupted = nextRunEvent(leader, "RUN_LOST");
   const again = nextRunEvent(leader, "RUN_SUCCEEDED");
