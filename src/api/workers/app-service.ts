@@ -21,6 +21,7 @@ import type { RawOptions } from "../../core/options/option-parser.ts";
 import type { ProcessName } from "../../core/views/views.ts";
 import type { Commands, ScheduleResult } from "../../engine/commands/commands.ts";
 import { Jobs } from "../../engine/commands/jobs.ts";
+import type { Registration } from "../../engine/commands/registration.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { App } from "../../engine/execution/apps.ts";
 import { declareRules } from "../../engine/maintenance/alert-scheduler.ts";
@@ -62,6 +63,8 @@ interface Connection {
   readonly peer: IpcPeer;
   readonly request: AppRequest;
   readonly attachedAtMs: number;
+  /** When the delay of the app's latest job or timer began. */
+  lastRequestedAtMs: number;
 }
 
 /** An attached app, as plain data. */
@@ -127,7 +130,7 @@ export class AppService {
         declareRules(engine.logWriter, ...parseNotifyRules(params));
         return null;
       }),
-      unary("app.enqueue", (params) => this.#enqueue(params)),
+      unary("app.enqueue", (params, connection) => this.#enqueue(params, connection)),
       unary("app.ready", (params, connection) => this.#ready(parseAppConcurrency(params), connection)),
       unary("app.drain", (_params, { app }) => {
         // The app waits for its own attempts to finish, so we don't have to.
@@ -204,6 +207,7 @@ export class AppService {
       peer,
       request,
       attachedAtMs: engine.clock.nowMs(),
+      lastRequestedAtMs: 0,
     });
     link.onClose(() => this.#connections.delete(peer.id));
     return { isRemote: engine.apps.isRemote(app) };
@@ -229,15 +233,17 @@ export class AppService {
     if (key !== undefined) onBlocked?.(key);
   }
 
-  #enqueue(params: unknown): Promise<ScheduleResult[]> {
-    const jobs = unpackJobs(params, this.#options.engine.clock.nowMs());
+  #enqueue(params: unknown, connection: Connection): Promise<ScheduleResult[]> {
+    const nowMs = this.#options.engine.clock.nowMs();
+    const jobs = unpackJobs(params, nowMs).map((job) => keepInCallOrder(job, connection, nowMs));
     return this.#jobs.enqueueOnce(jobs, false, (params as RawOptions).requestId);
   }
 
   #schedule(params: unknown, connection: Connection): Promise<ScheduleResult> {
     const { engine, commands } = this.#options;
     const { timer, requestId } = (params ?? {}) as RawOptions;
-    const registration = unpackRegistration(timer, engine.clock.nowMs());
+    const nowMs = engine.clock.nowMs();
+    const registration = keepInCallOrder(unpackRegistration(timer, nowMs), connection, nowMs);
     const { id, definition } = registration;
     // Compile first, so that an invalid definition is rejected before it reaches the log.
     if (definition.schedule.kind === "cron") engine.recurrences.compile(id, definition.schedule);
@@ -263,4 +269,18 @@ export class AppService {
     }
     return { unknown };
   }
+}
+
+/**
+ * A delay counts from the call, but a request's age leaves out its time in transit, which varies. This keeps a delay from beginning before
+ * that of the app's previous call. It only ever postpones, and never past the request's arrival.
+ */
+function keepInCallOrder(registration: Registration, connection: Connection, nowMs: number): Registration {
+  const { schedule } = registration.definition;
+  // An outbox row counts from its insert, which may be long before the app's own calls.
+  if (schedule.kind !== "after" || schedule.afterMs === 0 || registration.isOutboxRow === true) return registration;
+
+  const requestedAtMs = Math.min(nowMs, Math.max(registration.requestedAtMs, connection.lastRequestedAtMs));
+  connection.lastRequestedAtMs = requestedAtMs;
+  return { ...registration, requestedAtMs };
 }

@@ -101,6 +101,19 @@ test("validates an attached app's registration like a local one", async () => {
   assert.equal((await leader.status("t"))?.payload, { n: 1 });
 });
 
+test("equal delays end in call order, even if an earlier request was in transit for longer", async () => {
+  const client = await attach();
+  const enqueue = async (id: string, ageMs: number, isOutboxRow = false): Promise<number> => {
+    const job = { ...parse(id, { task: "mail", after: "1h" }), isOutboxRow };
+    await client.call("app.enqueue", { jobs: [packRegistration(job, job.requestedAtMs + ageMs)], requestId: id });
+    return (await leader.status(id))?.nextRunAtMs as number;
+  };
+
+  const firstDueMs = await enqueue("first", 0);
+  assert.is(await enqueue("second", 600_000), firstDueMs);
+  assert.ok((await enqueue("row", 600_000, true)) < firstDueMs, "an outbox row keeps its age");
+});
+
 test("app.register accepts active timers and returns the IDs it doesn't recognize", async () => {
   const client = await attach();
   await leader.schedule("here", { every: "1h" }, () => "here");
