@@ -92,6 +92,8 @@ async function open(context: SnapshotContext, journal: JournalSummary): Promise<
     disk,
     clock,
     preference,
+    // A standby has loaded its state from this file, and every process is waiting for it to lead.
+    isVerified: journal.state !== undefined,
     recency: (candidate) => readMeta(candidate)?.appliedIndex ?? 0,
     onPlainFile: (reason) => report({ kind: "snapshot-in-plain-file", reason }),
   });

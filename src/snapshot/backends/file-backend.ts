@@ -17,6 +17,8 @@ import { commitFile, discard, nextPath, WriteGuard } from "./snapshot-files.ts";
 export interface FileBackendOptions {
   readonly disk: Disk;
   readonly clock: Clock;
+  /** Whether this process has already verified the file. Values are still checked as they're read. */
+  readonly isVerified?: boolean;
 }
 
 /**
@@ -26,8 +28,8 @@ export interface FileBackendOptions {
  * Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`.
  */
 export async function openFileBackend(path: string, options: FileBackendOptions): Promise<SnapshotBackend> {
-  const { disk, clock } = options;
-  const file = disk.exists(path) ? await openPagesFile(disk, clock, path) : undefined;
+  const { disk, clock, isVerified } = options;
+  const file = disk.exists(path) ? await openPagesFile(disk, clock, path, isVerified) : undefined;
   return new FileBackend(path, options, file);
 }
 

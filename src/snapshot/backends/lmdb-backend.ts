@@ -34,6 +34,8 @@ export interface LmdbBackendOptions {
   readonly disk: Disk;
   /** For readers without the directory lock. They see the content as of opening, and write nothing to the directory. */
   readonly readOnly?: boolean;
+  /** Whether this process has already verified the file. */
+  readonly isVerified?: boolean;
 }
 
 /**
@@ -41,11 +43,11 @@ export interface LmdbBackendOptions {
  * `KRON_SNAPSHOT_FAILED`.
  */
 export async function openLmdbBackend(path: string, options: LmdbBackendOptions): Promise<SnapshotBackend> {
-  const { disk, readOnly = false } = options;
+  const { disk, readOnly = false, isVerified = false } = options;
   if (!disk.exists(path)) return new LmdbBackend(path, options, "missing");
   if (!readOnly) {
     try {
-      await verifyLmdb(disk, path);
+      if (!isVerified) await verifyLmdb(disk, path);
       return new LmdbBackend(path, options, "verified");
     } catch (error) {
       // There's no room for LMDB's lock file, but there may be in the temporary directory.

@@ -191,15 +191,16 @@ class SwitchingBackend implements SnapshotBackend {
     kind: "lmdb" | "file",
     fill: (batch: SnapshotBatch) => Promise<void>,
   ): Promise<void> {
+    const { disk, clock } = this.#options;
     const path = snapshotPath(this.#directory, kind);
-    const target = await openBackend(path, kind, this.#options).catch((error: unknown) => {
+    const target = await openBackend(path, kind, { disk, clock }).catch((error: unknown) => {
       throw writeError(path, error);
     });
     this.#target = target;
     try {
       await target.write(async (batch) => {
         this.#guard.throwIfClosed();
-        if (old !== undefined) await copyAll(old, target, batch, new TimeSlice(this.#options.clock));
+        if (old !== undefined) await copyAll(old, target, batch, new TimeSlice(clock));
         await fill(batch);
       });
     } catch (error) {

@@ -138,31 +138,29 @@ export class PagesFile {
 }
 
 /** Verifies and opens the plain file at `path`. Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`. */
-export async function openPagesFile(disk: Disk, clock: Clock, path: string): Promise<PagesFile> {
+export async function openPagesFile(disk: Disk, clock: Clock, path: string, isVerified = false): Promise<PagesFile> {
   const file = openToRead(disk, path);
   try {
     const bytes = disk.size(file);
-    return new PagesFile(disk, path, file, bytes, await verifyFile(disk, clock, path, file, bytes));
+    if (bytes < headerBytes + footerBytes) throw corruptError(path, `Truncated data (file size: ${bytes})`);
+    if (!isVerified) await verifyDigest(disk, clock, path, file, bytes);
+    return new PagesFile(disk, path, file, bytes, readIndex(disk, path, file, bytes));
   } catch (error) {
     disk.close(file);
     throw readError(path, error);
   }
 }
 
-async function verifyFile(
-  disk: Disk,
-  clock: Clock,
-  path: string,
-  file: FileHandle,
-  bytes: number,
-): Promise<PagesIndex> {
-  if (bytes < headerBytes + footerBytes) throw corruptError(path, `Truncated data (file size: ${bytes})`);
+async function verifyDigest(disk: Disk, clock: Clock, path: string, file: FileHandle, bytes: number): Promise<void> {
   const hash = createHash("sha256");
   await streamBytes(disk, path, file, bytes - hashBytes, new TimeSlice(clock), (slice) => hash.update(slice));
-  const footer = Buffer.alloc(footerBytes);
-  readExactly(disk, path, file, footer, bytes - footerBytes);
-  const isIntact = hash.digest().equals(footer.subarray(footerBytes - hashBytes));
-  if (!isIntact) throw corruptError(path, "SHA-256 mismatch");
+
+  const digest = Buffer.alloc(hashBytes);
+  readExactly(disk, path, file, digest, bytes - hashBytes);
+  if (!hash.digest().equals(digest)) throw corruptError(path, "SHA-256 mismatch");
+}
+
+function readIndex(disk: Disk, path: string, file: FileHandle, bytes: number): PagesIndex {
   const header = new Uint8Array(headerBytes);
   readExactly(disk, path, file, header, 0);
   const headerKind = classifyHeader(header);
@@ -170,6 +168,9 @@ async function verifyFile(
   if (headerKind !== "ours") {
     throw newerVersionError(`a version ${headerKind.version} snapshot file at ${path}`);
   }
+
+  const footer = Buffer.alloc(footerBytes);
+  readExactly(disk, path, file, footer, bytes - footerBytes);
   const { indexAt, entries } = unpackFooter(footer);
   const indexBytes = bytes - footerBytes - indexAt;
   if (!(indexAt >= headerBytes && indexBytes >= 0)) throw corruptError(path, "Invalid index position");
