@@ -31,9 +31,10 @@ const runRankOffset = -(2 ** 53);
 /** Held jobs are let go once `BackPressure.runPressure` drops to this. Rearming them is slow, so it mustn't happen after every run. */
 const resumePressure = 0.9;
 
-/** How many timers `startArming` arms itself, and how many each `advance` arms after that. */
-const timersArmedAtOnce = 10_000;
-const timersArmedPerStep = 10;
+/** The largest backlog that `startArming` arms itself. */
+const maxTimersArmedAtOnce = 10_000;
+/** How many timers each `advance` arms. It's few, because an app needs dozens of event loop iterations to reconnect. */
+const timersArmedPerStep = 2;
 
 /** Bit flags for why a timer is in `#inFlight`. */
 const InFlight = {
@@ -110,10 +111,10 @@ export class Timeline {
     for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) this.arm(timerIndex);
   }
 
-  /** Like `armAll`, but leaves most of a large backlog to `advance`. Changes are accepted in the meantime, but nothing may start. */
+  /** Like `armAll`, but leaves a large backlog to `advance`. Changes are accepted in the meantime, but nothing may start. */
   startArming(): void {
     this.#unarmed = { from: 0, to: this.#state.timers.indexCount };
-    this.#armNext(timersArmedAtOnce);
+    if (this.#unarmed.to <= maxTimersArmedAtOnce) this.#armNext(this.#unarmed.to);
   }
 
   #armNext(count: number): void {
