@@ -289,10 +289,12 @@ export class PostgresJournal implements RuntimeJournal {
   }
 
   async #cleanUp(): Promise<void> {
-    if (this.#pendingCleanup === undefined) return;
-    const { table } = this.#opened;
+    const { table, succession } = this.#opened;
+    // A successor would have to start over without the entries that it's reading. The next snapshot deletes them instead.
+    if (this.#pendingCleanup === undefined || succession?.isSuccessorLoading === true) return;
+
     await deleteBefore(table, this.#pendingCleanup);
-    this.#opened.succession?.setSnapshotOverdue(false);
+    succession?.setSnapshotOverdue(false);
     this.#pendingCleanup = undefined;
     this.#hasRequestedStandby = false;
     // The next snapshot may already be due, and there may be no further entry to trigger the check.

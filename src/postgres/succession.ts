@@ -76,7 +76,12 @@ export class Succession {
     if (!this.#isHandingOver) for (const candidate of this.#candidates) candidate.hasFailed = false;
     this.#isHandingOver = true;
     this.#update();
-    return this.#conditions.when(() => this.#isClosed || this.#standby === undefined || this.#isStandbyReady);
+    return this.#conditions.when(() => this.#isClosed || !this.isSuccessorLoading);
+  }
+
+  /** Whether a handover has begun, and its standby has yet to catch up. */
+  get isSuccessorLoading(): boolean {
+    return this.#isHandingOver && this.#standby !== undefined && !this.#isStandbyReady;
   }
 
   /** Makes the nominations final. Call it before closing the candidates' connections. */

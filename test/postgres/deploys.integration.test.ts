@@ -2,6 +2,12 @@
 
 import { execFileSync } from "node:child_process";
 import { equal, is } from "uvu/assert";
+import { parseStore } from "../../src/config/store-options.ts";
+import { IpcClient } from "../../src/ipc/client.ts";
+import { StoreNode } from "../../src/postgres/store-node.ts";
+import { candidateMethod } from "../../src/postgres/succession.ts";
+import { readLog } from "../../src/postgres/tables/read-log.ts";
+import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { until } from "../support/deadline.ts";
 import { isLeader, stopAll } from "../support/modes.ts";
 import { postgresMissing } from "../support/postgres-server.ts";
@@ -56,6 +62,28 @@ test("the newest replica loads the backlog before it takes over, and starts the 
 
   equal([starts, started[0], await isLeader(newest)], [[false, true], "urgent", true]);
   await stopAll([older, newest]);
+});
+
+test("a leader keeps the entries that its successor is loading", async () => {
+  const leader = stores.createFactory()();
+  await leader.start();
+  await leader.enqueue("mail");
+
+  const deps = { clock: systemClock(), random: systemRandom() };
+  const successor = await StoreNode.open(parseStore({ url: stores.url, schema: stores.schema }), deps);
+  const client = await IpcClient.overSocket((await successor.dial()).socket, deps);
+  const { link } = await client.link(candidateMethod, 0);
+  const stopped = leader.shutdown({ drain: "2m" });
+  await new Promise((resolve) => link.onMessages(() => resolve(link.send(["loading"]))));
+  await client.call("journal.compact");
+
+  const indexes: number[] = [];
+  await readLog(successor.table, (index) => void indexes.push(index));
+  is(indexes[0], 1);
+
+  await client.close();
+  await stopped;
+  await successor.close();
 });
 
 test("a new leader's listeners hear of the jobs that died with the previous one", async () => {
