@@ -14,6 +14,11 @@ const importService = lazily(() => import("../../api/handlers/service.ts"));
 const importRunOutput = lazily(() => import("../../api/handlers/run-output.ts"));
 const importAppService = lazily(() => import("../../api/workers/app-service.ts"));
 
+/** Loads the code that the first client's call would otherwise wait for. */
+export function importMethods() {
+  return Promise.all([importService(), importAppService()]);
+}
+
 /**
  * Listens for clients in the runtime's directory, which it must have locked. Rejects like `IpcServer.listen`.
  */
@@ -83,7 +88,7 @@ const appMethodNames = [
 export function lazyMethods(runtime: Required<ServedRuntime>, logger: Logger): Map<string, IpcMethod> {
   let methods: Methods | undefined;
   const load = async (): Promise<Methods> => {
-    const [{ createServiceMethods }, { AppService }] = await Promise.all([importService(), importAppService()]);
+    const [{ createServiceMethods }, { AppService }] = await importMethods();
     // Another call may have created them while we were loading.
     if (methods === undefined) {
       const { attaching, engine, commands } = runtime;

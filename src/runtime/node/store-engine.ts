@@ -25,7 +25,7 @@ import { AppConnection, AppHandlers } from "../attached/app-connection.ts";
 import { shutdownTimeoutError, stoppedError } from "../call-arguments.ts";
 import { EngineHost } from "../local/engine-host.ts";
 import { createLocalService, createOutputEmitter } from "../local/local-service.ts";
-import { serveRuntime } from "../local/serve.ts";
+import { importMethods, serveRuntime } from "../local/serve.ts";
 import { databaseTimeoutMs, type OutboxReader } from "../modes/outbox-reader.ts";
 import { FailureLog } from "../warnings.ts";
 import { type BufferedEvents, EarlyEvents, type EventInterest } from "./early-events.ts";
@@ -138,7 +138,7 @@ export class StoreEngine {
       return this.#standby;
     });
 
-    const hasCaughtUp = await standby.caughtUp;
+    const [hasCaughtUp] = await Promise.all([standby.caughtUp, importMethods()]);
     if (hasCaughtUp) logger.info({}, "This process is the standby, and has loaded the state");
     return hasCaughtUp;
   }
@@ -177,8 +177,7 @@ export class StoreEngine {
     this.#isClosing = true;
 
     await this.#inTurn(async () => this.#standby?.close());
-    if (this.#term !== undefined)
-      await resolvesWithin(this.#clock, this.#term.succession.handOver(), handoverShare * remainingMs());
+    if (this.#term !== undefined) await this.#handOver(this.#term, handoverShare * remainingMs());
     if (this.#outbox !== undefined)
       await resolvesWithin(this.#clock, this.#outbox.stop(), Math.min(databaseTimeoutMs, remainingMs()));
 
@@ -193,6 +192,17 @@ export class StoreEngine {
       this.#attempts.dropAll();
       await this.#disconnect?.();
     }
+  }
+
+  async #handOver({ succession }: Term, timeoutMs: number): Promise<void> {
+    const isReady = await resolvesWithin(this.#clock, succession.handOver(), timeoutMs);
+    if (isReady || timeoutMs === 0) return;
+
+    const hint = "Raise the drain timeout, along with your platform's grace period";
+    this.#context.settings.logger.warn(
+      { hint },
+      "The next leader is still loading the backlog, so calls will wait for it",
+    );
   }
 
   #inTurn<Result>(change: () => Promise<Result>): Promise<Result> {
