@@ -1,5 +1,6 @@
 /** Requests from attached apps. The app packs them, and the runtime parses and validates them. */
 
+import type { TimerDefinition } from "../../core/model/definition.ts";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { parseGroup } from "../../core/model/group.ts";
 import {
@@ -22,6 +23,7 @@ import { isQueueDeclaration, type QueueDeclaration } from "../../core/policy/que
 import { isAppId } from "../../core/state/worker-table.ts";
 import { parseEncodedValue } from "../../core/values/encoded-value.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
+import type { KeyedDefinition } from "../../engine/commands/task-defaults.ts";
 import {
   FromApp,
   type Message,
@@ -30,6 +32,7 @@ import {
   parseStringField,
 } from "../../engine/execution/app-protocol.ts";
 import { parseTraceparent } from "../../engine/execution/tracing.ts";
+import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { ContextSpec, OutputSink } from "../../runners/callback-context.ts";
 
@@ -50,6 +53,12 @@ export interface AppRequest {
 /** The maximum number of IDs in one `app.register` request. */
 export const maxIdsPerRequest = 5_000;
 
+/** Most jobs share a definition with earlier ones, so it travels as a string that both sides can cache. */
+const packedDefinitions = new WeakMap<TimerDefinition, string>();
+const unpackedDefinitions = new Map<string, KeyedDefinition>();
+const maxCachedDefinitions = 1_000;
+const maxCachedDefinitionLength = 1_000;
+
 /**
  * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isOutboxRow, isDeclared, tags,
  * traceparent, group, isCoalesced, omitsMisfire]`. It sends `ageMs`, the time since the call, because the runtime's clock may differ.
@@ -59,7 +68,7 @@ export function packRegistration(registration: Registration, nowMs: number): rea
   const ageMs = Math.max(0, Math.floor(nowMs - registration.requestedAtMs));
   return [
     id,
-    encodeDefinition(definition),
+    packDefinition(definition),
     atMs ?? null,
     payload ?? null,
     ageMs,
@@ -80,12 +89,12 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
     params as readonly unknown[];
   if (atMs !== null && !isInstant(atMs)) throw malformedRequest();
   if (!isNonNegativeInteger(ageMs)) throw malformedRequest();
-  const definition = parseDefinition(encoded);
+  const { definition, key } = unpackDefinition(encoded);
   const { tenant, name } = splitScopedId(parseScopedId(id));
   return {
     id: scopedId(tenant, parseNewTimerId(name)),
     definition,
-    key: definitionKey(definition),
+    key,
     atMs: atMs ?? undefined,
     payload: payload === null ? undefined : parseEncodedValue(payload, "payload", maxPayloadBytes),
     tags: tags === null ? undefined : parseTags(tags),
@@ -202,9 +211,31 @@ export function parseNotifyRules(params: unknown): readonly [source: RuleSource,
   return [parseChoiceField(params.source, ["application", "configuration"]), params.rules];
 }
 
-function parseDefinition(encoded: unknown) {
+function packDefinition(definition: TimerDefinition): string {
+  let packed = packedDefinitions.get(definition);
+  if (packed === undefined) {
+    packed = Buffer.from(packCopy(encodeDefinition(definition))).toString("base64");
+    packedDefinitions.set(definition, packed);
+  }
+  return packed;
+}
+
+function unpackDefinition(packed: unknown): KeyedDefinition {
+  if (typeof packed !== "string") throw malformedRequest();
+  const cached = unpackedDefinitions.get(packed);
+  if (cached !== undefined) return cached;
+
+  const definition = parseDefinition(Buffer.from(packed, "base64"));
+  const keyed = { definition, key: definitionKey(definition) };
+
+  if (unpackedDefinitions.size >= maxCachedDefinitions) unpackedDefinitions.clear();
+  if (packed.length <= maxCachedDefinitionLength) unpackedDefinitions.set(packed, keyed);
+  return keyed;
+}
+
+function parseDefinition(bytes: Uint8Array): TimerDefinition {
   try {
-    return decodeDefinition(encoded);
+    return decodeDefinition(unpackValue(bytes, 0, bytes.length));
   } catch (error) {
     if (!isKronError(error)) throw error;
     throw malformedRequest(error);

@@ -24,7 +24,8 @@ const test = suite("attached app protocol");
 const dataDir = scratchDirectory();
 const leader = new Kron({ dataDir, logger: quiet, snapshot: "file" });
 const clients: IpcClient[] = [];
-const tuple = packRegistration(parse("t", { cron: "0 9 * * *", payload: { n: 1 } }), 0);
+const timer = parse("t", { cron: "0 9 * * *", payload: { n: 1 } });
+const tuple = packRegistration(timer, 0);
 
 test.before(() => leader.start());
 test.after(async () => {
@@ -80,6 +81,7 @@ test("validates an attached app's registration like a local one", async () => {
   const client = await attach();
   const changed = (at: number, value: unknown): unknown[] =>
     tuple.map((field, index) => (index === at ? value : field));
+  const schedule = { ...timer.definition.schedule, expression: "* * * * 99" };
   const codes: [params: unknown, code: string][] = [
     [null, "KRON_IPC_PROTOCOL"],
     [{}, "KRON_IPC_PROTOCOL"],
@@ -87,7 +89,8 @@ test("validates an attached app's registration like a local one", async () => {
     [changed(0, ""), "KRON_ID_INVALID"],
     [changed(0, 5), "KRON_ID_INVALID"],
     [changed(1, [99]), "KRON_IPC_PROTOCOL"],
-    [changed(1, [[0, "* * * * 99", "UTC", 0, 0], ...(tuple[1] as unknown[]).slice(1)]), "KRON_CRON_INVALID"],
+    [changed(1, "not a definition"), "KRON_IPC_PROTOCOL"],
+    [packRegistration({ ...timer, definition: { ...timer.definition, schedule } }, 0), "KRON_CRON_INVALID"],
     [changed(2, "soon"), "KRON_IPC_PROTOCOL"],
     [changed(3, "x".repeat(300_000)), "KRON_PAYLOAD_INVALID"],
     [changed(4, -1), "KRON_IPC_PROTOCOL"],
