@@ -5,6 +5,7 @@ import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { isKronError, Kron, type KronOptions } from "../test/support/shipped.ts";
+import { createPayload } from "./peers/peer.ts";
 import { rssMb } from "./workload.ts";
 
 type Methods = ReturnType<typeof defineMethods>;
@@ -36,6 +37,10 @@ function defineMethods(kron: Kron) {
     enqueue: async () => void (await kron.enqueue("work")),
     async fill(count: number) {
       const batch = Array.from({ length: 1_000 }, () => ({ task: "work" }));
+      for (let done = 0; done < count; done += batch.length) await kron.enqueueMany(batch);
+    },
+    async fillWithPayloads(count: number) {
+      const batch = Array.from({ length: 500 }, (_, index) => ({ task: "work", payload: createPayload(index, 2) }));
       for (let done = 0; done < count; done += batch.length) await kron.enqueueMany(batch);
     },
     async work() {

@@ -62,8 +62,8 @@ const workloads = [
   health,
   idleCluster,
 ];
-const measurementTimeoutMs = 75_000;
-const timeoutMessage = `Timed out after ${measurementTimeoutMs / 1_000} s`;
+const defaultTimeoutSeconds = 75;
+const timeoutPrefix = "Timed out after";
 
 const { values: flags, positionals: names } = parseArgs({
   allowPositionals: true,
@@ -115,7 +115,7 @@ async function runRounds(
   for (let round = 1; round <= (flags.quick ? 1 : workload.maxRounds); round++) {
     let roundMs = 0;
     for (const [row, result] of Object.entries(rows)) {
-      if (result.error === timeoutMessage) continue;
+      if (result.error?.startsWith(timeoutPrefix)) continue;
       const startMs = performance.now();
       try {
         const samples = await measureRow(row);
@@ -136,7 +136,7 @@ async function runRounds(
 }
 
 async function measure(
-  { name }: Workload,
+  { name, timeoutSeconds = defaultTimeoutSeconds }: Workload,
   row: string,
   program: string | Error | undefined,
   services: Services,
@@ -149,7 +149,7 @@ async function measure(
     env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined },
     stdio: ["ignore", "pipe", "pipe"],
     detached: true,
-    timeout: measurementTimeoutMs,
+    timeout: timeoutSeconds * 1_000,
     killSignal: "SIGKILL",
   });
   killOnExit(child);
@@ -157,7 +157,7 @@ async function measure(
   const [code] = await once(child, "exit");
   killGroup(child.pid as number);
   const [stdout, stderr] = await output;
-  if (child.killed) throw new Error(timeoutMessage);
+  if (child.killed) throw new Error(`${timeoutPrefix} ${timeoutSeconds} s`);
   if (code !== 0) throw new Error(stderr.trim() || `Exited with ${code ?? child.signalCode}`);
   return JSON.parse(stdout.trim().split("\n").at(-1) ?? "");
 }

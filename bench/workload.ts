@@ -34,6 +34,8 @@ export interface Workload {
   /** Rounds repeat up to this many times, for as long as another one fits in `budgetSeconds`. */
   readonly maxRounds: number;
   readonly budgetSeconds: number;
+  /** Overrides how long one measurement may take. */
+  readonly timeoutSeconds?: number;
   /** Measures one row. The process exits afterward, so this needn't clean up. */
   measure(row: string, context: Context): Promise<Sample | readonly Sample[]>;
 }

@@ -1,11 +1,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Kron } from "../../test/support/shipped.ts";
-import { createPayload } from "../peers/peer.ts";
 import { startReplica } from "../replica.ts";
 import { median } from "../stats.ts";
 import { timeMs, type Workload } from "../workload.ts";
 
-const batchSize = 500;
 const probeIntervalMs = 20;
 
 export const workload: Workload = {
@@ -22,11 +20,13 @@ have 2 KB payloads. Each replica gets up to a minute to shut down, which the lea
   rows: { 1000: "1,000 jobs waiting", 300000: "300,000 jobs waiting" },
   maxRounds: 3,
   budgetSeconds: 120,
+  timeoutSeconds: 130,
   async measure(row, { postgresUrl, scale }) {
     const options = { store: postgresUrl, logger: false } as const;
-    await fill(new Kron(options), Number(row) * scale);
+    const leader = await startReplica(options);
+    await leader.call("fillWithPayloads", Number(row) * scale);
 
-    const replicas = [await startReplica(options), await startReplica(options)];
+    const replicas = [leader, await startReplica(options)];
     const web = new Kron(options);
     await web.start();
 
@@ -43,15 +43,6 @@ have 2 KB payloads. Each replica gets up to a minute to shut down, which the lea
     return { ...(await probing), shutdown: Math.max(...shutdownsMs) };
   },
 };
-
-async function fill(kron: Kron, count: number): Promise<void> {
-  await kron.start();
-  for (let done = 0; done < count; done += batchSize)
-    await kron.enqueueMany(
-      Array.from({ length: batchSize }, (_, index) => ({ task: "work", payload: createPayload(done + index, 2) })),
-    );
-  await kron.shutdown();
-}
 
 async function probe(kron: Kron, signal: AbortSignal) {
   const durationsMs: number[] = [];
