@@ -114,7 +114,14 @@ export class Starter {
   readonly #canStartSomewhere = (lane: Lane): boolean => this.#hasCandidate(lane, this.#canStartIn, hasSharedSlot);
 
   readonly #canStartIn = (candidate: Candidate, lane: Lane): boolean =>
-    freeCountOf(candidate) > 0 && this.#isOpenTo(lane, candidate.executor);
+    freeCountOf(candidate) > 0
+      ? this.#isOpenTo(lane, candidate.executor)
+      : lane.isNotification && this.#canOverfill(candidate, lane);
+
+  /** Hung jobs mustn't hold up the alert about them, so one of a queue's notifications at a time may start without a shared slot. */
+  #canOverfill({ executor }: Candidate, { groupState }: Lane): boolean {
+    return groupState.runningCount === 0 && this.#parts.slots.closedGate(groupState.queue, executor.worker) === "slots";
+  }
 
   #hasCandidate(
     lane: Lane,
@@ -127,7 +134,8 @@ export class Starter {
 
     // Any process will do for the gates that they all share. Asking also records when a limit held up the queue.
     const gate = candidates[0] && slots.closedGate(lane.groupState.queue, candidates[0].executor.worker);
-    if (gate === "globalConcurrency" || gate === "rate" || this.#fullFleets.has(sharedKey)) return false;
+    if (gate === "globalConcurrency" || gate === "rate") return false;
+    if (this.#fullFleets.has(sharedKey) && !lane.isNotification) return false;
 
     for (const candidate of candidates) {
       if (isEligible(candidate, lane) && this.#balancer.isResponsive(candidate)) return true;
@@ -195,7 +203,7 @@ export class Starter {
   }
 
   #canPrefetchFirst(lane: Lane): boolean {
-    if (lane.groupState.queue.config.rate !== undefined) return false;
+    if (lane.isNotification || lane.groupState.queue.config.rate !== undefined) return false;
 
     const { timerIndex, run } = this.#parts.lanes.peek(lane);
     if (this.#deps.rejections.of(run) !== undefined || this.#parts.slots.suspects.has(run)) return false;
