@@ -2,7 +2,6 @@
 
 import type { HealthFacts, PauseFacts, RuntimeFacts } from "../../core/health/facts.ts";
 import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
-import { clusterHealthOf } from "../../core/views/cluster-view.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { diskSpace } from "../../system/disk-space.ts";
 import { type DashboardContext, isLive, processesOf } from "../dashboard/processes.ts";
@@ -26,7 +25,7 @@ export function listTaskProcesses(context: HealthContext): (ProcessRow & { reado
 export function runtimeFactsOf(context: HealthContext, processes: ReturnType<typeof listTaskProcesses>): RuntimeFacts {
   const { data, logWriter, clock, backPressure } = context.engine;
   const role = roleOf(context);
-  const view = context.cluster?.()?.view();
+  const isCluster = context.cluster?.() !== undefined;
   const startedAtMs = data.restarts.all.findLast(([kind]) => kind !== "application")?.[2];
   const stoppedAtMs = data.restarts.stoppedAtMs || data.atMs;
   return {
@@ -37,10 +36,8 @@ export function runtimeFactsOf(context: HealthContext, processes: ReturnType<typ
     lowFreeBytes: lowFreeBytes(context),
     backlog: backPressure.usage().sort((a, b) => b.usedBytes / b.limitBytes - a.usedBytes / a.limitBytes)[0],
     outbox: outboxFactsOf(context.engine),
-    downNodes: (view === undefined ? [] : clusterHealthOf(view).unreachable).map((name) => ({
-      name,
-      sinceMs: data.lostNodes.get(name),
-    })),
+    // A busy node can miss a few heartbeats, so only count the losses that `NodeMonitor` has confirmed.
+    downNodes: isCluster ? Array.from(data.lostNodes, ([name, sinceMs]) => ({ name, sinceMs })) : [],
     unresponsive: processes.flatMap(({ tenant, name, tasks, unresponsiveSinceMs: sinceMs }) =>
       sinceMs === undefined ? [] : [{ tenant, name, tasks, sinceMs }],
     ),

@@ -1,5 +1,6 @@
 /** Health in every deployment mode. */
 
+import { once } from "node:events";
 import * as assert from "uvu/assert";
 import { Client } from "../../../src/client.ts";
 import type { Health } from "../../../src/core/health/health.ts";
@@ -42,6 +43,26 @@ for (const mode of modes) {
   }
 }
 
+for (const mode of ["attached", "cluster follower"] as const) {
+  test(`${mode}: a task gets its alert while every slot is busy`, async () => {
+    const { kron, close } = await deploy(mode, { concurrency: 1, notify: [{ task: "page", batchWindow: 0 }] });
+    try {
+      const started: string[] = [];
+      kron.task("page", () => void started.push("page"));
+      kron.task("sync", { expect: { within: "1s" } }, async ({ signal }) => {
+        started.push("sync");
+        await once(signal, "abort");
+      });
+      await kron.enqueue("sync");
+
+      await until(async () => (await kron.health()).status === "critical" && started.length > 1, "the alert arrives");
+      assert.equal(started, ["sync", "page"]);
+    } finally {
+      await close();
+    }
+  });
+}
+
 test("HTTP returns the same issues as the socket, and a tenant sees only its own", async () => {
   const rig = new ServerRig();
   await rig.start();
@@ -70,8 +91,15 @@ test("a cluster reports a node that's down, then the loss of its leader, then th
     until(async () => String(summarize(await nodes[0].health())) === String(issues), `health reports ${issues}`);
   try {
     await Promise.all(nodes.map((node) => node.start()));
+    const events: string[] = [];
+    nodes[0].on("node", ({ type }) => events.push(type));
+    nodes[0].on("health", ({ type }) => events.push(type));
+
     await stopAll([nodes[2]]);
     await reports("warning node-down");
+    await until(() => events.includes("ISSUE_OPENED"), "the issue is recorded");
+    assert.is(events[0], "NODE_LOST", "a node that's only slow to respond isn't down");
+
     await stopAll([nodes[1]]);
     await reports("critical no-leader");
     assert.equal(await runHealth(["--data-dir", dataDir]), [8, ["critical no-leader"]]);
