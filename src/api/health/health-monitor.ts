@@ -224,6 +224,12 @@ class HealthMonitor {
       workload.lastDeathMs = atMs;
       if (!tasks.has(key)) workloads.push(workload);
     }
+
+    // These have no job left in the state to take a severity from.
+    for (const workload of workloads) {
+      if (workload.severity === undefined && workload.task !== undefined)
+        workload.severity = engine.taskDefaults.severityOf(workload.task) ?? null;
+    }
     return workloads;
   }
 

@@ -4,8 +4,10 @@
  */
 
 import { latenessOf } from "../../core/apply/apply-alerts.ts";
+import { matchesRule } from "../../core/apply/apply-notifications.ts";
+import { outageKeyOf } from "../../core/health/assess.ts";
 import type { LongAttempt, RetryingFacts, TenantFacts, WaitingFacts, Workload } from "../../core/health/facts.ts";
-import type { HealthCheckName } from "../../core/health/health.ts";
+import type { HealthCheckName, HealthSeverity } from "../../core/health/health.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { outcomeOf, Status } from "../../core/model/outcome.ts";
@@ -21,7 +23,7 @@ import { ErrorTally, summarizeError } from "../queues/error-tally.ts";
 import type { EvictedFailures } from "../queues/job-counts.ts";
 import { addRunProgress, explainWaits, hasFailed, hasSetback } from "./progress-facts.ts";
 
-/** How many of a tenant's timers get a workload for each check. The rest are only counted. */
+/** How many of a tenant's timers get a workload for each check and severity. The rest are only counted. */
 const maxTimerWorkloads = 200;
 
 /** A workload, plus scratch state for the scan. */
@@ -40,7 +42,7 @@ interface TenantDraft extends TenantFacts {
   readonly tasks: Map<string, Draft>;
   /** By timer reference. */
   readonly timers: Map<number, Draft>;
-  readonly workloadCounts: Map<HealthCheckName, number>;
+  readonly workloadCounts: Map<string, number>;
 }
 
 /** Accumulates workloads. Call `visit` for each timer, look up `missed` and `maybeDead` in the history, and then call `finish`. */
@@ -95,12 +97,14 @@ export class WorkloadScan {
 
   /** Records that a timer's latest run, which finished at `atMs`, is dead. */
   addDeadTimer(timerIndex: number, atMs: number): void {
-    const draft = this.#timerOf(timerIndex, "dead-jobs");
+    const { runs, timers, streaks } = this.#state;
+    const nextMs = runs.ofTimer(timerIndex)[0]?.scheduledAtMs ?? timers.nextAtMs.get(timerIndex);
+    const hasNextChance = nextMs !== 0 && nextMs - atMs <= thresholds.nextChanceMs;
+    const isStalled = (streaks.get(timers.reference(timerIndex))?.runCount ?? 0) >= thresholds.stall.minRuns;
+    const draft = this.#timerOf(timerIndex, "dead-jobs", isStalled || !hasNextChance);
     if (draft === undefined) return;
 
-    const nextMs =
-      this.#state.runs.ofTimer(timerIndex)[0]?.scheduledAtMs ?? this.#state.timers.nextAtMs.get(timerIndex);
-    draft.workload.hasNextChance = nextMs !== 0 && nextMs - atMs <= thresholds.nextChanceMs;
+    draft.workload.hasNextChance = hasNextChance;
     this.#addDead(draft, timerIndex, atMs);
   }
 
@@ -110,12 +114,14 @@ export class WorkloadScan {
     const { target } = definition;
     const isJob = target.kind === "task" && isOneShot(definition);
     const tenant = this.#tenantOf(this.#state.timers.tenantOf(timerIndex));
-    const { workload } = (isJob ? this.#taskOf(tenant, target.task) : this.#timerOf(timerIndex, "missed-runs")) ?? {};
-    if (workload === undefined) return;
-
     // A timer that has given up waiting for its callback still has no process.
-    if (target.kind === "callback" && this.#engine.isInService && isAlive(this.#state, timerIndex))
-      workload.hasProcess = this.#engine.canRun(timerIndex);
+    const needsCallback = target.kind === "callback" && this.#engine.isInService && isAlive(this.#state, timerIndex);
+    const isOrphaned = needsCallback && !this.#engine.canRun(timerIndex);
+    const draft = isJob ? this.#taskOf(tenant, target.task) : this.#timerOf(timerIndex, "missed-runs", isOrphaned);
+    if (draft === undefined) return;
+
+    const { workload } = draft;
+    if (needsCallback) workload.hasProcess = !isOrphaned;
     this.#addSeverity(workload, timerIndex);
     this.#addMissed(workload, missed, atMs);
   }
@@ -135,6 +141,7 @@ export class WorkloadScan {
     if (reason === "dead") {
       workload.dead ??= { count: 0, sinceMs, errorCount: 0 };
       workload.dead.count += count;
+      workload.dead.isCritical ||= this.#engine.taskDefaults.severityOf(task) === "critical";
       draft.deadErrors ??= new ErrorTally();
       draft.deadErrors.merge(errors);
     } else this.#addMissed(workload, { reason, count, sinceMs }, lastAtMs);
@@ -175,7 +182,7 @@ export class WorkloadScan {
     if (isInService) explainWaits(this.#engine, oldestJobs, (timerIndex) => this.#findDraft(timerIndex)?.workload);
     return {
       workloads: drafts.map(({ workload }) => workload),
-      tenants: tenants.map(({ tenant, timerCount, omitted }) => ({ tenant, timerCount, omitted })),
+      tenants: tenants.map(({ tasks, timers, workloadCounts, ...facts }) => facts),
     };
   }
 
@@ -277,7 +284,7 @@ export class WorkloadScan {
     if (!this.#engine.isInService) return;
     const isOverdue = dueMs !== undefined && this.nowMs - dueMs >= thresholds.noProcessMs;
     if (isOverdue && !this.#engine.canRun(timerIndex) && state.pauseOf(timerIndex) === undefined) {
-      const draft = this.#timerOf(timerIndex, "task-coverage");
+      const draft = this.#timerOf(timerIndex, "task-coverage", true);
       if (draft === undefined) return;
       draft.workload.hasProcess = false;
       this.#addWaiting(draft, timerIndex, dueMs);
@@ -289,7 +296,7 @@ export class WorkloadScan {
       this.#addWaiting(this.#timerOf(timerIndex) as Draft, timerIndex, dueMs);
     const late = latenessOf(state, timerIndex, this.nowMs);
     if (late === undefined || timers.dismissedAtMs.get(timerIndex) >= late.sinceMs) return;
-    const draft = this.#timerOf(timerIndex, "missed-runs");
+    const draft = this.#timerOf(timerIndex, "missed-runs", late.limitMs !== undefined);
     if (draft !== undefined) draft.workload.late = late;
   }
 
@@ -381,6 +388,7 @@ export class WorkloadScan {
     const { workload } = draft;
     workload.dead ??= { count: 0, sinceMs: atMs, errorCount: 0 };
     workload.dead.count += 1;
+    workload.dead.isCritical ||= this.#engine.taskDefaults.of(timerIndex).definition.severity === "critical";
     this.#addSeverity(workload, timerIndex);
     workload.dead.sinceMs = Math.min(workload.dead.sinceMs, atMs);
     draft.deadErrors ??= new ErrorTally();
@@ -409,7 +417,7 @@ export class WorkloadScan {
     let draft = this.#tenants.get(tenant);
     if (draft === undefined) {
       const maps = { omitted: new Map(), tasks: new Map(), timers: new Map(), workloadCounts: new Map() };
-      draft = { tenant, timerCount: 0, ...maps };
+      draft = { tenant, timerCount: 0, criticalOmissions: new Set(), ...maps };
       this.#tenants.set(tenant, draft);
     }
     return draft;
@@ -425,24 +433,51 @@ export class WorkloadScan {
   }
 
   /** Returns a timer's workload. If the tenant already has too many for `check`, only counts the timer and returns undefined. */
-  #timerOf(timerIndex: number, check?: HealthCheckName): Draft | undefined {
+  #timerOf(timerIndex: number, check?: HealthCheckName, isOutage = false): Draft | undefined {
     const { timers } = this.#state;
     const tenant = this.#tenantOf(timers.tenantOf(timerIndex));
     const existing = tenant.timers.get(timers.reference(timerIndex));
     if (existing !== undefined) return existing;
-    if (check !== undefined) {
-      const isFull = (tenant.workloadCounts.get(check) ?? 0) >= maxTimerWorkloads;
-      increment(isFull ? tenant.omitted : tenant.workloadCounts, check);
-      if (isFull) return undefined;
-    }
-    const { target } = this.#state.definitionOf(timerIndex);
+
+    const { target, severity = isOutage ? "critical" : "warning" } =
+      this.#engine.taskDefaults.of(timerIndex).definition;
+    const task = target.kind === "task" ? target.task : undefined;
     const timerId = splitScopedId(timers.idOf(timerIndex) ?? "").name;
-    const draft = this.#createDraft(tenant.tenant, target.kind === "task" ? target.task : undefined, timerId);
+    if (check !== undefined && !this.#admit(tenant, check, severity, { timerId, ...(task && { task }) }))
+      return undefined;
+
+    const draft = this.#createDraft(tenant.tenant, task, timerId);
     if (outcomeOf(timers.lastOutcome.get(timerIndex)) === "SUCCEEDED")
       draft.workload.lastSuccessMs = timers.lastFinishedAtMs.get(timerIndex);
     this.#addSeverity(draft.workload, timerIndex);
     tenant.timers.set(timers.reference(timerIndex), draft);
     return draft;
+  }
+
+  /**
+   * Counts a timer toward `maxTimerWorkloads`, and returns whether it gets a workload. Critical timers, and those that a notify rule
+   * names, have limits of their own, so that others can't crowd them out.
+   */
+  #admit(
+    draft: TenantDraft,
+    check: HealthCheckName,
+    severity: HealthSeverity,
+    timer: { readonly timerId: string; readonly task?: string },
+  ): boolean {
+    const { rules, issues } = this.#state.alerts;
+    const namedBy = rules.map(([, { 4: match }]) => matchesRule(match, timer));
+    const limitKey = `${check} ${severity} ${namedBy}`;
+    const hasRoom = (draft.workloadCounts.get(limitKey) ?? 0) < maxTimerWorkloads;
+
+    // Leaving out a timer with an open issue would report it as recovered.
+    if (hasRoom || issues.has(outageKeyOf({ tenant: draft.tenant, timerId: timer.timerId }))) {
+      increment(draft.workloadCounts, limitKey);
+      return true;
+    }
+
+    increment(draft.omitted, check);
+    if (severity === "critical") draft.criticalOmissions.add(check);
+    return false;
   }
 
   #createDraft(tenant: Tenant, task: string | undefined, timerId?: string): Draft {

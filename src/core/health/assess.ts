@@ -15,7 +15,7 @@ import {
   type ResolvedIssue,
 } from "./health.ts";
 import type { IssueReport } from "./issue-report.ts";
-import { mergeFindings, outageKinds } from "./outages.ts";
+import { isOutage, mergeFindings, outageKinds } from "./outages.ts";
 import { type Finding, type RuleInput, rules } from "./rules.ts";
 
 /** The open and recently resolved issues for all tenants, carried over from one assessment to the next. */
@@ -93,11 +93,12 @@ export function updateTrackedIssues(facts: HealthFacts, tracked: TrackedIssues):
   const canImprove = (issue: IssueReport): boolean =>
     (complete.has(issue.check) || !healthCheckNames.includes(issue.check)) && !awaitsSuccess(issue, facts);
 
-  const found = new Set(findings.map(({ key }) => key));
+  const omissions = omissionsOf(facts);
+  const found = new Set([...findings, ...omissions].map(({ key }) => key));
   const cleared = new Set(tracked.open.filter((issue) => !found.has(issue.key) && canImprove(issue)));
   const open = new Map(tracked.open.flatMap((issue) => (cleared.has(issue) ? [] : [[issue.key, issue] as const])));
 
-  for (const finding of causes) {
+  for (const finding of [...omissions, ...causes]) {
     const before = open.get(finding.key);
     const isCritical = finding.severity === "critical";
     if (before === undefined && open.size >= maxTracked * (isCritical ? 2 : 1)) continue;
@@ -183,7 +184,9 @@ function evaluate(facts: HealthFacts, tracked: TrackedIssues): Evaluation {
   const checks = healthCheckNames.map((name): HealthCheck => {
     const result = rules[name](input);
     // Two processes with the same name would otherwise share a key.
-    const byKey = new Map(result.findings.map((finding) => [keyOf(finding), finding]));
+    const byKey = new Map(
+      result.findings.map((finding) => [isOutage(finding) ? outageKeyOf(finding) : keyOf(finding), finding]),
+    );
     for (const [key, finding] of byKey) findings.push({ ...finding, key, check: name });
     const omittedCount = facts.tenants.reduce((total, { omitted }) => total + (omitted.get(name) ?? 0), 0);
     if (result.isComplete && (isCurrent || name === "runtime")) complete.add(name);
@@ -213,14 +216,17 @@ function mergeByKey(findings: readonly KeyedFinding[], input: RuleInput, isSettl
 
   return Array.from(byKey.values(), (group) => {
     const merged = mergeFindings(group);
-    const open = outageKinds.includes(merged.kind) ? input.openIssue(merged.kind, merged) : undefined;
+    const open = isOutage(merged) ? input.openIssue("stalled", merged) : undefined;
     const severity = !isSettled && open?.severity === "critical" ? "critical" : merged.severity;
     const sinceMs = Math.min(merged.sinceMs, open?.sinceMs ?? merged.sinceMs);
-    return { ...merged, severity: severities.get(outageKeyOf(merged)) ?? severity, sinceMs };
+    // Dead jobs have their own severity, whatever the task's other jobs have.
+    const option = merged.kind === "dead-jobs" ? undefined : severities.get(outageKeyOf(merged));
+    return { ...merged, severity: option ?? severity, sinceMs };
   });
 }
 
-function outageKeyOf({ tenant, task, timerId }: IssueSubject): string {
+/** Returns the key of the issue about a task's or timer's outage. */
+export function outageKeyOf({ tenant, task, timerId }: IssueSubject): string {
   return keyOf({ kind: "stalled", tenant, task, timerId });
 }
 
@@ -236,7 +242,9 @@ function encodeKeyPart(part: string | number): string {
 
 /** Drops the findings that are symptoms of another finding, so that each root cause is reported once. */
 function rootCauses(findings: readonly KeyedFinding[], { runtime, workloads = [] }: HealthFacts): KeyedFinding[] {
-  const byKey = new Map(findings.map((finding) => [finding.key, finding]));
+  const byKey = new Map(
+    findings.filter(({ kind }) => outageKinds.includes(kind)).map((finding) => [finding.key, finding]),
+  );
   const uncovered = new Set(findings.flatMap(({ kind, task }) => (kind === "no-process" ? (task ?? []) : [])));
   return findings.filter((finding) => {
     const { tenant, task, timerId } = finding;
@@ -277,30 +285,46 @@ function rootCauses(findings: readonly KeyedFinding[], { runtime, workloads = []
 }
 
 /** Keeps a fault that hits thousands of timers from burying everything else. The oldest keep their rows, so the list stays stable. */
-function collapseTimerIssues(findings: readonly KeyedFinding[], { tenants, nowMs }: HealthFacts): KeyedFinding[] {
+function collapseTimerIssues(findings: readonly KeyedFinding[], facts: HealthFacts): KeyedFinding[] {
   const listed: KeyedFinding[] = [];
   const listedCounts = new Map<string, number>();
   const folded = new Map<string, KeyedFinding & { readonly kind: "more-timers" }>();
-  const keyFor = (tenant: Tenant, check: HealthCheckName) => keyOf({ kind: "more-timers", tenant, task: check });
   const fold = (first: Pick<KeyedFinding, "tenant" | "check" | "severity" | "sinceMs">, count: number): void => {
     const { tenant, check, severity, sinceMs } = first;
-    const key = keyFor(tenant, check);
+    const key = summaryKeyOf(tenant, check);
     const row = folded.get(key) ?? { kind: "more-timers", key, tenant, check, severity, sinceMs, count: 0 };
     folded.set(key, { ...row, count: row.count + count, ...(severity === "critical" && { severity }) });
   };
   for (const finding of findings.toSorted((a, b) => a.sinceMs - b.sinceMs)) {
-    const key = keyFor(finding.tenant, finding.check);
+    const key = summaryKeyOf(finding.tenant, finding.check);
     if (finding.timerId !== undefined) listedCounts.set(key, (listedCounts.get(key) ?? 0) + 1);
     if (finding.timerId === undefined || (listedCounts.get(key) ?? 0) <= maxTimerIssues) listed.push(finding);
     else fold(finding, 1);
   }
-  for (const { tenant, omitted } of tenants) {
-    for (const [check, count] of omitted) {
-      const severity = check === "missed-runs" || check === "retry-storms" ? "warning" : "critical";
-      fold({ tenant, check, severity, sinceMs: nowMs }, count);
-    }
-  }
+  for (const omission of omissionsOf(facts)) fold(omission, omission.count);
   return [...listed, ...folded.values()];
+}
+
+/** Returns a finding for each tenant and check with more failing timers than have workloads. */
+function omissionsOf({ tenants, nowMs }: HealthFacts): (KeyedFinding & { readonly kind: "more-timers" })[] {
+  return tenants.flatMap(({ tenant, omitted, criticalOmissions }) =>
+    Array.from(omitted, ([check, count]) => {
+      const severity = criticalOmissions.has(check) ? "critical" : "warning";
+      return {
+        kind: "more-timers",
+        key: summaryKeyOf(tenant, check),
+        tenant,
+        check,
+        severity,
+        sinceMs: nowMs,
+        count,
+      } as const;
+    }),
+  );
+}
+
+function summaryKeyOf(tenant: Tenant, check: HealthCheckName): string {
+  return keyOf({ kind: "more-timers", tenant, task: check });
 }
 
 /** Within a severity, ongoing outages sort before failures that have already happened. */

@@ -37,7 +37,7 @@ export interface RuntimeFacts {
   /** The resource that the backlog is closest to using up. */
   readonly backlog?: BacklogUsage | undefined;
   readonly outbox?: OutboxFacts | undefined;
-  readonly downNodes: readonly { readonly name: string; readonly sinceMs: number | undefined }[];
+  readonly downNodes: readonly { readonly name: string; readonly sinceMs: number }[];
   readonly unresponsive: readonly UnresponsiveProcess[];
   readonly failingRules: readonly { readonly rule: number; readonly sinceMs: number }[];
   readonly droppedDeadJobs?: { readonly count: number; readonly lastAtMs: number } | undefined;
@@ -67,6 +67,8 @@ export interface TenantFacts {
   timerCount: number;
   /** Timers that fail a check, but got no `Workload` because the tenant has too many. */
   readonly omitted: Map<HealthCheckName, number>;
+  /** The checks for which one of those timers is critical. */
+  readonly criticalOmissions: Set<HealthCheckName>;
 }
 
 /**
@@ -113,6 +115,8 @@ export interface DeadFacts {
   sinceMs: number;
   error?: string | undefined;
   errorCount: number;
+  /** Whether one of them has `severity: "critical"`. */
+  isCritical?: boolean;
 }
 
 /** Work that's due but hasn't started. */

@@ -15,6 +15,15 @@ export const outageKinds: readonly Finding["kind"][] = [
   "late",
 ];
 
+/** These have keys of their own, unless the `severity` option makes them critical. They're then an outage's first or last symptom. */
+const lossKinds: readonly Finding["kind"][] = ["dead-jobs", "missed"];
+const bySpecificity = [...outageKinds, ...lossKinds];
+
+/** Whether a finding shares its task's or timer's issue key. */
+export function isOutage({ kind, severity }: Finding): boolean {
+  return outageKinds.includes(kind) || (severity === "critical" && lossKinds.includes(kind));
+}
+
 /** The findings that can explain a stall, even if they'd be less severe on their own. */
 const explanations: Readonly<Partial<Record<StallCause, readonly Finding["kind"][]>>> = {
   failing: ["failure-rate", "retry-storm", "dead-timer"],
@@ -29,6 +38,6 @@ export function mergeFindings<Item extends Finding>(findings: readonly Item[]): 
 
   const candidates = findings
     .filter((finding) => worst.includes(finding) || explainingKinds.includes(finding.kind))
-    .sort((a, b) => outageKinds.indexOf(a.kind) - outageKinds.indexOf(b.kind));
+    .sort((a, b) => bySpecificity.indexOf(a.kind) - bySpecificity.indexOf(b.kind));
   return { ...(candidates[0] as Item), severity, sinceMs: Math.min(...candidates.map(({ sinceMs }) => sinceMs)) };
 }

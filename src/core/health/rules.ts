@@ -115,13 +115,13 @@ function checkDeadJobs({ workloads, runtime, nowMs, openIssue }: RuleInput): Rul
   let value = 0;
   for (const workload of workloads) {
     if (workload.dead === undefined) continue;
-    const { count, sinceMs, error, errorCount } = workload.dead;
+    const { count, sinceMs, error, errorCount, isCritical } = workload.dead;
     const common = { ...subjectOf(workload, "dead"), severity: "warning", sinceMs, ...(error && { error }) } as const;
     value += count;
     const canWait = workload.hasNextChance && openIssue("dead-timer", workload)?.severity !== "critical";
     findings.push(
       workload.timerId === undefined
-        ? { ...common, kind: "dead-jobs", count, errorCount }
+        ? { ...common, kind: "dead-jobs", severity: isCritical ? "critical" : "warning", count, errorCount }
         : {
             ...common,
             kind: "dead-timer",
@@ -393,7 +393,7 @@ function checkMissedRuns({ workloads, runtime }: RuleInput): RuleResult {
   const isComplete = runtime.role === "leading";
   const findings = workloads.flatMap((workload): Finding[] => {
     const { missed, late, isPaused } = workload;
-    const common = { ...subjectOf(workload, "missed"), severity: "warning" } as const;
+    const common = { ...subjectOf(workload, "missed"), severity: workload.severity ?? "warning" } as const;
     if (missed !== undefined) return [{ ...common, kind: "missed", ...missed }];
     if (late === undefined || !isComplete) return [];
     const { sinceMs, limitMs } = late;

@@ -55,6 +55,11 @@ export class TaskDefaults {
     return Number(this.#byTask.get(task)?.options.priority ?? 0);
   }
 
+  /** Returns the severity that a task's jobs get unless they have their own. */
+  severityOf(task: string): TimerDefinition["severity"] {
+    return this.#byTask.get(task)?.options.severity as TimerDefinition["severity"];
+  }
+
   /** Call when a worker registers or is lost. */
   onWorkersChanged(): void {
     this.#tagged.clear();

@@ -4,12 +4,13 @@ import { mock } from "node:test";
 import * as assert from "uvu/assert";
 import { WorkloadScan } from "../../../src/api/health/workload-scan.ts";
 import { LogWriter } from "../../../src/engine/log-writer.ts";
+import { Starter } from "../../../src/engine/scheduling/starter.ts";
 import { Kron, type KronOptions, type Notification } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { quiet } from "../../support/quiet.ts";
 import { freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
-import { jobs } from "./scenarios.ts";
+import { assertHas, brokenHandler, jobs } from "./scenarios.ts";
 
 const test = suite("health reporting");
 const outage = ["ISSUE_OPENED", "ISSUE_CLEARED"];
@@ -39,7 +40,7 @@ class App {
       notify: [{ task: "page", dashboardUrl: "https://shop.example/kron" }],
       ...options,
     });
-    kron.task<Notification>("page", { concurrency: 1 }, ({ payload }) => void this.notifications.push(payload));
+    kron.task<Notification>("page", ({ payload }) => void this.notifications.push(payload));
     kron.on("health", ({ type }) => this.events.push(type));
 
     this.#kron = kron;
@@ -99,6 +100,108 @@ test("an alert gets out while hung handlers hold every slot", async () => {
   await app.clock.advance("2h");
 
   assert.equal(app.alerts, ["critical sync"]);
+});
+
+test("a critical task's dead job and the outage that follows are one issue", async () => {
+  await using app = new App();
+  const kron = await app.start();
+  const payout = brokenHandler("Declined");
+  kron.task("payout", { maxAttempts: 1, severity: "critical" }, payout.handler);
+
+  for (const [round, count] of [1, 20, 50].entries()) {
+    payout.isFixed = round === 2;
+    await kron.enqueueMany(jobs("payout", count));
+    await app.clock.advance("20m");
+    assert.equal(app.alerts, ["critical payout"]);
+  }
+
+  await kron.jobs.retry({ task: "payout", state: ["dead"] });
+  await app.clock.advance("5m");
+  assert.equal([app.events, app.alerts], [outage, ["critical payout", "recovered payout"]]);
+});
+
+test("a healthy critical job doesn't make another job's death critical", async () => {
+  await using app = new App();
+  const kron = await app.start();
+  kron.task("mail", { maxAttempts: 1 }, async ({ payload }) => {
+    if (payload === "bad") throw new Error("Bounced");
+    await new Promise<void>((resolve) => app.clock.wakeAfter(50_000, resolve));
+  });
+  await kron.enqueue("mail", "bad");
+  await kron.enqueue("mail", "good", { severity: "critical" });
+  await app.clock.advance("5m");
+
+  assert.equal(app.alerts, []);
+});
+
+test("a task keeps its severity after its dead jobs are removed", async () => {
+  await using app = new App();
+  const kron = await app.start();
+  kron.task("preview", { maxAttempts: 1, severity: "warning" }, brokenHandler("No fonts").handler);
+  await kron.enqueueMany(jobs("preview", 20));
+  await app.clock.advance("1m");
+  await kron.jobs.remove({ task: "preview", state: ["dead"] });
+  await app.clock.advance("5m");
+
+  assert.equal(app.alerts, []);
+});
+
+test("work that doesn't start, for no known reason, is reported within five minutes", async () => {
+  await using app = new App();
+  const kron = await app.start();
+  kron.task("mail", () => undefined);
+  mock.method(Starter.prototype, "startAll", () => true);
+  await kron.enqueue("mail", null, { after: "1s" });
+  await app.clock.advance("5m");
+  assert.equal(app.events, ["ISSUE_OPENED"]);
+  assertHas((await kron.health()).issues[0] ?? {}, { severity: "critical", kind: "stalled", cause: "waiting" });
+
+  mock.reset();
+  await app.clock.advance("5m");
+  assert.equal(app.alerts, ["critical mail", "recovered mail"]);
+});
+
+/** Schedules more failing daily timers than health lists individually. */
+async function scheduleCrowd(kron: Kron, options: { readonly severity?: "warning" } = {}) {
+  const renew = brokenHandler("Declined");
+  kron.task("renew", { maxAttempts: 1, ...options }, renew.handler);
+  await Promise.all(Array.from({ length: 210 }, (_, n) => kron.schedule(`renew:${n}`, { task: "renew", every: "1d" })));
+  return renew;
+}
+
+test("hundreds of timers with warnings neither page anyone nor hide a critical one", async () => {
+  await using app = new App();
+  const kron = await app.start();
+  await scheduleCrowd(kron, { severity: "warning" });
+  await kron.schedule("backup", { every: "1d", retry: false }, brokenHandler("No space").handler);
+  await app.clock.advance("1d5m");
+
+  assert.equal(app.alerts, ["critical backup"]);
+});
+
+test("hundreds of failing timers don't hide one that has its own rule", async () => {
+  await using app = new App();
+  const kron = await app.start({ notify: [{ task: "page", match: ["backup"] }] });
+  await scheduleCrowd(kron);
+  await kron.schedule("backup", { every: "1d", retry: false }, brokenHandler("No space").handler);
+  await app.clock.advance("1d5m");
+
+  assert.equal(app.alerts, ["critical backup"]);
+});
+
+test("the timers beyond the limit share an alert, and don't displace an open issue", async () => {
+  await using app = new App();
+  const kron = await app.start();
+  const renew = await scheduleCrowd(kron);
+  await kron.schedule("backup", { every: "20h", retry: false }, brokenHandler("No space").handler);
+  const eventsOf = (id: string): string[] =>
+    app.notifications.flatMap(({ event, timers }) => (timers.some(({ timerId }) => timerId === id) ? event : []));
+
+  await app.clock.advance("1d5m");
+  renew.isFixed = true;
+  await app.clock.advance("1d");
+
+  assert.equal([eventsOf("backup"), eventsOf("more-timers")], [["critical"], ["critical", "recovered"]]);
 });
 
 test("a new rule hears about the issues that are already open", async () => {
