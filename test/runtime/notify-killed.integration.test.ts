@@ -100,4 +100,31 @@ test("a store's new leader resends an in-flight notification with the same idemp
   await next.shutdown();
 });
 
+test("a store's new leader doesn't repeat the alert about an open issue", async () => {
+  const hook = await HookServer.start();
+  const next = stores.createFactory()();
+  const cwd = scratchDirectory();
+  writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, batchWindow: 0 }] }));
+  const first = new KronProcess(["runtime", "start", "--store", `${stores.url}?schema=${stores.schema}`], { cwd });
+  await first.waitForStderr(/ready/);
+  await next.start();
+
+  const failAndAlert = async (id: string, alertCount: number): Promise<void> => {
+    await next.schedule(id, failingJob);
+    await until(async () => (await next.health()) && hook.calls.length >= alertCount, `the alert about ${id}`);
+    for (const job of await next.list({ prefix: "kron:notify:" })) await next.finished(job.id);
+  };
+
+  await failAndAlert("before", 1);
+  await kill(first);
+  await until(() => next.list().catch(() => undefined), "the new leader responds");
+  await failAndAlert("after", 2);
+
+  assert.equal(
+    hook.notifications.map(({ event, timers }) => `${event} ${timers.map(({ timerId }) => timerId)}`),
+    ["critical before", "critical after"],
+  );
+  await next.shutdown();
+});
+
 test.run();

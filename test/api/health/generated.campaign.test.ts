@@ -24,6 +24,8 @@ interface Workload {
   readonly limits?: { readonly rate?: string; readonly concurrency?: number };
   readonly job?: { readonly id: string; readonly unique: "waiting" };
   readonly cron?: string;
+  /** How long its rate limit holds back the attempts that follow a crash. */
+  readonly restartDelayMs?: number;
 }
 
 const workloads: readonly Workload[] = [
@@ -31,6 +33,7 @@ const workloads: readonly Workload[] = [
   { name: "bursty", periodMs: hourMs, batchSize: 30 },
   { name: "nightly", periodMs: dayMs, batchSize: 100, limits: { concurrency: 2 } },
   { name: "rate-limited", periodMs: 4 * hourMs, batchSize: 60, limits: { rate: "3/1m" } },
+  { name: "quota", periodMs: 4 * hourMs, batchSize: 60, limits: { rate: "20/15m" }, restartDelayMs: 15 * minuteMs },
   { name: "deduplicated", periodMs: minuteMs, batchSize: 1, job: { id: "catalog", unique: "waiting" } },
   { name: "cron", periodMs: minuteMs, batchSize: 0, cron: "* * * * *" },
 ];
@@ -128,10 +131,12 @@ for (const workload of workloads) {
 
         // Snoozing may be deliberate, so it starts as a warning.
         const isReported = (issue: HealthIssue): boolean => fault === "snoozing" || isCritical(issue);
+        // One crash could have any cause, so there's no outage to report until the jobs have been allowed to start again.
+        const delayMs = fault === "crashing" ? (workload.restartDelayMs ?? 0) : 0;
         let hasBeenReported = false;
-        for (let elapsedMs = 30_000; elapsedMs <= 8 * minuteMs; elapsedMs += 30_000) {
+        for (let elapsedMs = 30_000; elapsedMs <= delayMs + 8 * minuteMs; elapsedMs += 30_000) {
           const issues = (await app.step(30_000)).filter(isReported);
-          hasBeenReported ||= issues.length > 0 || elapsedMs >= 5 * minuteMs;
+          hasBeenReported ||= issues.length > 0 || elapsedMs >= delayMs + 5 * minuteMs;
           if (!hasBeenReported) continue;
 
           const key = `progress::${workload.cron ? "timer/" : ""}${workload.name}`;
@@ -141,7 +146,7 @@ for (const workload of workloads) {
             `after ${elapsedMs} ms`,
           );
           assert.ok(
-            issues.every(({ sinceMs }) => sinceMs >= brokenAtMs && sinceMs <= brokenAtMs + minuteMs),
+            issues.every(({ sinceMs }) => sinceMs >= brokenAtMs && sinceMs <= brokenAtMs + delayMs + minuteMs),
             "sinceMs",
           );
         }
