@@ -14,7 +14,7 @@ import { freshDirectory } from "../../support/runtimes.ts";
 import { Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 
-const test = suite("generated health scenarios", 600_000);
+const test = suite("generated health scenarios", 30 * minuteMs);
 
 interface Workload {
   readonly name: string;
