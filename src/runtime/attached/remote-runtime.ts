@@ -25,7 +25,7 @@ import type { Callback } from "../../runners/callback-context.ts";
 import type { Supervision } from "../../supervisor/supervision.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
-import { shutdownTimeoutError } from "../call-arguments.ts";
+import { shutdownTimeoutError, stoppedError } from "../call-arguments.ts";
 import { isLeaderGone } from "../election/attach-or-lead.ts";
 import type { Runtime, RuntimeStats, TaskHandler } from "../runtime.ts";
 import { AppAttempts } from "./app-attempts.ts";
@@ -380,7 +380,10 @@ export class RemoteRuntime implements Runtime {
       }
 
       return this.#waitForTarget().then((calls) => {
-        if (calls === undefined) throw this.#fatalError ?? lostResponseError ?? this.#unreachable();
+        if (calls !== undefined) return;
+
+        const isCutShort = this.#isClosing && sends > 0;
+        throw this.#fatalError ?? lostResponseError ?? (isCutShort ? stoppedError() : this.#unreachable());
       });
     };
 
