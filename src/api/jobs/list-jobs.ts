@@ -210,18 +210,28 @@ function parseCursor(cursor: string | undefined): Position | undefined {
   throw optionError("cursor", "Invalid cursor: pass the one from an earlier page");
 }
 
+/** With a store, a finished job can cost a query. This leaves connections free for the log. */
+const concurrentReads = 4;
+
 /** Yields a page's jobs, except for those that have left its states since the scan. */
 async function* readPage(
   context: QueryContext,
   { candidates, states }: Page,
   maxPayloadBytes?: number,
 ): AsyncGenerator<readonly [JobSnapshot, Position]> {
-  for (const { job, position } of candidates) {
-    const found =
-      typeof job === "string"
-        ? await findJob(context, job, maxPayloadBytes)
-        : readEvictedJob(context.engine, job.row, job.state);
-    if (found !== undefined && states.includes(found.row.state)) yield [found, position];
+  const read = ({ job }: Candidate) =>
+    typeof job === "string"
+      ? findJob(context, job, maxPayloadBytes)
+      : readEvictedJob(context.engine, job.row, job.state);
+
+  for (let from = 0; from < candidates.length; from += concurrentReads) {
+    const batch = candidates.slice(from, from + concurrentReads);
+    const jobs = await Promise.all(batch.map(read));
+
+    for (const [index, { position }] of batch.entries()) {
+      const found = jobs[index];
+      if (found !== undefined && states.includes(found.row.state)) yield [found, position];
+    }
   }
 }
 
