@@ -117,7 +117,7 @@ export class RigApp {
   }
 
   /** Stops the app from reading or sending messages. */
-  halt(condition: "stopped" | "cpu-bound" | "sleeping"): void {
+  halt(condition: "stopped" | "cpu-bound" | "sleeping" | "same-thread"): void {
     this.#condition = condition;
     this.#pending ??= [];
   }

@@ -65,7 +65,7 @@ const roundTripIntervalMs = 100;
 const maxRoundTripMs = 250;
 
 /** What the OS reports about an app's process. `unknown` means that it's on another machine or in another container. */
-export type ProcessCondition = "gone" | "stopped" | "cpu-bound" | "sleeping" | "unknown";
+export type ProcessCondition = "gone" | "stopped" | "cpu-bound" | "sleeping" | "same-thread" | "unknown";
 
 /** How an engine finds out about apps that are disconnected or unresponsive. */
 export interface ProcessProbe {
@@ -827,7 +827,9 @@ export class Apps {
   #isBlocked(app: App, condition: ProcessCondition): boolean {
     // A process that has only just resumed hasn't had time to respond.
     const isWorking = condition === "unknown" ? app.isCpuBound : condition !== "stopped" && !app.wasSuspended;
-    const minChecks = app.session !== undefined && isWorking ? unresponsiveAfterChecks : leaseChecks + 1;
+    // An app that shares this event loop isn't blocked now, but its responses take several iterations, which may be slow.
+    const shouldRespond = app.session !== undefined && isWorking && condition !== "same-thread";
+    const minChecks = shouldRespond ? unresponsiveAfterChecks : leaseChecks + 1;
     return app.missedChecks >= minChecks && [...this.#leases.heldBy(app)].some((lease) => this.#isPastDeadline(lease));
   }
 
@@ -922,7 +924,8 @@ export class Apps {
 function isLeaseExpired({ missedChecks, session }: App, condition: ProcessCondition): boolean {
   if (missedChecks <= leaseChecks || condition === "cpu-bound") return false;
   // A handler that's synchronously waiting on a child process or a lock also blocks its process.
-  return condition !== "sleeping" || (session === undefined && missedChecks > maxAbsentChecks);
+  const isAlive = condition === "sleeping" || condition === "same-thread";
+  return !isAlive || (session === undefined && missedChecks > maxAbsentChecks);
 }
 
 function attemptPoolsOf(slot: Slot | undefined): AttemptPools {

@@ -83,7 +83,7 @@ function conditionOf(id: string, allowsRemoteApps: boolean): ProcessCondition {
   if ((startTicks !== "0" && ticks !== startTicks) || "ZX".includes(state)) return "gone";
 
   // A thread that looks at itself is always running, which would keep an earlier instance's lease alive forever.
-  if (Number(pid) === process.pid && process.getBuiltinModule("node:worker_threads").isMainThread) return "sleeping";
+  if (Number(pid) === process.pid && process.getBuiltinModule("node:worker_threads").isMainThread) return "same-thread";
   return "Tt".includes(state) ? "stopped" : state === "R" ? "cpu-bound" : "sleeping";
 }
 

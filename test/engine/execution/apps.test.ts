@@ -387,6 +387,13 @@ test("a process blocked past a handler's timeout and grace period is reported an
   );
 });
 
+test("an app that shares the engine's slow event loop keeps its runs while its responses are on their way", async () => {
+  const { rig, app } = await startBusyApp(600_000, {}, { timeout: "1s", grace: 0 });
+  app.halt("same-thread");
+  await rig.clock.advance("6s");
+  equal(app.closeReasons, []);
+});
+
 test("an engine that was suspended reads an app's pending messages before declaring it blocked", async () => {
   const { rig, app } = await startBusyApp(1_000);
   await app.add("short", { after: 0, timeout: 10, grace: 10, retry: false }, hang);

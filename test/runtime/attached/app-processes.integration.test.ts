@@ -45,7 +45,7 @@ for (const [title, unreadableMs, outcome] of [
 }
 
 test("a leader doesn't take an earlier instance in its own process for a busy app", () => {
-  equal(createProcessProbe(".", false).conditionOf(createAppId()), "sleeping");
+  equal(createProcessProbe(".", false).conditionOf(createAppId()), "same-thread");
 });
 
 test.run();
