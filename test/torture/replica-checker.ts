@@ -45,6 +45,8 @@ export type ReplicaFact =
     }
   /** The app was warned that changes may have been lost. */
   | { readonly kind: "warned" }
+  /** A warning, which only goes in the trace. */
+  | { readonly kind: "log"; readonly message: string; readonly reason: string | undefined }
   /** A handler returned in process `by`. */
   | { readonly kind: "finished"; readonly by: string; readonly run: string; readonly attempt: number }
   /** `finished` resolved with a job's result, which is the fencing token of its last attempt. */
@@ -127,6 +129,8 @@ export class ReplicaChecker {
       case "identifiers":
         this.#identifiers.push(fact);
         break;
+      case "log":
+        break;
       case "warned":
         this.warned += 1;
         break;
@@ -166,6 +170,11 @@ export class ReplicaChecker {
   /** Allows a process's finished work to be repeated, because a fault may keep its results from being recorded. */
   allowRepeats(name: string): void {
     this.#repeatsAllowed.add(name);
+  }
+
+  /** The number of runs in the final history so far. */
+  get rowCount(): number {
+    return this.#rows.size;
   }
 
   /** The timer IDs of the jobs that are definitely in the log. */

@@ -34,7 +34,9 @@ const { url, dataDir, ledger, name, seed, shouldDrain } = JSON.parse(process.arg
 const random = new Seeded(seed);
 const database = url === undefined ? undefined : Database.open(url);
 const noop = (): void => undefined;
-const logger = { debug: noop, info: noop, warn: noop, error: noop };
+const log = (fields: object, message: string): void =>
+  reportFact({ kind: "log", message, reason: Object(fields).reason ?? Object(fields).err?.message });
+const logger = { debug: noop, info: noop, warn: log, error: log };
 /** With a data directory, half of the replicas get a disk that's briefly full. */
 const full =
   shouldDrain || random.chance(0.5) ? undefined : { fromWrite: random.int(1, 2_000), times: random.int(1, 10) };
@@ -45,10 +47,15 @@ const clock = skewedClock(random.pick(skews));
 let blockMs = 0;
 /** The heartbeat thread can't copy this kind of pool, so a process that has one must not block past its lease. */
 const hasCustomPool = url !== undefined && random.chance(0.3);
+/** A custom clock or pool keeps the engine in the app's thread. */
+const hasCustomClock = hasCustomPool || random.chance(0.3);
 const kron = new Kron({
   ...(url === undefined
     ? { dataDir, disk: faultyDisk(diskPlan, random, noop), ipc: true }
-    : { store: { ...(hasCustomPool ? { pool: poolWith("stream", url) } : { url }), lease: "2s" }, clock }),
+    : {
+        store: { ...(hasCustomPool ? { pool: poolWith("stream", url) } : { url }), lease: "2s" },
+        ...(hasCustomClock && { clock }),
+      }),
   logger,
   history: { count: 100_000 },
   // Small enough that the leader often writes a snapshot to the database.
@@ -66,13 +73,7 @@ const rejectionCodes = [
   "KRON_DISK_FULL",
 ];
 /** After these errors, the request may or may not have taken effect. */
-const unknownOutcomeCodes = [
-  "KRON_OUTCOME_UNKNOWN",
-  "KRON_DISCONNECTED",
-  "KRON_NOT_LEADER",
-  "KRON_UNREACHABLE",
-  "KRON_STOPPED",
-];
+const unknownOutcomeCodes = ["KRON_OUTCOME_UNKNOWN", "KRON_DISCONNECTED", "KRON_UNREACHABLE", "KRON_STOPPED"];
 /** Startup errors to retry, as a service manager would. */
 const retryableStartCodes = ["KRON_STORE_FAILED", "KRON_UNREACHABLE", "KRON_DIR_LOCKED", "KRON_DISK_FULL"];
 let markCount = 0;
@@ -91,6 +92,7 @@ process.on("SIGURG", () => {
 });
 const task = kron.task("work", { retry: { maxAttempts: 50, maxInterruptions: 1_000, base: 5, maxDelay: 50 } }, work);
 kron.on("warning", ({ code }) => code === "KRON_CHANGES_LOST" && reportFact({ kind: "warned" }));
+kron.on("warning", ({ message, cause }) => log({ err: cause }, message));
 kron.task("once", { retry: false, rate: `${onceRate}/1s` }, work);
 for (const tenant of tenants) {
   const options = {

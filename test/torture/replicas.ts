@@ -118,7 +118,7 @@ class Fleet {
   async #round(): Promise<void> {
     const random = this.#random;
     const randomReplica = random.pick([...this.#replicas.keys()]);
-    const victim = (random.chance(0.5) ? this.#holder() : undefined) ?? randomReplica;
+    const victim = (random.chance(0.5) ? await this.#findLeader() : undefined) ?? randomReplica;
     const databaseFaults =
       this.#server === undefined
         ? []
@@ -341,9 +341,12 @@ class Fleet {
     this.#ledger.record({ kind: "cut-off" }, this.#replicas.get(name)?.child.pid);
   }
 
-  /** Returns the process that holds the directory lock, if known. */
-  #holder(): string | undefined {
-    const pid = readHolder(join(this.#directory, lockName));
+  /** Returns the process that holds the lease or the directory lock, if known. */
+  async #findLeader(): Promise<string | undefined> {
+    const pid =
+      this.#server === undefined
+        ? readHolder(join(this.#directory, lockName))
+        : Number(await this.#server.sql("select address::json ->> 'pid' from kron.head"));
     return [...this.#replicas].find(([, { child }]) => child.pid === pid)?.[0];
   }
 
@@ -374,7 +377,11 @@ class Fleet {
       hasExited = true;
     });
     const { problems } = this.#checker;
-    await until(() => problems.length > 0 || hasExited, "all runs finish");
+    // The report grows with the number of rounds, so the deadline applies to each row of it.
+    while (problems.length === 0 && !hasExited) {
+      const before = this.#checker.rowCount;
+      await until(() => problems.length > 0 || hasExited || this.#checker.rowCount > before, "all runs finish");
+    }
     if (problems.length > 0) return;
     this.#checker.finish();
     const races = checkRaces(this.#ledger.read());
@@ -393,6 +400,18 @@ class Fleet {
     this.trace.push({ atMs: Date.now(), ...fact });
   }
 
+  /** Returns an environment in which a process and its threads seem to have their own PID namespace, so nobody can ask the OS about it. */
+  #fakeContainer(): NodeJS.ProcessEnv {
+    const preload = `${this.#directory}-container-${this.#count}.cjs`;
+    writeFileSync(
+      preload,
+      `const fs = require("node:fs");
+      const { readlinkSync } = fs;
+      fs.readlinkSync = (path) => (path === "/proc/self/ns/pid" ? "pid:[${this.#count}]" : readlinkSync(path));`,
+    );
+    return { NODE_OPTIONS: `--require ${JSON.stringify(preload)}` };
+  }
+
   async #start(shouldDrain = false): Promise<ChildProcess> {
     const server = this.#server;
     const relay = server && (await Relay.to((this.#pooler ?? server).port));
@@ -407,18 +426,22 @@ class Fleet {
       seed: this.#random.int(0, 2 ** 30),
       shouldDrain,
     };
+    const isRemote = server !== undefined && plan.seed % 2 === 0;
     const child = spawn(process.execPath, [program, JSON.stringify(plan)], {
       stdio: ["ignore", "inherit", "inherit", "pipe"],
-      env: { ...process.env, TMPDIR: this.#tempDirectory },
+      env: { ...process.env, TMPDIR: this.#tempDirectory, ...(isRemote && this.#fakeContainer()) },
     });
+    this.#addToTrace({ name, pid: child.pid, isRemote });
     this.#replicas.set(name, { child, relay });
     let hasReported = false;
     this.#starting.add(name);
     createInterface({ input: child.stdio[3] as Readable }).on("line", (line) => {
-      hasReported = true;
       const fact = JSON.parse(line) as ReplicaFact;
-      this.#starting.delete(name);
       this.#addToTrace({ name, ...fact });
+      if (fact.kind === "log") return;
+
+      hasReported = true;
+      this.#starting.delete(name);
       this.#checker.record(fact);
     });
     child.once("exit", (code, signal) => {
