@@ -5,7 +5,6 @@
 
 import { EventEmitter } from "node:events";
 import { scopeOf } from "./api/contract/call-order.ts";
-import { readChangedTimer } from "./api/contract/read-changed-timer.ts";
 import type {
   DefinedCallback,
   DefinedTimerOptions,
@@ -53,6 +52,7 @@ import {
 } from "./api/contract/params.ts";
 import { createQueueHandle, type Queue, type QueueCaller } from "./api/contract/queue-handle.ts";
 import type { QueueView } from "./api/contract/queue-schemas.ts";
+import { readChangedTimer } from "./api/contract/read-changed-timer.ts";
 import type { PauseResult, RuntimeView } from "./api/contract/results.ts";
 import { fillPage, parseSearchQuery, type SearchQuery } from "./api/contract/search-query.ts";
 import type { HandlerName } from "./api/handlers/handlers.ts";

@@ -4,10 +4,10 @@
  */
 
 import { toRunResult } from "../../api/contract/finished.ts";
-import { readChangedTimer } from "../../api/contract/read-changed-timer.ts";
 import { toCamelCase } from "../../api/contract/json-codec.ts";
 import type { ListName } from "../../api/contract/operations.ts";
 import { type InputOf, type OutputOf, operations } from "../../api/contract/operations.ts";
+import { readChangedTimer } from "../../api/contract/read-changed-timer.ts";
 import type { Page } from "../../api/contract/results.ts";
 import type { HttpName, RouteOutput } from "../../api/contract/routes.ts";
 import { maxPageItems, type TimerBody, type TimerResponse } from "../../api/contract/timer-schemas.ts";
