@@ -147,10 +147,13 @@ export class Pollers {
   /** Spreads the waiting runs across workers, so that one doesn't take them all while others sit idle. */
   #serveTask(task: string, tenant: TenantScope): void {
     const { scheduler } = this.#engine;
-    const hasWork = ({ worker }: Poll): boolean =>
-      scheduler.starter.next({ worker, routes: [task], scope: tenant }) !== undefined;
+    const executorOf = ({ worker }: Poll): Executor => ({ worker, routes: [task], scope: tenant });
+    const hasUntriedJob = (poll: Poll): boolean => scheduler.starter.hasUntriedJob(executorOf(poll));
+    const hasJob = (poll: Poll): boolean => scheduler.starter.next(executorOf(poll)) !== undefined;
+
     while (scheduler.lanes.countOf(task, tenant) > 0) {
-      const poll = this.#waiters.first(task, tenant, hasWork);
+      // A worker that has rejected the job's payload is the last resort, so the lane keeps moving.
+      const poll = this.#waiters.first(task, tenant, hasUntriedJob) ?? this.#waiters.first(task, tenant, hasJob);
       if (poll === undefined) return;
       // An earlier request with the same ID may have committed in the meantime, and a second claim would be rejected.
       if (this.#replayResponse(poll)) continue;

@@ -91,6 +91,16 @@ export class Starter {
     return this.#parts.lanes.next(executor, this.#isOpenTo);
   }
 
+  /** Whether an executor has a job to start now, and hasn't rejected that job's payload before. */
+  hasUntriedJob(executor: Executor): boolean {
+    const lane = this.next(executor);
+    return lane !== undefined && !this.#rejectorsOf(lane)?.has(executor.worker);
+  }
+
+  #rejectorsOf(lane: Lane): ReadonlySet<number> | undefined {
+    return this.#deps.rejections.of(this.#parts.lanes.peek(lane).run);
+  }
+
   readonly #isOpenTo = (lane: Lane, { worker }: Executor): boolean =>
     this.#parts.slots.closedGate(lane.groupState.queue, worker) === undefined &&
     !this.#parts.slots.suspects.blocks(lane, worker);
@@ -157,7 +167,7 @@ export class Starter {
     const candidates = this.#candidatesOf(lane);
     if (candidates.length === 1) return candidates[0];
 
-    const rejectedBy = this.#deps.rejections.of(this.#parts.lanes.peek(lane).run);
+    const rejectedBy = this.#rejectorsOf(lane);
     const untried = rejectedBy && candidates.filter(({ executor }) => !rejectedBy.has(executor.worker));
     const canStart = (candidate: Candidate): boolean => this.#canStartIn(candidate, lane);
     return (untried && this.#balancer.leastBusy(untried, canStart)) ?? this.#balancer.leastBusy(candidates, canStart);

@@ -52,6 +52,20 @@ test("claim() long-polls, and a due run goes straight to the longest-waiting wor
   assert.equal(responses, ["first 1@10", "second 1@40", "other 0@60"]);
 });
 
+test("a run whose payload one worker rejected goes to another, even if that one hasn't waited as long", async () => {
+  const rig = new EngineRig();
+  const work = new WorkerRig(rig);
+  await work.claim("new");
+  await rig.add("t", { after: 0, task: "mail" });
+  const error = { name: "NonRetriableError", message: "Unknown field", code: "KRON_PAYLOAD_INVALID" };
+  await work.report("old", { ...attemptRefOf(await work.claimOne("old")), outcome: "failed", error });
+
+  const polls = ["old", "new"].map(async (name) => (await work.requestWork(name, { waitMs: 1_000 })).length);
+  await rig.clock.advance("2s");
+
+  assert.equal(await Promise.all(polls), [0, 1]);
+});
+
 test("an expired lease retries the run immediately and invalidates the old fencing token", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
