@@ -89,7 +89,7 @@ test("calls that are waiting for a leader don't leak memory on each retry", asyn
   const leader = stores.createFactory({ logger: { ...quiet, warn } })();
   await leader.start();
   const deps = { clock: systemClock(), random: systemRandom() };
-  const other = await StoreNode.open(parseStore({ url: stores.url, schema: stores.schema }), deps);
+  const other = await StoreNode.open(parseStore({ url: stores.url, schema: stores.schema, lease: "1h" }), deps);
   const term = await other.table.acquire((await other.table.head()).epoch);
   const first = leader.enqueue("none");
   await until(() => hasLost, "the process has lost leadership");

@@ -23,7 +23,7 @@ test("shows, searches and updates every tenant's timers, including for a new ten
   await first.start();
   await first.schedule("own", { task: "fail", every: "1h" });
   await first.tenant("acme").schedule("digest", { task: "fail", every: "1h", retry: false });
-  const terminal = new Terminal(["top", "--store", storeUrl()], { columns: 110 });
+  const terminal = new Terminal(["top", "--store", storeUrl()], { columns: 110, rows: 30 });
   const command = (text: string): void => {
     terminal.type(text);
     terminal.press("Enter");
