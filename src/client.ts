@@ -59,10 +59,12 @@ export type {
 } from "./core/health/health.ts";
 export type { StandardSchema } from "./core/model/payload-schema.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
+export type { DependencyCondition, DependsOn, JobReference } from "./core/options/depends-on.ts";
 export type { JobOptions, TaskModuleOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { AttemptOptions, ScheduleOptions, TimerOptions } from "./core/options/options.ts";
 export type { QueueChanges, QueueLimitOptions } from "./core/options/queue-options.ts";
 export type { QueuePause } from "./core/policy/queue.ts";
+export type { DependencyProgress } from "./core/views/dependency-progress.ts";
 export type {
   HistoryEntry,
   LogLine,

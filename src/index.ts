@@ -62,6 +62,7 @@ export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/m
 export type { AttemptOutcome, RunOutcome, Termination } from "./core/model/outcome.ts";
 export type { StandardSchema } from "./core/model/payload-schema.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
+export type { DependencyCondition, DependsOn, JobReference } from "./core/options/depends-on.ts";
 export type { JobOptions, TaskModuleOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { NotifyOptions } from "./core/options/notify-options.ts";
 export type { SizeInput } from "./core/options/option-parser.ts";
@@ -83,6 +84,7 @@ export type { QueuePause } from "./core/policy/queue.ts";
 export type { Pause } from "./core/state/pauses.ts";
 export type { Cron, DayMatch, DstPolicy } from "./core/time/cron.ts";
 export type { DurationInput } from "./core/time/duration.ts";
+export type { DependencyProgress } from "./core/views/dependency-progress.ts";
 export type {
   AttemptView,
   ErrorInfo,

@@ -31,7 +31,7 @@ type Selected =
   | { readonly kind: "all"; readonly asOfMs: number; readonly total: string };
 
 /** These states only get a tab while they have jobs. */
-const rareStates: readonly JobState[] = ["paused", "dismissed", "missed"];
+const rareStates: readonly JobState[] = ["blocked", "paused", "dismissed", "missed"];
 
 /** Lists one queue's jobs, or those of all queues if `queue` is omitted. */
 export function JobList(props: { readonly queue?: string; readonly defaultState: JobState }): VNode {

@@ -60,6 +60,7 @@ export const stateIcons: Readonly<Record<JobState, IconName>> = {
   running: "running",
   retrying: "retrying",
   scheduled: "scheduled",
+  blocked: "waiting",
   paused: "paused",
   dead: "failed",
   dismissed: "dismissed",

@@ -48,7 +48,7 @@ export interface TimerLine {
 export interface ExportSelection {
   /** Timers by ID, then tasks' jobs in queue order, which an import recreates from the order of the lines. */
   readonly timerIndexes: readonly number[];
-  /** Jobs with an unfinished run. It holds their attempts, wait, cancellation, and idempotency key, which `schedule` can't recreate. */
+  /** Unfinished jobs that have a run or dependencies. `schedule` can't recreate their attempts, their keys, or the results they need. */
   readonly omittedIds: readonly string[];
 }
 
@@ -63,7 +63,8 @@ export function selectTimers(state: State): ExportSelection {
     // Skip notification timers, which belong to this runtime's rules.
     if (id === undefined || state.definitionOf(timerIndex).notification !== undefined) continue;
 
-    if (state.isJob(timerIndex) && timers.liveRuns.get(timerIndex) > 0) omittedIds.push(id);
+    const needsDependencies = state.dependencies.get(timerIndex) !== undefined && !state.evictable.has(timerIndex);
+    if (needsDependencies || (state.isJob(timerIndex) && timers.liveRuns.get(timerIndex) > 0)) omittedIds.push(id);
     else if (state.isJob(timerIndex) && state.definitionOf(timerIndex).target.kind === "task")
       enqueued.push(timerIndex);
     else scheduled.push({ id, timerIndex });

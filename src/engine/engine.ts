@@ -34,6 +34,7 @@ import { WorkerRegistry } from "./execution/worker-registry.ts";
 import { LogWriter, type LogWriterListener } from "./log-writer.ts";
 import { AlertScheduler, type AlertSchedulerDeps } from "./maintenance/alert-scheduler.ts";
 import { ClockMonitor } from "./maintenance/clock-monitor.ts";
+import { DependencyFailures } from "./maintenance/dependency-failures.ts";
 import { FinishedTimers } from "./maintenance/finished-timers.ts";
 import { HealthSchedule } from "./maintenance/health-schedule.ts";
 import { MisfireLog } from "./maintenance/misfire-log.ts";
@@ -141,6 +142,7 @@ export class Engine implements LogWriterListener {
   #alerts: AlertScheduler | undefined;
   #logInfo: Omit<EngineLog, "log"> = { runtimeId: "" };
   readonly #misfires: MisfireLog;
+  readonly #dependencyFailures: DependencyFailures;
   readonly #stranded: StrandedAttempts;
   #state: EngineState = "new";
   readonly #maxWakeMs: number;
@@ -234,6 +236,7 @@ export class Engine implements LogWriterListener {
     );
     this.#scheduler = this.#createScheduler();
     this.#stranded = new StrandedAttempts(this, options.runner);
+    this.#dependencyFailures = new DependencyFailures(this.logWriter);
     this.#misfires = new MisfireLog(options.logger);
     this.healthSchedule = new HealthSchedule(options.clock, () => this.rearm());
   }
@@ -742,6 +745,7 @@ export class Engine implements LogWriterListener {
     this.#activeAlerts?.pump(nowMs);
     if (this.isInService) this.queues.pump(nowMs);
     if (this.#canTrustDeadlines) this.finishedTimers.expire(nowMs);
+    if (this.isInService && !this.#isHistoryBehind) this.#dependencyFailures.pump();
     this.scheduler.pump(nowMs);
     this.#interruptStranded(nowMs);
     this.rearm();

@@ -1,5 +1,6 @@
 /** Moves closed blocks from memory to the archive, and prunes old ones. Blocks are compressed, and only synced at a checkpoint. */
 
+import { hourMs } from "../core/time/units.ts";
 import { assert } from "../primitives/assert.ts";
 import { codeOf, KronError } from "../primitives/errors.ts";
 import type { CheckpointedHistory } from "../snapshot/checkpoint.ts";
@@ -7,7 +8,14 @@ import { type ReportSnapshotNotice, writeError } from "../snapshot/errors.ts";
 import type { Archive } from "./archive.ts";
 import { type Block, deflateBlock, maxBlockBytes, minBlockBytes } from "./block.ts";
 import type { History } from "./history.ts";
-import { bytesOf, chooseSegmentsToDrop, type DropReason, expiryOf, withDropped } from "./pruning.ts";
+import {
+  bytesOf,
+  chooseSegmentsToDrop,
+  type DropReason,
+  expiryOf,
+  findNeededSegments,
+  withDropped,
+} from "./pruning.ts";
 import type { Series, Summary } from "./summary.ts";
 
 /** How many blocks to compress concurrently. The journal's fsyncs share the same thread pool. */
@@ -27,7 +35,7 @@ export class HistoryWriter implements CheckpointedHistory {
   #writing: Promise<void> | undefined;
   /** False while `History.pruneRecord` has changes that aren't in the archive yet. */
   #isPruneRecordSaved = true;
-  /** The size of the archive after the last `prune`, plus the blocks appended since. */
+  /** The size of the prunable segments after the last `prune`, plus the blocks appended since. */
   #storedBytes = 0;
   #hasReportedDeadRuns = false;
   /** Whether the last write failed. Jobs keep running without their history, rather than wait for an archive that may not recover. */
@@ -65,8 +73,10 @@ export class HistoryWriter implements CheckpointedHistory {
     const history = this.#history;
     await history.verify();
     const segments = await this.#archive.segments();
-    const chosen = chooseSegmentsToDrop(segments, history.retention, nowMs, history.clockCorrections);
-    const retained = segments.filter((segment) => !chosen.some(([candidate]) => candidate === segment));
+    const needed = findNeededSegments(segments, history.recent.state);
+    const prunable = segments.filter((segment) => !needed.has(segment));
+    const chosen = chooseSegmentsToDrop(prunable, history.retention, nowMs, history.clockCorrections);
+    const retained = prunable.filter((segment) => !chosen.some(([candidate]) => candidate === segment));
     this.#storedBytes = bytesOf(retained);
     if (chosen.length > 0) {
       // If a power failure lost these rows' entries, their numbers would be reused for rows that are already recorded as pruned.
@@ -83,7 +93,11 @@ export class HistoryWriter implements CheckpointedHistory {
       history.pruneRecord.ranges.find((range) => range.series === series && range.firstSeq === 1)?.lastSeq ?? 0;
     history.droppedThrough = { jobs: prunedThrough("jobs"), dead: prunedThrough("dead") };
     history.prunedAtMs = nowMs;
-    return Math.min(...retained.map((segment) => expiryOf(segment, history.retention, history.clockCorrections)));
+    const recheckAtMs = needed.size > 0 ? nowMs + hourMs : Number.POSITIVE_INFINITY;
+    return Math.min(
+      recheckAtMs,
+      ...retained.map((segment) => expiryOf(segment, history.retention, history.clockCorrections)),
+    );
   }
 
   async #recordDropped(

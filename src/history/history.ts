@@ -189,7 +189,7 @@ export class History implements HistorySource {
 
   async *#read(filter: HistoryFilter, blocks: BlockFilter): AsyncGenerator<HistoryBatch, void> {
     const find = createRowFinder(filter, blocks, {
-      nowMs: this.#deps.clock.nowMs(),
+      nowMs: filter.includesExpired === true ? 0 : this.#deps.clock.nowMs(),
       ageMs: this.retention.ageMs,
       corrections: this.clockCorrections,
     });

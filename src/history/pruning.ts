@@ -9,7 +9,10 @@
  */
 
 import type { Retention } from "../core/model/history.ts";
+import { Status } from "../core/model/outcome.ts";
 import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
+import { type Dependency, isUnfinishedPhase } from "../core/state/dependency-table.ts";
+import type { State } from "../core/state/state.ts";
 import type { Archive } from "./archive.ts";
 import { type Series, type Summary, seriesNames } from "./summary.ts";
 
@@ -66,6 +69,30 @@ export function chooseSegmentsToDrop(
     chosen.push([segment, "size"]);
   }
   return chosen;
+}
+
+/** Returns the segments that may hold a result that an unfinished job depends on. They're exempt from the retention limits. */
+export function findNeededSegments(segments: readonly Summary[], { dependencies, runs }: State): ReadonlySet<Summary> {
+  const needed = new Set<Summary>();
+  const candidates = segments.filter(({ series }) => series === "jobs" || series === "dead");
+  let matches: Summary[] = [];
+
+  const add = ({ row, status }: Dependency): void => {
+    if (row === 0) return;
+    const isCompleted = status === Status.COMPLETED;
+    const mayHold = ({ series, firstSeq, lastSeq }: Summary): boolean =>
+      firstSeq <= row && row <= lastSeq && (series === "jobs" || !isCompleted);
+
+    // Consecutive dependencies are usually in the same segment.
+    if (isCompleted && matches.some(mayHold)) return;
+    matches = candidates.filter(mayHold);
+    for (const segment of matches) needed.add(segment);
+  };
+
+  for (const dependent of dependencies.values())
+    if (isUnfinishedPhase(dependent.phase)) dependent.dependencies.forEach(add);
+  for (const run of runs.values()) if (run.metadata?.dependencies !== undefined) dependencies.ofRun(run).forEach(add);
+  return needed;
 }
 
 /** The time after which every row of a segment is past its `history.age`. */

@@ -90,6 +90,18 @@ export const ERROR_CODES = {
    */
   KRON_DEADLINE: "the request timed out",
   /**
+   * - **When**: It's the error of a job that never started, because a job in its `dependsOn` is dead, or was cancelled, missed, or removed.
+   *   `details.dependencyId` is that job, and `details.rootId` is the one that failed first.
+   * - **What to do**: Retry `rootId`. The jobs that died because of it go back to waiting for it.
+   */
+  KRON_DEPENDENCY_FAILED: "a job that this job depends on didn't complete",
+  /**
+   * - **When**: `dependsOn` names an unknown or expired job, another tenant's job, or a recurring timer, or a job would depend on itself.
+   *   Nothing is enqueued.
+   * - **What to do**: Enqueue the dependency first, or list it earlier in the same `enqueueMany`.
+   */
+  KRON_DEPENDENCY_INVALID: "a dependency doesn't exist, or would create a cycle",
+  /**
    * - **When**: `kron.start()` without `cluster`, or a command that writes, opens a node's directory, which has a `kron.vote` file.
    * - **What to do**: Start the node with `kron server start` or the `cluster` option, and make changes through the cluster.
    */

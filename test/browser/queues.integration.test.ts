@@ -92,7 +92,8 @@ class App {
     const { kron } = this;
     const [behavior, options] = recipes[state];
     if (state === "waiting") await kron.queue(queue).pause();
-    await kron.enqueue(queue, { behavior, size: 1n }, { id, ...options });
+    const dependsOn = state === "blocked" ? [await kron.enqueue(queue, { behavior }, { after: "1h" })] : undefined;
+    await kron.enqueue(queue, { behavior, size: 1n }, { id, dependsOn, ...options });
     if (state === "paused") await kron.pause(id);
     if (state === "cancelled") await kron.cancel(id);
     if (state === "dismissed") await this.waitForState(id, "dead").then(() => kron.dismiss(id));
@@ -120,6 +121,7 @@ class App {
 
 const recipes = {
   waiting: ["succeed", {}],
+  blocked: ["succeed", {}],
   scheduled: ["succeed", { after: "1h" }],
   snoozed: ["snooze", {}],
   paused: ["succeed", { after: "1h" }],

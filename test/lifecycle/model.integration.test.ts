@@ -5,6 +5,7 @@ import { postgresMissing } from "../support/postgres-server.ts";
 import { roundsOf, seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
 import { checkSequence } from "./check.ts";
+import { checkDependencies } from "./check-dependencies.ts";
 import { checkQueue } from "./check-queue.ts";
 import type { Deployment } from "./deployments.ts";
 import { Attached, Replicas, Servers } from "./distributed.ts";
@@ -18,6 +19,7 @@ function testMode(name: string, create: () => Deployment): void {
     const seed = seedFromEnvironment() + round;
     test(`${name} follows the lifecycle (seed ${seed})`, () => checkSequence(generateSequence(seed, 100), create()));
     test(`${name} starts jobs in order, within limits (seed ${seed})`, () => checkQueue(seed, 50, create()));
+    test(`${name} releases dependents once (seed ${seed})`, () => checkDependencies(seed, 60, create()));
   }
 }
 

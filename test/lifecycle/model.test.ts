@@ -3,6 +3,7 @@
 import { roundsOf, seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
 import { checkSequence, shrink } from "./check.ts";
+import { checkDependencies } from "./check-dependencies.ts";
 import { checkQueue } from "./check-queue.ts";
 import { Embedded } from "./deployments.ts";
 import { type Call, generateSequence, type Step } from "./sequence.ts";
@@ -21,6 +22,11 @@ test("an embedded Kron agrees with the model", async () => {
 test("an embedded queue starts jobs in order, within its limits", async () => {
   for (let round = 0; round < roundsOf(25); round++)
     await checkQueue(seedFromEnvironment() + round, 100, new Embedded());
+});
+
+test("embedded jobs wait for their dependencies, and are released once", async () => {
+  for (let round = 0; round < roundsOf(20); round++)
+    await checkDependencies(seedFromEnvironment() + round, 100, new Embedded());
 });
 
 // Sequences that once failed.

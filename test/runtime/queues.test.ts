@@ -9,7 +9,16 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("queues");
 
-const none = { waiting: 0, scheduled: 0, running: 0, retrying: 0, dead: 0, oldestWaitingMs: 0, isPaused: false };
+const none = {
+  waiting: 0,
+  scheduled: 0,
+  blocked: 0,
+  running: 0,
+  retrying: 0,
+  dead: 0,
+  oldestWaitingMs: 0,
+  isPaused: false,
+};
 
 function fail(): never {
   throw new Error("boom");

@@ -173,7 +173,10 @@ export class RandomRecords {
       case Kind.TIMER_PAUSED:
       case Kind.TIMER_RESUMED:
       case Kind.TIMER_PROMOTED:
+      case Kind.RUN_DEPENDENCY_FAILED:
         return [kind, timer];
+      case Kind.TIMER_BLOCKED:
+        return [kind, `t${draw.below(3)}`, draw.below(3) === 0 ? 1 : 0, [`t${draw.below(3)}`, `t${draw.below(4)}`]];
       case Kind.TIMER_DISMISSED:
         return [kind, timer, "ada"];
       case Kind.TIMER_CANCELLED:
@@ -407,6 +410,8 @@ export class RandomRecords {
           return draw.of([[], [[]], [["mail"]], [["mail", "a", ""]]]);
         case "note":
           return draw.of([null, "", "note"]);
+        case "dependent":
+          return draw.of([null, ["blocked", "completed", 0, [["t1", 1, 0]]]]);
         case "maybe-error":
         case "error":
           return draw.of([boom, boomWith({ exitCode: 1 })]);

@@ -20,7 +20,7 @@ const noVatId = { name: "TypeError", message: "Cannot read properties of undefin
 
 function queueOf(name: string, tasks: readonly string[], overrides: Partial<QueueView>): QueueView {
   const { limits = {} } = overrides;
-  const counts = { waiting: 0, scheduled: 0, running: 0, retrying: 0, dead: 0, oldestWaitingMs: 0 };
+  const counts = { waiting: 0, scheduled: 0, blocked: 0, running: 0, retrying: 0, dead: 0, oldestWaitingMs: 0 };
   return {
     name,
     tenant: null,

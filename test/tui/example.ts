@@ -108,6 +108,7 @@ export function statsAt(second: number): RuntimeStats {
     },
     states: {
       scheduled: 1_241,
+      blocked: 0,
       running: 5,
       retrying: 3,
       waiting: 2,

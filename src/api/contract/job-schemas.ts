@@ -34,6 +34,7 @@ export const jobView = object({
   failures,
   progress: optional(anything()),
   delayedBy: optional(string("What's blocking a waiting job")),
+  dependencies: optional(object({ on: oneOf(["completed", "finished"]), total: integer(), done: integer() })),
   priority: integer("Lower runs first", -(2 ** 31)),
   group: optional(string()),
   tags: array(string()),

@@ -3,12 +3,13 @@
 import type { Tenant } from "../../core/model/ids.ts";
 import type { QueuePause } from "../../core/policy/queue.ts";
 import type { Pause } from "../../core/state/pauses.ts";
+import type { DependencyProgress } from "../../core/views/dependency-progress.ts";
 import type { AttemptView, ErrorInfo, HistoryEntry, RunView, TimerView } from "../../core/views/views.ts";
 import type { QueueView } from "./queue-schemas.ts";
 
 /** Every `JobState`. */
 export const jobStates = [
-  ...(["waiting", "running", "retrying", "scheduled", "paused"] as const),
+  ...(["waiting", "running", "retrying", "scheduled", "blocked", "paused"] as const),
   ...(["dead", "dismissed", "completed", "cancelled", "missed"] as const),
 ] as const;
 
@@ -18,6 +19,7 @@ export type JobState =
   | "running"
   | "retrying"
   | "scheduled"
+  | "blocked"
   | "paused"
   | "dead"
   | "dismissed"
@@ -48,8 +50,10 @@ export interface JobView<Payload = unknown, Result = unknown> {
   readonly failures: readonly AttemptView[];
   /** The most recently reported progress. */
   readonly progress?: unknown;
-  /** What's blocking a waiting job, such as a pause, a limit, or a missing handler. */
+  /** What's holding up a waiting or blocked job, such as a pause, a limit, a missing handler, or its dependencies. */
   readonly delayedBy?: string;
+  /** Only for a job that was enqueued with `dependsOn`. */
+  readonly dependencies?: DependencyProgress;
   /** Lower runs first. */
   readonly priority: number;
   readonly group?: string;
@@ -102,6 +106,8 @@ export interface JobRow {
   readonly error?: ErrorInfo | undefined;
   /** What's blocking a waiting job, as in `TimerView`. */
   readonly delayedBy?: string | undefined;
+  /** Only for a job that was enqueued with `dependsOn`. */
+  readonly dependencies?: DependencyProgress | undefined;
   /** The name of the process or worker that runs or ran its latest attempt. */
   readonly process?: string | undefined;
   /** How long a finished job's last attempt took. */
@@ -127,6 +133,8 @@ export interface JobPage {
 /** Something that has to hold before a pending job can start. A `limit` is absent if there is none. */
 export type StartCondition = { readonly isBlocking: boolean } & (
   | { readonly kind: "dueTime"; readonly dueAtMs: number }
+  /** Only listed if it has any. */
+  | ({ readonly kind: "dependencies" } & DependencyProgress)
   /** Only listed while the job itself is paused. */
   | { readonly kind: "jobPause" }
   /** Only listed during a `pauseAll`. */
@@ -164,6 +172,16 @@ export interface JobDetails {
   readonly snoozeCount: number;
   /** In display order. Empty unless it's pending or paused. */
   readonly conditions: readonly StartCondition[];
+  /** The jobs that it depends on, and those that depend on it. Each is absent if there are none. */
+  readonly dependencies?: RelatedJobs | undefined;
+  readonly dependents?: RelatedJobs | undefined;
+}
+
+/** A job's dependencies or dependents. */
+export interface RelatedJobs {
+  readonly total: number;
+  /** Up to 50: the failed ones first, and the completed ones last. */
+  readonly jobs: readonly { readonly id: string; readonly state: JobState }[];
 }
 
 /** The `queue.details` response. */

@@ -67,10 +67,13 @@ export function createQueueHandle(queue: string, call: QueueCaller): Queue {
   return withCallerStacks<Queue>({
     name: queue,
     async counts() {
-      const { waiting, scheduled, running, retrying, dead, oldestWaitingMs, isPaused } = await call("queue.get", {
-        queue,
-      });
-      return { waiting, scheduled, running, retrying, dead, oldestWaitingMs, isPaused };
+      const { waiting, scheduled, blocked, running, retrying, dead, oldestWaitingMs, isPaused } = await call(
+        "queue.get",
+        {
+          queue,
+        },
+      );
+      return { waiting, scheduled, blocked, running, retrying, dead, oldestWaitingMs, isPaused };
     },
     status: async () => call("queue.get", { queue }),
     async pause(options = {}) {

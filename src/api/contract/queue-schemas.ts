@@ -11,6 +11,8 @@ export interface QueueCounts {
   readonly waiting: number;
   /** Jobs that aren't due yet. */
   readonly scheduled: number;
+  /** Jobs that are waiting for their dependencies. */
+  readonly blocked: number;
   /** Attempts in progress. */
   readonly running: number;
   /** Jobs that have failed, and whose next attempt isn't due yet. */
@@ -59,7 +61,7 @@ export interface QueueClearResult {
 }
 
 /** The states that `clear` accepts. */
-export const clearableStates = ["waiting", "scheduled", "retrying", "paused", "dead"] as const;
+export const clearableStates = ["waiting", "scheduled", "retrying", "blocked", "paused", "dead"] as const;
 
 const limit = (description: string) => optional(integer(description, 1, maxQueueLimit));
 
@@ -88,6 +90,7 @@ export const queueView = object({
   tasks: array(string()),
   waiting: integer("Jobs that are due but haven't started"),
   scheduled: integer("Jobs that aren't due yet"),
+  blocked: integer("Jobs that are waiting for their dependencies"),
   running: integer("Attempts in progress"),
   retrying: integer("Jobs whose next attempt isn't due yet"),
   dead: integer(),

@@ -4,6 +4,7 @@
  */
 
 import { summarizeMessage } from "../../core/model/error-fingerprint.ts";
+import { formatDependencyProgress } from "../../core/views/dependency-progress.ts";
 import type { SearchItem, TimerRow } from "../../core/views/views.ts";
 import { formatCount } from "../../text/format.ts";
 import {
@@ -93,6 +94,7 @@ export const jobStateText: Readonly<Record<JobState, StateText>> = {
     secondary: "cancel",
   },
   scheduled: { order: "Soonest first", detail: "Reason", time: "Due", primary: "runNow", secondary: "cancel" },
+  blocked: { order: "Oldest first", detail: "Dependencies", time: "Due", secondary: "cancel" },
   paused: { order: "Soonest first", detail: "Last error", time: "Due", primary: "resume", secondary: "cancel" },
   dead: { order: newestFirst, detail: "Error", time: "Finished", primary: "retry", secondary: "dismiss" },
   dismissed: { order: newestFirst, detail: "Error", time: "Finished", primary: "retry" },
@@ -190,6 +192,8 @@ export function describeJobRow(job: JobRow, times: Times): readonly [detail: str
   switch (job.state) {
     case "waiting":
       return [job.delayedBy?.replace(/^concurrency$/, "concurrency limit") ?? "", age];
+    case "blocked":
+      return [job.dependencies ? formatDependencyProgress(job.dependencies) : "", times.when(atMs)];
     case "running":
       return [job.process ?? "", age];
     case "retrying":
@@ -225,6 +229,8 @@ export function explainJob({ job, conditions, history }: JobDetails, times: Time
       return `Attempt ${attempt} of ${maxAttempts} failed. The next one is due ${next}.`;
     case "scheduled":
       return `${job.isSnoozed ? "Snoozed. It's due again" : "Due"} ${next}.`;
+    case "blocked":
+      return `Waiting for its ${job.delayedBy}.`;
     case "paused":
       return "It won't start until you resume it.";
     case "completed":
@@ -260,6 +266,7 @@ function explainWait(job: JobRow, conditions: readonly StartCondition[], times: 
 function describeBlocker({ kind }: StartCondition, { group }: JobRow): string {
   return {
     dueTime: "It isn't due yet.",
+    dependencies: "It's waiting for its dependencies.",
     jobPause: "It's paused.",
     pauseAll: "Everything is paused.",
     queuePause: "Its queue is paused.",
@@ -306,6 +313,8 @@ export function describeCondition(
       const { isBlocking, dueAtMs } = condition;
       return ["Due time", isBlocking ? `Due ${times.at(dueAtMs)}` : `Due since ${times.when(dueAtMs)}`];
     }
+    case "dependencies":
+      return ["Dependencies", formatDependencyProgress(condition)];
     case "jobPause":
       return ["Job", "Paused"];
     case "pauseAll":

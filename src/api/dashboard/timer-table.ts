@@ -128,7 +128,7 @@ const conditions = {
 /** Active states come first, then those that need attention. */
 const stateOrder: readonly TimerState[] = [
   ...(["running", "retrying", "waiting", "dead", "missed", "orphaned", "paused"] as const),
-  ...(["scheduled", "completed", "dismissed", "cancelled"] as const),
+  ...(["blocked", "scheduled", "completed", "dismissed", "cancelled"] as const),
 ];
 
 const sortKeys: Record<NonNullable<Query["sort"]>, (engine: Engine, timerIndex: number) => number | undefined> = {

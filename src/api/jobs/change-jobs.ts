@@ -66,7 +66,7 @@ export async function changeJob(context: QueryContext, { id, ...options }: Input
 
 /** Cancels a queue's pending and paused jobs, or removes its dead ones. Without a tenant, it covers all tenants. */
 export async function clearQueue(context: QueryContext, input: InputOf<"queue.clear">): Promise<QueueClearResult> {
-  const states = input.state ?? ["waiting", "scheduled", "retrying", "paused"];
+  const states = input.state ?? ["waiting", "scheduled", "retrying", "blocked", "paused"];
   if (states.length === 0) throw optionError("state", "Expected at least one state, got an empty array");
 
   const tenants = new Set<string>();
@@ -355,6 +355,6 @@ function enteredAtMs({ data }: Engine, timerIndex: number, [state, atMs]: TimerS
   const dismissedAtMs = state === "dismissed" ? timers.dismissedAtMs.get(timerIndex) : 0;
   const changedAtMs = Math.max(requestedAtMs, run?.isManual ? run.dueAtMs : 0, endedAtMs, dismissedAtMs);
   // In these states, `atMs` is a future due time.
-  const isPendingLater = state === "retrying" || state === "scheduled" || state === "paused";
+  const isPendingLater = state === "retrying" || state === "scheduled" || state === "paused" || state === "blocked";
   return Math.max(changedAtMs, isPendingLater ? (run?.startedAtMs ?? 0) : atMs);
 }

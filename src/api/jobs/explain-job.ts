@@ -4,6 +4,7 @@ import type { FinishedRun } from "../../core/model/history.ts";
 import { idempotencyKeyOf, keyRunOf } from "../../core/model/run.ts";
 import { formatRate } from "../../core/options/queue-options.ts";
 import { pauseSeenBy } from "../../core/policy/queue.ts";
+import { dependencyProgressOf } from "../../core/views/dependency-progress.ts";
 import { currentRunOf, isFinishedState, type TimerStatus } from "../../core/views/timer-status.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import { isEvicted } from "../../engine/commands/find-timer.ts";
@@ -16,6 +17,7 @@ import type { InputOf } from "../contract/operations.ts";
 import { getTimer, type QueryContext } from "../handlers/reads.ts";
 import { comparePositions, JobMatcher, positionOf } from "./job-filter.ts";
 import { nameProcesses, readEvictedJob, readJob } from "./job-row.ts";
+import { relatedJobsOf } from "./related-jobs.ts";
 
 const maxHistoryEntries = 20;
 const maxTries = 3;
@@ -43,6 +45,7 @@ export async function getJobDetails(
       history: rows.map((row) => viewRow(id, row)),
       conditions: [],
       ...identityOfRow(last),
+      ...relatedJobsOf(engine, id),
     };
     const timerIndex = data.timers.indexOf(id);
     if (timerIndex === undefined) {
@@ -146,6 +149,13 @@ function conditionsOf(engine: Engine, timerIndex: number, [state, atMs]: TimerSt
   const task = scheduler.tasks.taskOf(timerIndex);
   const dueAtMs = (state === "paused" ? currentRunOf(data, timerIndex)?.retryAtMs : 0) || atMs;
   const conditions: StartCondition[] = [{ kind: "dueTime", isBlocking: dueAtMs > clock.nowMs(), dueAtMs }];
+  const dependent = data.dependencies.get(timerIndex);
+  if (dependent !== undefined)
+    conditions.push({
+      kind: "dependencies",
+      isBlocking: dependent.phase === "blocked",
+      ...dependencyProgressOf(dependent),
+    });
   if (state === "paused") conditions.push({ kind: "jobPause", isBlocking: true });
   const pause = data.pauseOf(timerIndex);
   if (pause !== undefined) conditions.push({ kind: "pauseAll", isBlocking: true, pause });

@@ -9,6 +9,7 @@ import { attemptLimitOf } from "../../core/model/run.ts";
 import { parseProcess } from "../../core/model/run-details.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
 import { stringifyJson } from "../../core/values/json.ts";
+import { dependencyProgressOf, storedProgressOf } from "../../core/views/dependency-progress.ts";
 import { redactValue } from "../../core/views/redact.ts";
 import { currentRunOf, isFinishedState, lastErrorOf, type TimerStatus } from "../../core/views/timer-status.ts";
 import type { ErrorInfo, RunView } from "../../core/views/views.ts";
@@ -66,6 +67,7 @@ export function toJobView({
 
   return omitUndefined({
     ...{ id, tenant, task, queue, state, payload: decodeValue(payload) },
+    dependencies: row.dependencies,
     result: entry?.result,
     resultOmittedReason: entry?.resultOmittedReason,
     error: state === "completed" ? undefined : failures.at(-1)?.error,
@@ -90,6 +92,7 @@ export async function readJob(
   const { retry } = engine.taskDefaults.of(timerIndex).definition;
   const run = currentRunOf(data, timerIndex);
   const view = run && viewRun(engine, run);
+  const dependent = data.dependencies.get(timerIndex);
   const payload = timers.payloads.bytesOf(timerIndex) > maxPayloadBytes ? undefined : timers.payloads.get(timerIndex);
 
   const job: JobRow = {
@@ -106,7 +109,8 @@ export async function readJob(
     payloadPreview: previewOf(payload),
     isSnoozed: run?.isSnoozed ?? false,
     error: summarizeError(state, lastErrorOf(data, timerIndex)),
-    delayedBy: state === "waiting" ? scheduler.delayedBy(timerIndex) : undefined,
+    delayedBy: state === "waiting" || state === "blocked" ? scheduler.delayedBy(timerIndex) : undefined,
+    ...(dependent && { dependencies: dependencyProgressOf(dependent) }),
     process: view?.workerId ?? view?.process?.name,
     progress: state === "running" ? view?.progress : undefined,
   };
@@ -134,6 +138,7 @@ export function readEvictedJob(engine: Engine, row: FinishedRun, state: JobState
     payloadPreview: previewOf(payload),
     isSnoozed: false,
     error: summarizeError(state, row.detail?.failures?.at(-1)?.error),
+    ...(row.detail?.dependencies && { dependencies: storedProgressOf(row.detail.dependencies) }),
     ...lastRunOf(row),
   };
   return { row: job, payload, tags, last: row };

@@ -20,7 +20,7 @@ import { scanTimers } from "../handlers/scan-timers.ts";
 import { ErrorTally } from "./error-tally.ts";
 
 /** The states that are counted. */
-const phases = ["waiting", "scheduled", "retrying", "running", "paused", "dead"] as const;
+const phases = ["waiting", "scheduled", "retrying", "running", "blocked", "paused", "dead"] as const;
 
 /** The counters for one tenant's jobs of one task. */
 export class TaskCounts {
@@ -32,6 +32,7 @@ export class TaskCounts {
   readonly retrying = new TimedSet<number>();
   /** Attempts, not timers. */
   running = 0;
+  blocked = 0;
   /** Dead jobs that are still in memory, and those that have been evicted to the history. */
   dead = 0;
   evictedDead = 0;
@@ -149,7 +150,7 @@ export class JobCounts {
     this.#counters[timerIndex] = counts;
     this.#phases.set(timerIndex, phases.indexOf(phase));
     counts.timerCount += 1;
-    if (phase === "dead") counts.dead += 1;
+    if (phase === "dead" || phase === "blocked") counts[phase] += 1;
     else if (phase === "running") {
       this.#details.set(timerIndex, timers.runningRuns.get(timerIndex));
       counts.running += this.#details.get(timerIndex);
@@ -162,7 +163,7 @@ export class JobCounts {
     const phase = phases[this.#phases.get(timerIndex)] as (typeof phases)[number];
     this.#counters[timerIndex] = undefined;
     counts.timerCount -= 1;
-    if (phase === "dead") counts.dead -= 1;
+    if (phase === "dead" || phase === "blocked") counts[phase] -= 1;
     else if (phase === "running") counts.running -= this.#details.get(timerIndex);
     else if (phase !== "paused") counts[phase].remove(this.#details.get(timerIndex));
   }

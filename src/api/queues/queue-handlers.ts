@@ -210,6 +210,7 @@ function viewQueue(engine: Engine, name: string, tenant: Tenant, contents: Queue
     tasks,
     waiting: sum(({ waiting }) => waiting.size) + prefetched,
     scheduled: sum(({ scheduled }) => scheduled.size),
+    blocked: sum(({ blocked }) => blocked),
     running: running - prefetched,
     retrying: sum(({ retrying }) => retrying.size),
     dead: sum(({ dead, evictedDead }) => dead + evictedDead),

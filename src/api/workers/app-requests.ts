@@ -17,6 +17,7 @@ import type { NotifyRule } from "../../core/model/record.ts";
 import { isNotifyRule } from "../../core/model/record-shape.ts";
 import { lineLevels, maxNameChars, toStoredProgress } from "../../core/model/run-details.ts";
 import { parseTags } from "../../core/model/tags.ts";
+import { parseDependsOn } from "../../core/options/depends-on.ts";
 import { isNonNegativeInteger, isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
 import { isQueueDeclaration, type QueueDeclaration } from "../../core/policy/queue.ts";
@@ -61,7 +62,8 @@ const maxCachedDefinitionLength = 1_000;
 
 /**
  * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isOutboxRow, isDeclared, tags,
- * traceparent, group, isCoalesced, omitsMisfire]`. It sends `ageMs`, the time since the call, because the runtime's clock may differ.
+ * traceparent, group, isCoalesced, omitsMisfire, dependsOn]`. It sends `ageMs`, the time since the call, because the runtime's clock
+ * may differ.
  */
 export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
   const { id, definition, atMs, payload, isOutboxRow = false, isDeclared = false } = registration;
@@ -79,6 +81,7 @@ export function packRegistration(registration: Registration, nowMs: number): rea
     registration.group ?? null,
     registration.intent === "coalesce",
     registration.omitsMisfire === true,
+    registration.dependsOn ?? null,
   ];
 }
 
@@ -104,6 +107,7 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
     isOutboxRow: isOutboxRow === true,
     intent: params[10] === true ? "coalesce" : undefined,
     omitsMisfire: params[11] === true,
+    dependsOn: params[12] ? parseDependsOn(params[12]) : undefined,
     isDeclared: isDeclared === true,
   };
 }

@@ -39,6 +39,8 @@ export interface Applied {
   readonly evictable: number[];
   /** Indexes of jobs that `apply` created without a record. See `apply-alerts.ts`. */
   createdJobs?: number[];
+  /** Indexes of jobs that another job's record released or blocked again. See `apply-dependencies.ts`. */
+  movedDependents?: number[];
 }
 
 /** A record's context while it changes one timer. */
@@ -63,6 +65,9 @@ export function resolveTimer(state: State, timer: number, { outcomes }: Applied)
 
 /** The rejection for a record whose timer has been evicted or removed. */
 export const timerGone = rejected("KRON_TIMER_NOT_FOUND", "the timer no longer exists");
+
+/** The rejection for starting or missing a job that's waiting for its dependencies. */
+export const jobBlocked = rejected("KRON_TIMER_STATE", "the job is waiting for its dependencies");
 
 /** The rejection for a timer or worker whose ID can't be stored. */
 export const invalidId = rejected("KRON_ID_INVALID", "the ID is empty, too long, or not well-formed Unicode");

@@ -106,7 +106,8 @@ function onRunDead(context: ApplyContext, run: Run, logged: LoggedError): void {
   const { timer, isOneOff } = alertSubjectOf(state, run.timerIndex, run.scheduledAtMs);
   if (onDead !== undefined) createOnDeadJob(context, run, onDead, error);
 
-  if (state.alerts.rules.length === 0) return;
+  // A failed dependency is reported once, rather than for each job that it takes down.
+  if (state.alerts.rules.length === 0 || state.dependencies.hasFailed(run.timerIndex)) return;
   const hasFingerprint = state.format >= 2;
   const shorten = hasFingerprint && message.length > maxErrorChars ? summarizeMessage : truncateWithEllipsis;
   report(context, {

@@ -8,6 +8,7 @@ import { declaredTimeOf } from "../plan/schedule-plan.ts";
 import type { State } from "../state/state.ts";
 import type { NamedTombstone, Tombstone } from "../state/tombstones.ts";
 import { type Applied, type Rejection, rejected, type TimerOutcome, timerGone } from "./applied.ts";
+import { restoreDependent } from "./apply-dependencies.ts";
 import { retireDueTimes } from "./apply-job.ts";
 import { setDefinition, setPayload } from "./define-timer.ts";
 import { markEvictableIfDone } from "./finish-run.ts";
@@ -61,6 +62,7 @@ function detach(state: State, timerIndex: number): void {
   changes.touch(timerIndex);
   if (timers.payloads.hasLarge(timerIndex)) changes.touchLargePayload(timerIndex);
   evictable.delete(timerIndex);
+  state.dependencies.delete(timerIndex);
   definitions.release(timers.definition.get(timerIndex));
 }
 
@@ -92,6 +94,8 @@ export function applyRestore(state: State, record: TimerRestored, applied: Appli
     return rejected("KRON_TIMER_STATE", "it isn't a one-time timer");
   state.tombstones.delete(id);
   const timerIndex = restoreTimer(state, record, tombstone);
+  const { 19: dependent } = record;
+  if (dependent) restoreDependent(state, timerIndex, dependent);
   markEvictableIfDone(state, timerIndex, applied);
   return { kind: "timer", timerIndex };
 }

@@ -86,13 +86,33 @@ export function absorbCoalescedRun({ timers, runs }: State, run: Run): void {
 
 /** Changes when the pending run's next attempt is due. A run that's due and stays due keeps its place in line. */
 export function movePendingRun(job: TimerChange, dueMs: number): void {
-  const { state, atMs, timerIndex, applied } = job;
+  const { state, atMs, timerIndex } = job;
   if (dueMs <= atMs && !isPendingLater(state, timerIndex, atMs)) return;
   const run = pendingRunOf(state, timerIndex);
-  if (run === undefined) {
-    setDueTime(job, dueMs);
-    return;
-  }
+  if (run === undefined) setDueTime(job, dueMs);
+  else moveRun(job, run, dueMs);
+}
+
+/** Makes the pending run, if there is one, due no earlier than `dueMs`. Jobs that are postponed together stay in order. */
+export function postponePendingRun(job: TimerChange, dueMs: number): void {
+  const { state, timerIndex } = job;
+  const { timers } = state;
+  const run = pendingRunOf(state, timerIndex);
+  if (run !== undefined) moveRun(job, run, Math.max(run.retryAtMs, dueMs));
+
+  const nextAtMs = timers.nextAtMs.get(timerIndex);
+  if (nextAtMs === 0 || nextAtMs >= dueMs) return;
+
+  const rank = timers.rank.get(timerIndex);
+  setDueTime(job, dueMs);
+  timers.rank.set(timerIndex, rank);
+
+  // If the clock turns out to be ahead, the anchor is what gets the due time corrected.
+  const { schedule } = state.definitionOf(timerIndex);
+  if (schedule.kind === "after") timers.anchorMs.set(timerIndex, Math.max(0, dueMs - schedule.afterMs));
+}
+
+function moveRun({ state, timerIndex, applied }: TimerChange, run: Run, dueMs: number): void {
   state.changes.touch(timerIndex, run);
   if (run.state === "waiting") state.timers.waitingRuns.add(timerIndex, -1);
   run.state = "retrying";
@@ -178,7 +198,7 @@ export function cancelUnstartedRun({ state, atMs, timerIndex }: TimerChange, rea
   });
 }
 
-/** Pins the timer's current payload to its unfinished runs, because the next one belongs to different work. */
+/** Pins the timer's current payload and dependencies to its unfinished runs, because the next ones belong to different work. */
 export function pinPayload(state: State, timerIndex: number): void {
   let payload: EncodedValue | undefined;
   for (const run of state.runs.ofTimer(timerIndex)) {
@@ -188,5 +208,8 @@ export function pinPayload(state: State, timerIndex: number): void {
     // Copy it, because the table may return a view of a much larger buffer.
     payload ??= new Uint8Array(state.timers.payloads.get(timerIndex) ?? noPayload) as EncodedValue;
     state.runs.update(run, { payload });
+
+    const dependencies = state.dependencies.stored(timerIndex);
+    if (dependencies !== undefined) run.metadata = { ...run.metadata, dependencies };
   }
 }

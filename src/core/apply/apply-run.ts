@@ -12,6 +12,7 @@ import { type AttemptOutcome, isFinishedStatus, Status } from "../model/outcome.
 import {
   Kind,
   type RunCancelled,
+  type RunDependencyFailed,
   type RunDue,
   type RunFailed,
   type RunReleased,
@@ -29,7 +30,16 @@ import type { State } from "../state/state.ts";
 import { endStreak, extendStreak } from "../state/streaks.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";
 import { fromStoredField } from "../values/format-1.ts";
-import { type Applied, type Rejection, rejected, resolveTimer, type TimerChange, timerGone } from "./applied.ts";
+import {
+  type Applied,
+  jobBlocked,
+  rejected,
+  type Rejection,
+  resolveTimer,
+  type TimerChange,
+  timerGone,
+} from "./applied.ts";
+import { canFail, checkRetryCycle, dependencyErrorOf } from "./apply-dependencies.ts";
 import { absorbCoalescedRun, movePendingRun, reactivate } from "./apply-job.ts";
 import { setPayload } from "./define-timer.ts";
 import { adjustRunningCount, countRuns, endAttempt, finishCancelled, finishRun } from "./finish-run.ts";
@@ -39,6 +49,7 @@ export type RunRecord =
   | RunDue
   | RunTriggered
   | RunReopened
+  | RunDependencyFailed
   | RunStarted
   | RunSucceeded
   | RunFailed
@@ -54,7 +65,9 @@ export function applyRun(state: State, atMs: number, record: RunRecord, applied:
     case Kind.RUN_TRIGGERED:
       return createTriggeredRun(state, atMs, record, applied);
     case Kind.RUN_REOPENED:
-      return reopen(state, atMs, record);
+      return reopen(state, atMs, record, applied);
+    case Kind.RUN_DEPENDENCY_FAILED:
+      return failDependent(state, atMs, record, applied);
     case Kind.RUN_STARTED:
       return start(state, atMs, record);
     case Kind.RUN_SUCCEEDED:
@@ -162,11 +175,23 @@ export function canReopen(state: State, timerIndex: number): boolean {
   return isIdle && timers.reopenScheduledAtMs.get(timerIndex) !== 0;
 }
 
-function reopen(state: State, atMs: number, [, timer, payload, startedBy = ""]: RunReopened): Run | Rejection {
+function reopen(
+  state: State,
+  atMs: number,
+  [, timer, payload, startedBy = ""]: RunReopened,
+  applied: Applied,
+): Run | Rejection {
   const { timers } = state;
   const timerIndex = timers.resolve(timer);
   if (timerIndex === undefined) return timerGone;
+  // A bulk retry may have just retried one of its dependencies, which has the same effect.
+  const isBlockedAgain = state.dependencies.isBlocked(timerIndex) && timers.liveRuns.get(timerIndex) === 0;
+  if (isBlockedAgain) return takeBlockedRun({ state, atMs, timerIndex, applied });
+
   if (!canReopen(state, timerIndex)) return rejected("KRON_TIMER_STATE", "the timer has no run to retry");
+  const cycle = checkRetryCycle(state, timerIndex);
+  if (cycle !== undefined) return cycle;
+
   state.changes.touch(timerIndex);
   reactivate(state, timerIndex);
   const scheduledAtMs = timers.reopenScheduledAtMs.get(timerIndex);
@@ -183,6 +208,47 @@ function reopen(state: State, atMs: number, [, timer, payload, startedBy = ""]: 
   return run;
 }
 
+/** Turns a blocked job's due time into a run. A future time isn't marked as used, for the same reason as in `cancelJob`. */
+function takeBlockedRun(job: TimerChange): Run {
+  const { state, atMs, timerIndex } = job;
+  const dueMs = state.timers.nextAtMs.get(timerIndex);
+
+  state.changes.touch(timerIndex);
+  movePendingRun(job, atMs);
+  const run = takeOccurrence(state, atMs, timerIndex, { nextAtMs: 0, missedCount: 0, start: 0, worker: 0 });
+  movePendingRun(job, dueMs);
+  return run;
+}
+
+function failDependent(state: State, atMs: number, [, timer]: RunDependencyFailed, applied: Applied): Run | Rejection {
+  const { timers, dependencies, runs } = state;
+  const dependent = dependencies.get(timers.resolve(timer) ?? -1);
+  if (dependent === undefined || dependent.failedCount === 0 || !canFail(state, dependent)) {
+    return rejected("KRON_CONFLICT", "the job isn't blocked by a failed dependency");
+  }
+
+  const { timerIndex } = dependent;
+  const run = runs.ofTimer(timerIndex)[0] ?? takeBlockedRun({ state, atMs, timerIndex, applied });
+  const failures = Failures.append(run.failures, {
+    attempt: run.attempt,
+    outcome: "FAILED",
+    endedAtMs: atMs,
+    durationUs: 0,
+    error: dependencyErrorOf(state, dependent),
+    worker: null,
+    termination: null,
+    token: 0,
+  });
+
+  state.changes.touch(timerIndex, run);
+  runs.update(run, { failures });
+  dependencies.setPhase(dependent, "failed", run.retryAtMs);
+  timers.deadCount.add(timerIndex, 1);
+
+  const detail = { failures: failures.list() };
+  return finishRun(state, atMs, run, { outcome: "DEAD", durationUs: 0, nextAtMs: 0, detail }, applied);
+}
+
 const timerCancelled = rejected("KRON_TIMER_STATE", "the timer is cancelled");
 
 /** A job has one run at a time. Unless its policy is `allow`, a recurring timer has at most one running attempt and one waiting run. */
@@ -190,6 +256,7 @@ function checkOverlap(state: State, timerIndex: number, start: RunStart, worker:
   const { timers } = state;
   const definition = state.definitionOf(timerIndex);
   const isJob = isOneShot(definition);
+  if (state.dependencies.isBlocked(timerIndex)) return jobBlocked;
   if (isJob || definition.overlap !== "allow") {
     if ((isJob || start !== 0) && timers.liveRuns.get(timerIndex) > 0)
       return rejected("KRON_CONFLICT", "a run is already in progress");
@@ -211,7 +278,7 @@ function checkCanStart(
   { worker, isPrefetched }: Omit<AttemptStart, "attempt">,
 ): Rejection | undefined {
   if (state.pauseOf(timerIndex) !== undefined) return rejected("KRON_CONFLICT", "all timers and jobs are paused");
-  if (state.isJobPaused(timerIndex)) return rejected("KRON_CONFLICT", "the job is paused");
+  if (state.isJobHeld(timerIndex)) return rejected("KRON_CONFLICT", "the job is paused or blocked");
   if (worker !== 0) {
     if (state.workers.get(worker)?.isLost !== false) return unknownWorker();
     const { kind } = definition.target;

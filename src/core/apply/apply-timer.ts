@@ -27,14 +27,16 @@ import type { State } from "../state/state.ts";
 import {
   type Applied,
   invalidId,
-  type Rejection,
+  jobBlocked,
   rejected,
+  type Rejection,
   resolveTimer,
   type TimerChange,
-  type TimerOutcome,
   timerGone,
+  type TimerOutcome,
 } from "./applied.ts";
 import { hasStaleDueTime } from "./apply-clock.ts";
+import { applyBlock, checkDependencies } from "./apply-dependencies.ts";
 import { applyRestore } from "./apply-eviction.ts";
 import {
   addPendingRun,
@@ -74,6 +76,7 @@ export function applyTimer(
   applied: Applied,
 ): TimerOutcome | Rejection {
   if (record[0] === Kind.TIMER_CREATED) return create(state, atMs, record, applied);
+  if (record[0] === Kind.TIMER_BLOCKED) return applyBlock(state, atMs, record, applied);
   if (record[0] === Kind.TIMER_RESTORED) return applyRestore(state, record, applied);
   const timerIndex = resolveTimer(state, timerOf(record), applied);
   if (timerIndex === undefined) return timerGone;
@@ -138,7 +141,7 @@ export function checkEnqueues(state: State, atMs: number, records: readonly LogR
       if ("kind" in checked) return checked;
     }
   }
-  return undefined;
+  return checkDependencies(state, records);
 }
 
 /** Returns the new timer's definition, or a rejection. `existing` is the index of the timer that already has this ID, if any. */
@@ -191,6 +194,7 @@ function create(state: State, atMs: number, record: TimerCreated, applied: Appli
 function reuseId(state: State, timerIndex: number, cutoffMs: number): void {
   const { timers } = state;
   pinPayload(state, timerIndex);
+  state.dependencies.delete(timerIndex);
   timers.runCounts.delete(timerIndex);
   if (timers.lastScheduledAtMs.get(timerIndex) > cutoffMs) {
     retireDueTimes(state, timerIndex);
@@ -267,8 +271,10 @@ function update(change: TimerChange, record: TimerUpdated): TimerOutcome | Rejec
   if ("kind" in definition) return definition;
   const isEdit = nextAtMs === -1;
   const anchorMs = anchorAfter(change, record, definition);
+  const losesDependencies = !isEdit && (state.evictable.has(timerIndex) || !isOneShot(definition));
   // Runs that this finishes go to the history with the old definition and payload.
   const cancelledRuns = isEdit ? [] : replaceDueTime(change, record, definition);
+  if (losesDependencies) state.dependencies.delete(timerIndex);
   forgetFailedJob(state, timerIndex, definition);
   const hasRunCount = timers.runCounts.has(timerIndex);
   if (hasRunCount && !isSameSeries(state.definitionOf(timerIndex), definition)) timers.runCounts.delete(timerIndex);
@@ -290,8 +296,11 @@ function replaceDueTime(change: TimerChange, record: TimerUpdated, definition: T
   const wasJob = change.state.isJob(change.timerIndex);
   const intent = intentOf(record);
   if (!isOneShot(definition)) {
+    const { state, atMs, timerIndex, applied } = change;
     if (wasJob) cancelUnstartedRun(change, "replaced");
-    return [];
+    // A recurring timer has no dependencies, so a blocked run would start early.
+    const blocked = state.dependencies.isBlocked(timerIndex) ? state.runs.ofTimer(timerIndex) : [];
+    return cancelRuns(state, atMs, blocked, { reason: "replaced", abort: false }, applied);
   }
   if (!wasJob) return addPendingRun(change, nextAtMs);
   if (intent !== JobIntent.MOVE) return requestRun(change, nextAtMs, intent === JobIntent.COALESCE);
@@ -441,6 +450,7 @@ function skipOccurrences(
   const isOneTime = isOneShot(state.definitionOf(timerIndex));
   if (isOneTime && (count > 1 || nextAtMs !== 0))
     return rejected("KRON_CONFLICT", "a one-time timer has only one occurrence");
+  if (state.dependencies.isBlocked(timerIndex)) return jobBlocked;
   const isMissed = kind === Kind.RUN_MISSED;
   const outcome = isMissed ? "MISSED" : "SKIPPED_OVERLAP";
   (isMissed ? timers.missedCount : timers.skippedCount).add(timerIndex, count);

@@ -41,6 +41,7 @@ import { appLeaseMs, isAppId } from "../state/worker-table.ts";
 import { type Accepted, type Applied, invalidId, type Outcome, type Rejection, rejected } from "./applied.ts";
 import { applyDeadlines, hasAlerts, updateAlerts } from "./apply-alerts.ts";
 import { applyClock, applyClockCorrected, trackProvisional } from "./apply-clock.ts";
+import { updateDependencies } from "./apply-dependencies.ts";
 import { evictTimers, removeTimer } from "./apply-eviction.ts";
 import { applyIssue, applyRules } from "./apply-issues.ts";
 import { applyNode } from "./apply-nodes.ts";
@@ -53,7 +54,7 @@ import { cancelRuns } from "./finish-run.ts";
 const accepted: Accepted = { kind: "accepted" };
 
 /** Called after each record is applied, before the next one. */
-export type AfterRecord = (record: LogRecord, outcome: Outcome) => void;
+export type AfterRecord = (record: LogRecord, outcome: Outcome, applied: Applied) => void;
 
 /**
  * Applies the entry at `index` and returns its effects, including each record's outcome.
@@ -83,7 +84,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
     }
     const outcome = applyRecord(state, atMs, record, applied);
     applied.outcomes.push(outcome);
-    after?.(record, outcome);
+    after?.(record, outcome, applied);
     if (record[0] === Kind.REQUEST_RECORDED) i = applyRequest(state, entry, i, applied, after);
     else if (record[0] === Kind.CALL_RECORDED) i = applyCall(state, entry, i, applied, after);
   }
@@ -110,7 +111,7 @@ function applyCall(state: State, entry: Entry, at: number, applied: Applied, aft
     state.recordCount += 1;
     const outcome = rejection ?? applyRecord(state, atMs, record, applied);
     applied.outcomes.push(outcome);
-    after?.(record, outcome);
+    after?.(record, outcome, applied);
     if (outcome.kind === "rejected") return rejectedOutcome;
     return outcome.kind === "run" ? outcome.id : 0;
   });
@@ -141,7 +142,7 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
     state.recordCount += 1;
     const outcome = rejection ?? applyRecord(state, atMs, record, applied);
     applied.outcomes.push(outcome);
-    after?.(record, outcome);
+    after?.(record, outcome, applied);
     hasChanged ||= outcome.kind === "run" || (outcome.kind !== "rejected" && isRequestedChange(record));
     if (outcome.kind !== "run") continue;
     // A run that's created and claimed in the same request is listed only once.
@@ -186,6 +187,8 @@ function applyRecord(state: State, atMs: number, record: LogRecord, applied: App
   const outcome = changeState(state, atMs, record, applied);
   if (outcome.kind === "run") markIfFinished(outcome, record);
   else if (outcome.kind === "timer") for (const run of outcome.cancelledRuns ?? []) markIfFinished(run, record);
+  if (state.dependencies.size > 0 && (outcome.kind === "run" || outcome.kind === "timer"))
+    updateDependencies({ state, atMs, timerIndex: outcome.timerIndex, applied }, record);
   if (state.untrustedClock !== undefined) trackProvisional(state, state.untrustedClock, atMs, record, outcome);
   if (hasAlerts(state)) updateAlerts({ state, atMs, applied }, record, outcome);
   return outcome;
@@ -206,6 +209,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.RUN_LOST:
     case Kind.RUN_LEASE_EXPIRED:
     case Kind.RUN_REOPENED:
+    case Kind.RUN_DEPENDENCY_FAILED:
     case Kind.RUN_SNOOZED:
     case Kind.RUN_RELEASED:
     case Kind.RUN_CANCELLED:
@@ -228,6 +232,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.TIMER_RESUMED:
     case Kind.TIMER_CANCELLED:
     case Kind.TIMER_PROMOTED:
+    case Kind.TIMER_BLOCKED:
     case Kind.TIMER_DISMISSED:
     case Kind.TIMER_DECLARED:
     case Kind.TIMER_RUNS_IMPORTED:

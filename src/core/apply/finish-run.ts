@@ -242,9 +242,10 @@ function addHistory(state: State, timerIndex: number, row: HistoryRow, ownPayloa
   timers.lastRow.set(timerIndex, state.historyCount);
   // Retention counts from `finishedAtMs`. A row dated 1970 would expire as soon as the clock is corrected.
   const earliestMs = state.untrustedClock?.untilMs ?? 0;
-  state.historySink?.add(
-    timerIndex,
-    row.finishedAtMs < earliestMs ? { ...row, finishedAtMs: earliestMs } : row,
-    ownPayload,
-  );
+  const dated = row.finishedAtMs < earliestMs ? { ...row, finishedAtMs: earliestMs } : row;
+
+  // An evicted job is restored from its rows.
+  const dependencies = ownPayload === null ? state.dependencies.stored(timerIndex) : undefined;
+  const stored = dependencies === undefined ? dated : { ...dated, detail: { ...row.detail, dependencies } };
+  state.historySink?.add(timerIndex, stored, ownPayload);
 }

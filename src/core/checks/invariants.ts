@@ -3,9 +3,11 @@
  * Takes time linear in the size of the state.
  */
 
+import { findDependency } from "../apply/apply-dependencies.ts";
 import { isFinishedStatus, outcomeOf, Status, statusAfter } from "../model/outcome.ts";
 import { attemptLimitOf, maxStoredFailures, type Run, retainedFirstFailures } from "../model/run.ts";
 import { isOneShot } from "../plan/recurrence.ts";
+import { type Dependent, isUnfinishedPhase } from "../state/dependency-table.ts";
 import type { State } from "../state/state.ts";
 
 /** Returns a description of each violated invariant, or an empty array if the state is consistent. */
@@ -20,6 +22,7 @@ export function checkState(state: State): string[] {
     else checkTimer(state, timerIndex, countsByTimer.get(timerIndex), problems);
   }
   checkEvictable(state, problems);
+  for (const dependent of state.dependencies.values()) checkDependent(state, dependent, problems);
   return problems;
 }
 
@@ -140,6 +143,23 @@ function checkSchedule(state: State, timerIndex: number, name: string, problems:
   const lastMs = timers.lastScheduledAtMs.get(timerIndex);
   const isUnusedDueTime = isOneTime ? nextAtMs !== lastMs : nextAtMs > lastMs;
   if (!isUnusedDueTime) problems.push(`${name} is due at ${nextAtMs}, which is not after ${lastMs}`);
+}
+
+/** Every blocked job has an unfinished dependency, unless one has failed and the leader is about to record that. */
+function checkDependent(state: State, dependent: Dependent, problems: string[]): void {
+  const { timerIndex, phase, dependencies } = dependent;
+  const name = `job "${state.timers.idOf(timerIndex)}"`;
+  if (!state.timers.has(timerIndex) || isUnfinishedPhase(phase) === state.evictable.has(timerIndex))
+    problems.push(`${name} is listed as a ${phase} dependent, which doesn't match its state`);
+  if (phase !== "blocked") return;
+
+  const awaited = dependencies.filter(({ status }) => !isFinishedStatus(status));
+  if (awaited.length === 0 && !state.dependencies.failing.has(dependent))
+    problems.push(`${name} is blocked, but has no unfinished dependency`);
+  for (const { id } of awaited) {
+    if (findDependency(state, id)?.status !== Status.ACTIVE)
+      problems.push(`${name} is blocked by "${id}", which isn't an unfinished job`);
+  }
 }
 
 function checkEvictable(state: State, problems: string[]): void {

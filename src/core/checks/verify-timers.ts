@@ -30,6 +30,13 @@ export type RecurrenceOf = (id: string, definition: TimerDefinition, anchorMs: n
 /** An upper bound on a time zone's offset change. */
 const maxZoneShiftMs = 3 * 3_600_000;
 
+/** Apart from `RUN_DUE`, the records that can turn a job's due time into a run. */
+const runCreatingKinds: ReadonlySet<number> = new Set([
+  Kind.RUN_TRIGGERED,
+  Kind.RUN_REOPENED,
+  Kind.RUN_DEPENDENCY_FAILED,
+]);
+
 /** Occurrence counts by outcome. */
 export interface OccurrenceCounts {
   ran: number;
@@ -95,7 +102,7 @@ export class TimerVerifier {
       const hasRow = timers.historyCount.get(timerIndex) > this.#rowCount.get(timerIndex);
       // See `absorbCoalescedRun`.
       const isAbsorbed = record[0] === Kind.RUN_RELEASED && timers.waitingRuns.get(timerIndex) > 0;
-      if (record[0] === Kind.RUN_TRIGGERED) this.tally.ran += 1;
+      if (runCreatingKinds.has(record[0])) this.tally.ran += 1;
       else if (!hasRow && !isAbsorbed)
         this.#findings.problem("occurrence-dropped", index, id, "The job's pending run has no outcome");
     }
@@ -335,7 +342,7 @@ export class TimerVerifier {
 }
 
 /** Records that never reach a recurring timer, or don't affect it. */
-type JobRecord = RecordOf<"TIMER_RESTORED" | "TIMER_PROMOTED" | "TIMER_DECLARED" | "TIMER_REMOVED">;
+type JobRecord = RecordOf<"TIMER_RESTORED" | "TIMER_BLOCKED" | "TIMER_PROMOTED" | "TIMER_DECLARED" | "TIMER_REMOVED">;
 
 interface Consumed {
   readonly firstMs: number;

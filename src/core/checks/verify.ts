@@ -43,7 +43,7 @@ export class LogVerifier {
     let wasRunning = this.state.isRunning;
     const provisional = this.state.untrustedClock?.timers ?? [];
     let corrections = this.state.clockCorrections;
-    const { createdJobs = [] } = apply(this.state, index, term, entry, (record, outcome) => {
+    const { createdJobs = [] } = apply(this.state, index, term, entry, (record, outcome, { movedDependents }) => {
       if (record[0] === Kind.RUNTIME_STARTED && wasRunning) this.crashCount += 1;
       wasRunning = this.state.isRunning;
       if (record[0] === Kind.CLOCK_DISTRUSTED || record[0] === Kind.CLOCK_TRUSTED) {
@@ -54,6 +54,7 @@ export class LogVerifier {
         for (const [timerIndex] of delayedTimers(this.state)) this.timers.adopt(timerIndex);
       }
       this.#verifyRecord(index, atMs, record, outcome);
+      for (const timerIndex of movedDependents?.splice(0) ?? []) this.timers.adopt(timerIndex);
     });
     for (const timerIndex of createdJobs) this.timers.adopt(timerIndex);
   }
@@ -157,8 +158,11 @@ export class RunVerifier {
         this.#onRunCreated(index, run, startsAttempt(record));
         break;
       case Kind.RUN_REOPENED:
-        this.tally.manual += 1;
+        this.tally[run.isManual ? "manual" : "scheduled"] += 1;
         this.#onRunCreated(index, run, false);
+        break;
+      case Kind.RUN_DEPENDENCY_FAILED:
+        if (!this.#live.has(run.id)) this.tally.scheduled += 1;
         break;
       case Kind.RUN_STARTED:
       case Kind.RUN_CLAIMED: {
@@ -272,8 +276,13 @@ export class RunVerifier {
     if (run.attempt > live.maxAttempts) {
       this.#problem("attempts-exceeded", index, run, `started attempt ${run.attempt} (limit: ${live.maxAttempts})`);
     }
-    if (live.isCancelled || this.#state.isJobPaused(run.timerIndex)) {
-      this.#problem("attempt-not-allowed", index, run, "started an attempt although it was cancelled or paused");
+    if (live.isCancelled || this.#state.isJobHeld(run.timerIndex)) {
+      this.#problem(
+        "attempt-not-allowed",
+        index,
+        run,
+        "started an attempt although it was cancelled, paused, or blocked",
+      );
     }
     this.#lastToken = run.token;
     live.attempt = run.attempt;

@@ -100,6 +100,8 @@ export interface HistoryFilter {
   readonly below?: number | undefined;
   /** An exclusive lower bound on the sequence number. */
   readonly above?: number | undefined;
+  /** Also matches rows that are past their `history.age` but still stored, such as the results that a dependent needs. */
+  readonly includesExpired?: boolean | undefined;
   /**
    * A prefilter that can skip a whole block without decoding it. It's called with the block's IDs, tasks, tags, and processes in UTF-8,
    * then with its payloads and details in msgpack. The block is skipped if both calls return false.

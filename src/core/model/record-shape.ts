@@ -7,6 +7,7 @@ import { describe } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import { isNonNegativeInteger } from "../options/option-parser.ts";
 import { isQueueDeclaration } from "../policy/queue.ts";
+import { isStoredDependent } from "../state/dependency-table.ts";
 import { roles } from "../state/tokens.ts";
 import { maxInstantMs } from "../time/instant.ts";
 import { decodeDefinition } from "./definition-codec.ts";
@@ -70,6 +71,7 @@ const fieldTypes = {
   queues: rule("queue declarations, each [name, tasks] and five limits", listOf(isQueueDeclaration)),
   tags: rule("task tags, each [task, tag, …]", listOf(listOf(isWellFormedString))),
   token: rule("[name, digest, role, tenant, notBeforeMs, expiresAtMs]", isLoggedToken),
+  dependent: rule("[phase, on, dueMs, dependencies] or null", (value) => value === null || isStoredDependent(value)),
   tokens: rule("an array of tokens", listOf(isLoggedToken)),
   marks: rule("sync marks, each [id, source, settled, pending]", listOf(isLoggedMark)),
   rules: rule(
@@ -255,6 +257,9 @@ const format2Specs: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> } 
   RUNTIME_STARTED: [...format1Specs.RUNTIME_STARTED, "unsynced?: flag"],
   RATE_START_DELAYED: ["queueKey: text", "rateWindowMs: count", "claimedAtMs: time"],
   CLOCK_CORRECTED: ["sinceMs: time", "fromMs: time", "toMs: time"],
+  TIMER_BLOCKED: ["id: text", "acceptsFailures: flag", "dependencies: texts"],
+  TIMER_RESTORED: [...format1Specs.TIMER_RESTORED, "dependencies?: dependent"],
+  RUN_DEPENDENCY_FAILED: ["timer: count"],
   ISSUE_OPENED: issue,
   ISSUE_ESCALATED: issue,
   ISSUE_DOWNGRADED: issue,

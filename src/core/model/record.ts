@@ -14,6 +14,7 @@
  */
 
 import type { QueueDeclaration, QueueLimits } from "../policy/queue.ts";
+import type { StoredDependent } from "../state/dependency-table.ts";
 import type { CallStage } from "../state/session-table.ts";
 import type { LoggedMark } from "../state/sync-marks.ts";
 import type { LoggedToken } from "../state/tokens.ts";
@@ -95,6 +96,8 @@ export const Kind = {
   TIMER_RUNS_IMPORTED: 49,
   REQUEST_RECORDED: 50,
   CALL_RECORDED: 51,
+  TIMER_BLOCKED: 52,
+  RUN_DEPENDENCY_FAILED: 53,
   QUEUES_DECLARED: 60,
   QUEUE_PAUSED: 61,
   QUEUE_RESUMED: 62,
@@ -255,6 +258,18 @@ export const CancelMode = {
 export type CancelMode = (typeof CancelMode)[keyof typeof CancelMode];
 /** Cancels the timer's unfinished runs, as `RunCancelRequested` would, and ends a recurring timer's schedule. */
 export type TimerCancelled = readonly [kind: typeof Kind.TIMER_CANCELLED, timer: number, mode?: CancelMode];
+/**
+ * Replaces the dependencies of a job's pending run. It comes at the end of the atomic batch that requested the run. The IDs include the
+ * tenant, and `acceptsFailures` is 1 for `on: "finished"`.
+ */
+export type TimerBlocked = readonly [
+  kind: typeof Kind.TIMER_BLOCKED,
+  id: string,
+  acceptsFailures: 0 | 1,
+  dependencies: readonly string[],
+];
+/** A blocked job's pending run dies without an attempt. Rejected unless one of its dependencies has failed. */
+export type RunDependencyFailed = readonly [kind: typeof Kind.RUN_DEPENDENCY_FAILED, timer: number];
 /** Makes a job's pending run due now. */
 export type TimerPromoted = readonly [kind: typeof Kind.TIMER_PROMOTED, timer: number];
 /** Acknowledges a dead or missed job, or a recurring timer's failures so far. `by` is who did it, or "" if unknown. */
@@ -310,6 +325,7 @@ export type TimerRestored = readonly [
   reopenScheduledAtMs: number,
   reopenKeyRun: number,
   group?: string,
+  dependencies?: StoredDependent | null,
 ];
 /** The history has pruned job rows through `jobsThrough` and dead rows through `deadThrough`, so their IDs can be reused. */
 export type IdsDropped = readonly [kind: typeof Kind.IDS_DROPPED, jobsThrough: number, deadThrough: number];
@@ -590,6 +606,8 @@ export type LogRecord =
   | TimerResumed
   | TimerCancelled
   | TimerPromoted
+  | TimerBlocked
+  | RunDependencyFailed
   | TimerDismissed
   | TimerRemoved
   | TimerDeclared
@@ -664,7 +682,7 @@ export function kindName(kind: number): KindName | undefined {
 /** Returns the record's timer reference, which may be `previousTimer`. */
 export function timerOf(
   record:
-    | Exclude<RecordsOf<"TIMER_">, TimerCreated | TimerRestored | TimerRemoved>
+    | Exclude<RecordsOf<"TIMER_">, TimerCreated | TimerRestored | TimerRemoved | TimerBlocked>
     | RunReopened
     | RunDue
     | RunTriggered
@@ -676,7 +694,10 @@ export function timerOf(
 
 /** Returns the record's run ID. */
 export function runOf(
-  record: Exclude<RecordsOf<"RUN_">, RunDue | RunTriggered | RunReopened | RunMissed | RunSkippedOverlap>,
+  record: Exclude<
+    RecordsOf<"RUN_">,
+    RunDue | RunTriggered | RunReopened | RunMissed | RunDependencyFailed | RunSkippedOverlap
+  >,
 ): number {
   return record[1];
 }

@@ -2,6 +2,7 @@
 
 import { truncateText } from "../../primitives/describe.ts";
 import { isNonNegativeInteger } from "../options/option-parser.ts";
+import type { StoredDependent } from "../state/dependency-table.ts";
 import { maxInstantMs } from "../time/instant.ts";
 import { copyValue } from "../values/encoded-value.ts";
 import { toPlainData } from "../values/plain-data.ts";
@@ -84,6 +85,8 @@ export interface RunMetadata {
   readonly shutdownCount?: number;
   /** See `keyRunOf`. Set on a reopened run, which inherits it, and on a job whose due time an earlier run may have used. */
   readonly keyRun?: number;
+  /** The job's dependencies. A run only has a copy once it's superseded or in the history. */
+  readonly dependencies?: StoredDependent;
   /** The limits that the running attempt started with. Only stored if the timer's have changed since. */
   readonly limits?: AttemptLimits;
   readonly log?: StoredLog;

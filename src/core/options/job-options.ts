@@ -6,6 +6,7 @@ import { reservedPrefix, tenantSeparator } from "../model/ids.ts";
 import { parseSchemaOption, type StandardSchema } from "../model/payload-schema.ts";
 
 import type { DurationInput } from "../time/duration.ts";
+import { type DependsOn, parseDependsOn } from "./depends-on.ts";
 import { isPlainObject, optionError, parseChoice, type RawOptions, validateOptions } from "./option-parser.ts";
 import { inheritedPolicies, jobOptions, uniqueModes } from "./option-table.ts";
 import type { AttemptOptions, InstantInput, RetryOptions, TimerOptions } from "./options.ts";
@@ -74,6 +75,14 @@ export interface JobOptions extends AttemptOptions {
    * one. A tenant's ungrouped jobs count as a single group.
    */
   readonly group?: string | undefined;
+  /**
+   * Up to 10,000 jobs, or their IDs, that must complete first. Until then, this job is `blocked`. If one of them doesn't complete, this job
+   * dies with `KRON_DEPENDENCY_FAILED`, unless you pass `{ jobs, on: "finished" }`.
+   *
+   * Each must belong to the same tenant, and already exist or come earlier in the same `enqueueMany`. Otherwise the call rejects with
+   * `KRON_DEPENDENCY_INVALID`.
+   */
+  readonly dependsOn?: DependsOn | undefined;
 }
 
 /** The unvalidated arguments of `enqueue` or `enqueueMany`. */
@@ -103,7 +112,7 @@ const workerTaskNames: ReadonlySet<string> = new Set([
   ...moduleNames,
 ]);
 const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, ...inheritedPolicies.map(({ name }) => name)]);
-const jobNames: ReadonlySet<string> = new Set(["task", "id", ...Object.keys(jobOptions)]);
+const jobNames: ReadonlySet<string> = new Set(["task", "id", "dependsOn", ...Object.keys(jobOptions)]);
 /** For a single job, the task and payload are separate arguments. */
 const optionNames: ReadonlySet<string> = new Set([...jobNames].filter((name) => name !== "task" && name !== "payload"));
 const delayHint = 'To delay a job, pass after: "2d" or at: "2027-01-01T09:00Z"';
@@ -257,11 +266,12 @@ export function requireIdIfUnique({ id = null, unique }: RawOptions): void {
 
 function toJobRequest({ id, ...options }: RawOptions, random: RandomBytes): JobRequest {
   const task = parseTaskName(nameOf(options.task), "the task name");
+  if (options.dependsOn !== undefined) Object.assign(options, { dependsOn: parseDependsOn(options.dependsOn) });
   return { id: id ?? generateId(task, random), options: { ...options, task } };
 }
 
 /** Returns the `schedule` options for a job, which is due immediately unless it has `after` or `at`. */
-export function toTimerOptions({ unique = "ever", ...job }: RawOptions): RawOptions {
+export function toTimerOptions({ unique = "ever", dependsOn, ...job }: RawOptions): RawOptions {
   parseChoice(unique, "unique", uniqueModes);
   return job.after === undefined && job.at === undefined ? { ...job, after: 0 } : job;
 }

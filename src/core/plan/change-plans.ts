@@ -132,6 +132,11 @@ export function planJobTrigger(context: PlanContext, timerIndex: number, record:
     const hint = "Update its payload and then promote it, or enqueue a separate job";
     throw stateError(state, timerIndex, "trigger", "it hasn't finished, so it can't run with another payload", hint);
   }
+  if (state.dependencies.isBlocked(timerIndex)) {
+    const hint = "To run it without them, cancel it first";
+    throw stateError(state, timerIndex, "trigger", "it's waiting for its dependencies", hint);
+  }
+
   // If the pending run is still only a due time, the record creates its `Run`, so that the caller gets a run ID.
   return state.timers.liveRuns.get(timerIndex) === 0 ? [record] : planPromote(context, timerIndex);
 }

@@ -48,6 +48,7 @@ export function findPending(state: State, nowMs: number, recurrenceOf: Recurrenc
 
 function isDue(state: State, timerIndex: number, nowMs: number): boolean {
   const nextMs = state.timers.nextAtMs.get(timerIndex);
+  if (state.dependencies.isBlocked(timerIndex)) return false;
   return nextMs !== 0 && nextMs + jitterOf(state, timerIndex, nextMs) <= nowMs;
 }
 

@@ -73,6 +73,8 @@ function hashTimers(hasher: Hasher, state: State): void {
     if (timers.pendingKeyRun(timerIndex) !== 0) hasher.value({ isKeyedByRank: true });
     const group = timers.groups.get(timerIndex);
     if (group !== undefined) hasher.value({ group });
+    const dependent = state.dependencies.stored(timerIndex);
+    if (dependent !== undefined) hasher.value({ dependent });
   }
 }
 

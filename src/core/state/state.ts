@@ -13,6 +13,7 @@ import type { ClockCorrection } from "./clock-corrections.ts";
 import { ClockHistory, type UntrustedClock } from "./clock-history.ts";
 import { floatColumn, wordColumn } from "./column.ts";
 import { DefinitionTable } from "./definition-table.ts";
+import { DependencyTable } from "./dependency-table.ts";
 import { type Pause, Pauses } from "./pauses.ts";
 import { QueueTable } from "./queue-table.ts";
 import { Restarts } from "./restarts.ts";
@@ -45,6 +46,7 @@ export class State {
   readonly definitions = new DefinitionTable();
   readonly timers: TimerTable;
   readonly runs = new RunTable();
+  readonly dependencies = new DependencyTable();
   readonly workers = new WorkerTable();
   readonly requests = new RequestTable();
   readonly sessions = new SessionTable();
@@ -118,6 +120,11 @@ export class State {
     return this.timers.status.get(timerIndex) === Status.PAUSED && this.isJob(timerIndex);
   }
 
+  /** Whether this is a job that can't start an attempt, because it's paused or blocked. */
+  isJobHeld(timerIndex: number): boolean {
+    return this.isJobPaused(timerIndex) || this.dependencies.isBlocked(timerIndex);
+  }
+
   /** Whether the timer is cancelled, so that its ID can be used for something new. A job's last attempt may still be running. */
   isIdFree(timerIndex: number): boolean {
     const { status, nextAtMs, liveRuns } = this.timers;
@@ -155,7 +162,8 @@ export class State {
   historyBytesOf(timerIndex: number): number {
     const bytesOf = ({ failures, metadata }: Run): number =>
       (failures?.unpackedBytes ?? 0) + charsOf(metadata?.log?.lines ?? []);
-    return this.runs.ofTimer(timerIndex).reduce((sum, run) => sum + bytesOf(run), this.payloadBytesOf(timerIndex));
+    const ownBytes = this.payloadBytesOf(timerIndex) + (this.dependencies.get(timerIndex)?.bytes ?? 0);
+    return this.runs.ofTimer(timerIndex).reduce((sum, run) => sum + bytesOf(run), ownBytes);
   }
 
   /** Returns a timer's tags, including its task's. */

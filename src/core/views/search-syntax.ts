@@ -52,6 +52,7 @@ const kinds: ReadonlyMap<string, SearchFilter> = new Map<string, SearchFilter>([
   ["finished", { state: ["finished"] }],
   ["scheduled", { state: ["scheduled"] }],
   ["paused", { state: ["paused"] }],
+  ["blocked", { state: ["blocked"] }],
   ["waiting", { state: ["waiting"] }],
   ["running", { state: ["running"] }],
   ["retrying", { state: ["retrying"] }],

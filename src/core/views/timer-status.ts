@@ -29,6 +29,8 @@ export function statusOf(state: State, timerIndex: number, nowMs: number): Timer
   const status = timers.status.get(timerIndex);
   const nextAtMs = timers.nextAtMs.get(timerIndex);
   if (status === Status.PAUSED) return ["paused", nextAtMs || timers.createdAtMs.get(timerIndex)];
+  if (state.dependencies.isBlocked(timerIndex))
+    return ["blocked", nextAtMs || runStatusOf(currentRunOf(state, timerIndex) as Run, nowMs)[1]];
 
   if (timers.liveRuns.get(timerIndex) > 0) {
     // Waiting runs are in line behind any that's retrying, snoozed, or moved.
@@ -60,10 +62,11 @@ export function occurrenceStatusOf(
   state: State,
   timerIndex: number,
   nowMs: number,
-): readonly [state: "paused" | "waiting" | "scheduled", atMs: number] {
+): readonly [state: "paused" | "blocked" | "waiting" | "scheduled", atMs: number] {
   const nextAtMs = state.timers.nextAtMs.get(timerIndex);
   const dueMs = nextAtMs + jitterOf(state, timerIndex, nextAtMs);
   if (state.timers.status.get(timerIndex) === Status.PAUSED) return ["paused", dueMs];
+  if (state.dependencies.isBlocked(timerIndex)) return ["blocked", dueMs];
   return [dueMs <= nowMs ? "waiting" : "scheduled", dueMs];
 }
 

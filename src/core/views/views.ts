@@ -11,6 +11,7 @@ import type { ScheduleOptions } from "../options/options.ts";
  * A timer's current state.
  *
  * - `paused` applies to a recurring timer even while an earlier run is still going. A job is `running` until its attempt ends.
+ * - `blocked` means that a job is waiting for its dependencies.
  * - `orphaned` means that no running process has its handler. A task's job is `waiting` instead, and `delayedBy` says why.
  * - `missed` means that it has finished without running its last occurrence.
  * - `dismissed` means that a dead or missed job was acknowledged with `dismiss`. It can still be retried.
@@ -21,6 +22,7 @@ export type TimerState =
   | "running"
   | "retrying"
   | "waiting"
+  | "blocked"
   | "paused"
   | "orphaned"
   | "completed"
@@ -31,7 +33,7 @@ export type TimerState =
 
 /** Every state a timer can be in. */
 export const timerStates: readonly TimerState[] = [
-  ...(["scheduled", "running", "retrying", "waiting", "paused"] as const),
+  ...(["scheduled", "running", "retrying", "waiting", "blocked", "paused"] as const),
   ...(["orphaned", "completed", "dead", "missed", "dismissed", "cancelled"] as const),
 ];
 
@@ -266,11 +268,11 @@ export interface HistoryEntry extends RunDiagnostics {
   readonly progress?: unknown;
 }
 
-/** The state of a search result: a `scheduled`, `paused`, or `waiting` timer, an unfinished run, or a `finished` occurrence. */
-export type SearchState = "scheduled" | "paused" | "waiting" | "running" | "retrying" | "finished";
+/** The state of a search result: a `scheduled`, `paused`, `blocked`, or `waiting` timer, an unfinished run, or a `finished` occurrence. */
+export type SearchState = "scheduled" | "paused" | "blocked" | "waiting" | "running" | "retrying" | "finished";
 
 /** Every `SearchState`. */
-export const searchStates: readonly SearchState[] = ["paused", ...runStates, "finished"];
+export const searchStates: readonly SearchState[] = ["paused", "blocked", ...runStates, "finished"];
 
 /** The job states that a search also accepts. Each stands for an outcome. */
 export const outcomeStates = ["completed", "dead", "failed", "cancelled", "missed"] as const;

@@ -12,6 +12,7 @@
 import { backlogAdvice, describeBacklog } from "../../core/health/describe-backlog.ts";
 import type { BacklogResource, BacklogUsage } from "../../core/health/health.ts";
 import { Kind, type LogRecord, payloadBytesOf, timerOf } from "../../core/model/record.ts";
+import { estimateDependencyBytes } from "../../core/state/dependency-table.ts";
 import { baseRunBytes } from "../../core/state/run-table.ts";
 import type { State } from "../../core/state/state.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -35,6 +36,7 @@ export interface Growth {
   runCount: number;
   /** Runs' own payloads, which stay in memory. */
   runPayloadBytes: number;
+  dependencyBytes: number;
 }
 
 const resources = Object.keys(noBacklogLimits) as BacklogResource[];
@@ -67,7 +69,7 @@ export class BackPressure {
     for (const record of records) this.#measure(record, growth);
 
     const hasPayload = growth.payloadBytes + growth.runPayloadBytes > 0;
-    if (!hasPayload && growth.timerCount + growth.runCount === 0) return growth;
+    if (!hasPayload && growth.timerCount + growth.runCount + growth.dependencyBytes === 0) return growth;
 
     this.#addInFlight(growth, 1);
     const used = this.#usedBytes();
@@ -112,6 +114,12 @@ export class BackPressure {
       return;
     }
 
+    if (record[0] === Kind.TIMER_BLOCKED) {
+      const { 3: ids } = record;
+      growth.dependencyBytes += estimateDependencyBytes(ids);
+      return;
+    }
+
     if (record[0] !== Kind.TIMER_UPDATED && record[0] !== Kind.RUN_TRIGGERED && record[0] !== Kind.RUN_REOPENED) return;
     const timerIndex = timers.resolve(timerOf(record));
     if (timerIndex === undefined) return;
@@ -129,15 +137,16 @@ export class BackPressure {
     }
   }
 
-  #addInFlight({ timerCount, payloadBytes, runCount, runPayloadBytes }: Growth, sign: 1 | -1): void {
+  #addInFlight({ timerCount, payloadBytes, runCount, runPayloadBytes, dependencyBytes }: Growth, sign: 1 | -1): void {
     this.#inFlight.timerCount += sign * timerCount;
     this.#inFlight.payloadBytes += sign * payloadBytes;
     this.#inFlight.runCount += sign * runCount;
     this.#inFlight.runPayloadBytes += sign * runPayloadBytes;
+    this.#inFlight.dependencyBytes += sign * dependencyBytes;
   }
 
   #usedBytes(): Record<BacklogResource, number> {
-    const { timers, evictable, runs, definitions } = this.#state;
+    const { timers, evictable, runs, definitions, dependencies } = this.#state;
     const inFlight = this.#inFlight;
 
     const timerCount = timers.size - evictable.size + inFlight.timerCount;
@@ -151,12 +160,13 @@ export class BackPressure {
       share * (definitions.bytes + timers.groups.size * groupBytes + timers.traceparents.size * traceparentBytes),
     );
 
-    const heap = runBytes + objectBytes + timerCount * timerHeapBytes;
+    const dependencyBytes = dependencies.unfinishedBytes + inFlight.dependencyBytes;
+    const heap = runBytes + dependencyBytes + objectBytes + timerCount * timerHeapBytes;
     return {
       payloads: payloadBytes + runs.payloadBytes + inFlight.runPayloadBytes,
       heap,
       memory: heap + timerCount * timerBytes + labelBytes + Math.min(payloadBytes, timers.payloads.residentBytes),
-      disk: copiesOnDisk * (timerCount * storedTimerBytes + labelBytes + payloadBytes + runBytes),
+      disk: copiesOnDisk * (timerCount * storedTimerBytes + labelBytes + payloadBytes + runBytes + dependencyBytes),
     };
   }
 }
@@ -168,7 +178,7 @@ export function exceedsMaxBacklog({ code, details }: KronError): boolean {
 }
 
 function noGrowth(): Growth {
-  return { timerCount: 0, payloadBytes: 0, runCount: 0, runPayloadBytes: 0 };
+  return { timerCount: 0, payloadBytes: 0, runCount: 0, runPayloadBytes: 0, dependencyBytes: 0 };
 }
 
 function queueFullError(usage: BacklogUsage, requestedBytes: number): KronError {

@@ -1,16 +1,18 @@
 /** Enqueues jobs, singly or in atomic batches. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
+import { checkDependencies } from "../../core/apply/apply-dependencies.ts";
 import { tombstoneOf } from "../../core/apply/apply-eviction.ts";
 import { hasPendingRun } from "../../core/apply/apply-job.ts";
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { parseGroup } from "../../core/model/group.ts";
-import { parseNewTimerId, tenantOf } from "../../core/model/ids.ts";
+import { parseNewTimerId, scopedId, tenantOf } from "../../core/model/ids.ts";
 import { Status } from "../../core/model/outcome.ts";
 import { encodePayload } from "../../core/model/payload.ts";
-import { atomicBatch, Kind, type TimerCreated, type TimerUpdated } from "../../core/model/record.ts";
+import { atomicBatch, Kind, type TimerBlocked, type TimerCreated, type TimerUpdated } from "../../core/model/record.ts";
 import { parseTags } from "../../core/model/tags.ts";
+import { parseDependsOn } from "../../core/options/depends-on.ts";
 import { toTimerOptions } from "../../core/options/job-options.ts";
 import { type JobSettings, mergeJobOptions } from "../../core/options/merge-job-options.ts";
 import { isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
@@ -42,7 +44,8 @@ export function parseJobRegistration(
   recurrences: Recurrences,
   nowMs: number,
 ): Registration {
-  const { task, payload, tags, group, at, unique, misfire } = options as RawOptions;
+  const { task, payload, tags, group, at, unique, misfire, dependsOn: dependencies } = options as RawOptions;
+  const dependsOn = dependencies === undefined ? undefined : parseDependsOn(dependencies);
   const intent = unique === "waiting" ? "coalesce" : undefined;
   const omitsMisfire = misfire === undefined;
   const otherOptionsKey = at === undefined ? optionsKey(options) : undefined;
@@ -53,7 +56,7 @@ export function parseJobRegistration(
     if (definitionCache.size >= maxCachedDefinitions) definitionCache.clear();
     const { definition, key } = registration;
     if (cacheKey !== undefined) definitionCache.set(cacheKey, { definition, key });
-    return { ...registration, intent, omitsMisfire };
+    return { ...registration, intent, omitsMisfire, dependsOn };
   }
   const { definition, key } = cached;
   const timerId = parseNewTimerId(id);
@@ -70,6 +73,7 @@ export function parseJobRegistration(
     isDeclared: false,
     intent,
     omitsMisfire,
+    dependsOn,
   };
 }
 
@@ -79,13 +83,17 @@ const primitiveTypes: ReadonlySet<string> = new Set(["number", "string", "boolea
 const definitionCache = new Map<string, Pick<Registration, "definition" | "key">>();
 
 /**
- * Builds a cache key from every option except task, payload, tags, and group. Returns undefined unless they're all primitives or flat
- * objects.
+ * Builds a cache key from every option except task, payload, tags, group, and dependsOn. Returns undefined unless they're all primitives or
+ * flat objects.
  */
 function optionsKey(options: object, isNested = false): string | undefined {
   let key = "";
   for (const name of Object.keys(options)) {
-    if (!isNested && (name === "task" || name === "payload" || name === "tags" || name === "group")) continue;
+    if (
+      !isNested &&
+      (name === "task" || name === "payload" || name === "tags" || name === "group" || name === "dependsOn")
+    )
+      continue;
     const value = (options as RawOptions)[name];
     const nested = isNested || !isPlainObject(value) ? undefined : optionsKey(value, true);
     if (nested === undefined && !primitiveTypes.has(typeof value)) return undefined;
@@ -127,17 +135,18 @@ export class Jobs {
   /**
    * Creates jobs in a single log entry, and resolves once they're durable. A job whose ID already exists is reported as `unchanged`,
    * or as `updated` if it coalesces. Rejects with `KRON_ID_TAKEN`,
-   * `KRON_QUEUE_FULL`, or `KRON_PAYLOAD_INVALID` if the batch is too large. See `Runtime.enqueue` for `areIdsNew`.
+   * `KRON_DEPENDENCY_INVALID`, `KRON_QUEUE_FULL`, or `KRON_PAYLOAD_INVALID` if the batch is too large. See `Runtime.enqueue` for
+   * `areIdsNew`.
    */
   enqueue(jobs: readonly Registration[], areIdsNew = false, call?: Call): Promise<ScheduleResult[]> {
     // No other call can name an ID that was just generated.
-    if (areIdsNew) return this.#enqueue(jobs, true, call);
+    const hasDependencies = jobs.some(({ dependsOn }) => dependsOn !== undefined);
+    if (areIdsNew && !hasDependencies) return this.#enqueue(jobs, true, call);
 
+    // A dependency may still be on its way to the log.
+    const keys = hasDependencies ? [...idsOf(jobs), ...jobs.flatMap(dependencyIdsOf)] : idsOf(jobs);
     const enqueue = () => this.#enqueue(jobs, false, call);
-    return this.#engine.admission.run(
-      { keys: idsOf(jobs), pipeline: "enqueue" },
-      () => call?.conclude(enqueue) ?? enqueue(),
-    );
+    return this.#engine.admission.run({ keys, pipeline: "enqueue" }, () => call?.conclude(enqueue) ?? enqueue());
   }
 
   async #enqueue(jobs: readonly Registration[], areIdsNew: boolean, call: Call | undefined): Promise<ScheduleResult[]> {
@@ -169,6 +178,7 @@ export class Jobs {
   /** Whether later requests can be planned on top of this one. They can't refer to a job that's still being created. */
   #isSureToApply(job: PlannedJob): boolean {
     const { data, finishedTimers } = this.#engine;
+    if (job.request.dependsOn !== undefined) return false;
     return isMerge(job) && !finishedTimers.isEvicting(data.timers.indexOf(job.request.id) as number);
   }
 
@@ -189,11 +199,18 @@ export class Jobs {
   /** Writes the batch, and resolves to its outcome. Throws `KRON_QUEUE_FULL`. */
   #commit(batch: readonly PlannedJob[], receipt: Receipt | undefined): Promise<Outcome> {
     const { backPressure, mergesInFlight } = this.#engine;
-    const growth = backPressure.reserve(batch.map(({ record }) => record));
+    const blocks = batch.filter(changesDependencies).map(blockRecord);
+    const records = [...batch.map(({ record }) => record), ...blocks];
+
+    // `apply` checks again, in case a dependency changes in the meantime.
+    const invalid = checkDependencies(this.#engine.data, records);
+    if (invalid !== undefined) return Promise.resolve(invalid);
+
+    const growth = backPressure.reserve(records);
     for (const job of batch) if (isMerge(job)) mergesInFlight.add(job.request);
 
     return new Promise((resolve, reject) => {
-      this.#propose(batch, receipt, (outcome, error) => {
+      this.#propose(batch, blocks, receipt, (outcome, error) => {
         backPressure.release(growth);
         for (const job of batch) if (isMerge(job)) mergesInFlight.delete(job.request);
         if (outcome === undefined) reject(error);
@@ -253,7 +270,7 @@ export class Jobs {
   }
 
   /** A request that coalesces with a pending run keeps the options that it omits, and never makes that run less urgent. */
-  #coalesce(job: Registration, earlierInBatch: JobSettings | undefined): Registration {
+  #coalesce(job: Registration, earlierInBatch: Registration | undefined): Registration {
     const pending = earlierInBatch ?? this.#engine.mergesInFlight.settingsOf(job.id) ?? this.#pendingSettingsOf(job.id);
     if (pending === undefined) return job;
 
@@ -265,7 +282,8 @@ export class Jobs {
     const priority = priorityOf(pending);
     const definition = priority < priorityOf(merged) ? withOwnPriority(merged.definition, priority) : merged.definition;
 
-    return { ...job, ...merged, definition, key: definitionKey(definition) };
+    const dependsOn = job.dependsOn ?? earlierInBatch?.dependsOn;
+    return { ...job, ...merged, definition, dependsOn, key: definitionKey(definition) };
   }
 
   /** Returns undefined unless the job has a pending run. */
@@ -285,15 +303,21 @@ export class Jobs {
   }
 
   /** The batch is created or rejected as a whole, so `settle` is only attached to the first job. */
-  #propose(jobs: readonly PlannedJob[], receipt: Receipt | undefined, settle: Settle): void {
+  #propose(
+    jobs: readonly PlannedJob[],
+    blocks: readonly TimerBlocked[],
+    receipt: Receipt | undefined,
+    settle: Settle,
+  ): void {
     const { logWriter, scheduler } = this.#engine;
-    // If the jobs differ in task, priority, or group, the first ones may not be the ones that should start first.
-    const isInOrder = jobs.every((job) => isInSameLane(job, jobs[0] ?? job));
-    logWriter.inSameEntry(receipt ?? (jobs.length > 1 ? atomicBatch : undefined), () => {
+    // If the jobs differ in task, priority, group, or dependencies, the first ones may not be the ones that should start first.
+    const mayStart = blocks.length === 0 && jobs.every((job) => isInSameLane(job, jobs[0] ?? job));
+    logWriter.inSameEntry(receipt ?? (jobs.length + blocks.length > 1 ? atomicBatch : undefined), () => {
       for (const [index, { record, definition, nowMs, estimatedBytes }] of jobs.entries()) {
         logWriter.propose(record, index === 0 ? settle : undefined, estimatedBytes);
-        if (record[0] === Kind.TIMER_CREATED) scheduler.starter.onJobCreated(definition, record, nowMs, isInOrder);
+        if (record[0] === Kind.TIMER_CREATED) scheduler.starter.onJobCreated(definition, record, nowMs, mayStart);
       }
+      for (const block of blocks) logWriter.propose(block);
     });
   }
 
@@ -330,6 +354,22 @@ function validateBatchSize(jobs: readonly Registration[]): void {
 
 function idsOf(jobs: readonly Registration[]): string[] {
   return jobs.map(({ id }) => id);
+}
+
+function dependencyIdsOf({ id, dependsOn }: Registration): readonly string[] {
+  const tenant = tenantOf(id);
+  const names = dependsOn?.jobs ?? [];
+  return tenant === null ? names : names.map((name) => scopedId(tenant, name));
+}
+
+/** An empty list only matters if it replaces an earlier one. */
+function changesDependencies(job: PlannedJob): boolean {
+  const { dependsOn } = job.request;
+  return dependsOn !== undefined && (dependsOn.jobs.length > 0 || isMerge(job));
+}
+
+function blockRecord({ request }: PlannedJob): TimerBlocked {
+  return [Kind.TIMER_BLOCKED, request.id, request.dependsOn?.on === "finished" ? 1 : 0, dependencyIdsOf(request)];
 }
 
 function isMerge({ record }: PlannedJob): boolean {

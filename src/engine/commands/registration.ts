@@ -2,7 +2,8 @@
 
 import type { TimerDefinition } from "../../core/model/definition.ts";
 import { definitionKey } from "../../core/model/definition-codec.ts";
-import { splitScopedId } from "../../core/model/ids.ts";
+import { splitScopedId, tenantOf } from "../../core/model/ids.ts";
+import type { ParsedDependsOn } from "../../core/options/depends-on.ts";
 import { isPlainObject, optionError, parseBoolean } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
@@ -23,6 +24,8 @@ export interface Registration extends TimerRequest {
   readonly isOutboxRow?: boolean | undefined;
   /** Whether an `enqueue` left out `misfire`. The definition only records that for the options that a task can provide. */
   readonly omitsMisfire?: boolean | undefined;
+  /** Only `enqueue` sets this. */
+  readonly dependsOn?: ParsedDependsOn | undefined;
   /** `requestedAtMs` on this machine's monotonic clock. Set for calls that may be queued. */
   readonly requestedMonotonicMs?: number | undefined;
 }
@@ -175,7 +178,11 @@ export function estimateRecordBytes(registration: Registration): number {
   return 256 + dataBytesOf(registration) + (key.length > 256 ? 3 * key.length : 0);
 }
 
-/** Returns the size of a registration's payload, ID, tags, and group. */
-export function dataBytesOf({ id, payload, tags, group = "" }: Registration): number {
-  return (payload?.length ?? 0) + utf8Length(id) + utf8Length(tags?.join() ?? "") + utf8Length(group);
+/** Returns the size of a registration's payload, ID, tags, group, and dependencies. */
+export function dataBytesOf({ id, payload, tags, group = "", dependsOn }: Registration): number {
+  // In the log, each dependency has a header and the job's tenant.
+  const overhead = dependsOn === undefined ? 0 : 6 + utf8Length(tenantOf(id) ?? "");
+  const dependencyBytes = dependsOn?.jobs.reduce((sum, name) => sum + overhead + utf8Length(name), utf8Length(id)) ?? 0;
+
+  return (payload?.length ?? 0) + utf8Length(id) + utf8Length(tags?.join() ?? "") + utf8Length(group) + dependencyBytes;
 }

@@ -196,6 +196,7 @@ export function isStateError(error: unknown): error is KronError {
 
 const stateErrorCodes: readonly KronErrorCode[] = [
   "KRON_CONFLICT",
+  "KRON_DEPENDENCY_INVALID",
   "KRON_ID_TAKEN",
   "KRON_JOB_NOT_FOUND",
   "KRON_QUEUE_FULL",

@@ -44,7 +44,8 @@ import type { TypesOf } from "./event-types.ts";
  * - `RUN_LEASE_EXPIRED`: The attempt's worker sent no heartbeat for a whole lease. Has `durationMs` and `error`.
  * - `RUN_RETRYING`: Follows a failure if there will be another attempt. Emitted again if the retry is brought forward. Has `retryAtMs`.
  * - `RUN_SNOOZED`: The handler threw a `SnoozeError`, so the run is scheduled again. Has `retryAtMs`.
- * - `RUN_DEAD`: Follows a failure if no attempts are left or the error isn't retriable. The run is finished. Has `error`.
+ * - `RUN_DEAD`: Follows a failure if no attempts are left or the error isn't retriable. The run is finished. Has `error`. If a
+ *   dependency failed, it's the run's only event.
  * - `RUN_CANCELLED`: The run was cancelled or replaced by a newer one, and is finished. Has `reason`, plus `termination` if
  *   an attempt was forcibly stopped.
  */
@@ -216,7 +217,7 @@ export interface KronEvents {
   "job:completed": [event: JobEvent];
   /** A job's attempt failed, timed out, or was interrupted. Has `retryAtMs` if there will be another. */
   "job:failed": [event: JobFailureEvent];
-  /** A job's run failed for good. Follows its last `job:failed`. */
+  /** A job's run failed for good. Follows its last `job:failed`, unless a dependency failed before it could start. */
   "job:dead": [event: JobFailureEvent];
   /** Occurrences were missed or skipped. */
   missed: [event: MissedEvent];
@@ -426,6 +427,7 @@ type WithoutEvent =
       | "TIMER_CLOCK_CORRECTED"
       | "TIMERS_EVICTED"
       | "TIMER_RESTORED"
+      | "TIMER_BLOCKED"
       | "TIMER_DECLARED"
       | "TIMER_RUNS_IMPORTED"
       | "TIMER_OPTIONS_INHERITED"
@@ -505,6 +507,9 @@ function emitNonRoutine(sink: EventSink, state: State, atMs: number, record: Non
   switch (record[0]) {
     case Kind.RUN_REOPENED:
       emit("RUN_DUE", 0, {});
+      break;
+    case Kind.RUN_DEPENDENCY_FAILED:
+      emit("RUN_DEAD", run.attempt, { error: errorInfo(run.failures?.latest().error as LoggedError) });
       break;
     case Kind.RUN_SNOOZED: {
       const { 3: retryAtMs } = record;

@@ -88,12 +88,12 @@ export class StrandedAttempts {
     if (timerIndex === undefined) return true;
 
     const [state, atMs] = run === undefined ? statusOf(data, timerIndex, nowMs) : runStatusOf(run, nowMs);
-    const isPending = ["waiting", "retrying", "scheduled", "paused"].includes(state);
+    const isPending = ["waiting", "retrying", "scheduled", "blocked", "paused"].includes(state);
     // `finished()` doesn't wait for a recurring timer's next occurrence.
     const isIdleTimer = state !== "waiting" && !data.isJob(timerIndex) && data.timers.liveRuns.get(timerIndex) === 0;
     if (!isPending || isIdleTimer) return true;
 
-    return state !== "paused" && atMs < nowMs + defaultDrainMs && this.#canStart(timerIndex);
+    return state !== "paused" && state !== "blocked" && atMs < nowMs + defaultDrainMs && this.#canStart(timerIndex);
   }
 
   #canStart(timerIndex: number): boolean {

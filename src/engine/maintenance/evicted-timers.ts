@@ -83,6 +83,7 @@ export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[
     current.run === 0 && current.scheduledAtMs > current.dueAtMs ? 0 : current.scheduledAtMs,
     keyRunOf({ id: current.run, isManual: current.isManual, metadata: current.detail }),
     last.group ?? "",
+    current.detail?.dependencies ?? null,
   ];
   return { tombstone, record };
 }

@@ -19,6 +19,8 @@ import { type EvictedTimer, readEvictedTimer, sourceOfView } from "./evicted-tim
 const maxRetainedCallbacks = 1_000;
 /** The limit on the total payload size of retained timers. Dead, missed, cancelled, and other finished timers each get this much. */
 const maxPayloadBytesPerBudget = 4 << 20;
+/** Jobs that died because of a dependency get this many times the usual limits, since retrying it only repairs the ones in the state. */
+const failedDependentFactor = 10;
 const timersPerCheck = 1_000;
 /** A check scans all finished timers, so it gets less frequent if there are many that can't be evicted. */
 const maxScannedPerTimer = 40;
@@ -98,9 +100,9 @@ export class FinishedTimers {
     }
     if (!isLeading) return;
     this.#newCount += applied.evictable.length;
-    const { size, payloadBytes } = this.#state.evictable;
-    const isTooLarge = payloadBytes >= this.#nextCheckAtBytes;
-    this.#nextCheckAtBytes = Math.min(this.#nextCheckAtBytes, payloadBytes + maxPayloadBytesPerBudget);
+    const { size } = this.#state.evictable;
+    const isTooLarge = this.#finishedBytes >= this.#nextCheckAtBytes;
+    this.#nextCheckAtBytes = Math.min(this.#nextCheckAtBytes, this.#finishedBytes + maxPayloadBytesPerBudget);
     if ((isTooLarge || size >= this.#nextCheckAtCount) && this.#evicting === undefined) {
       // Evict more than have just finished, so that any surplus shrinks. Evicting all of it at once would block the event loop.
       if (isTooLarge || !this.#canDefer(applied))
@@ -108,6 +110,14 @@ export class FinishedTimers {
       this.#newCount = 0;
     }
     this.syncWithHistory();
+  }
+
+  get #finishedBytes(): number {
+    return this.#state.evictable.payloadBytes + this.#state.dependencies.finishedBytes;
+  }
+
+  #bytesOf(timerIndex: number): number {
+    return this.#state.payloadBytesOf(timerIndex) + (this.#state.dependencies.get(timerIndex)?.bytes ?? 0);
   }
 
   /** Due work takes priority as long as the number of timers isn't growing, so that a burst of jobs doesn't wait for eviction. */
@@ -281,7 +291,9 @@ export class FinishedTimers {
     const record = ((viewed && sourceOfView(viewed)) ?? (await this.#read(id)))?.record;
     if (record === undefined) return this.#state.timers.indexOf(id) !== undefined;
     this.#deps.requireWritable();
-    const outcome = await this.#logWriter.submit(record, restoreRecordBytes + payloadBytesOf(record));
+    const { 19: dependent } = record;
+    const dependencyBytes = dependent ? 3 * JSON.stringify(dependent).length : 0;
+    const outcome = await this.#logWriter.submit(record, restoreRecordBytes + dependencyBytes + payloadBytesOf(record));
     if (outcome.kind !== "rejected") return true;
     // A concurrent call restored it first.
     if (outcome.code === "KRON_CONFLICT") return this.restore(id) ?? true;
@@ -293,8 +305,8 @@ export class FinishedTimers {
     const retainedCount = this.#state.evictable.size - timerIndexes.length;
     const interval = Math.max(timersPerCheck, retainedCount / maxScannedPerTimer);
     this.#nextCheckAtCount = retainedCount + (timerIndexes.length < maxEvictions ? interval : 0);
-    const evictedBytes = timerIndexes.reduce((sum, timerIndex) => sum + this.#state.payloadBytesOf(timerIndex), 0);
-    this.#nextCheckAtBytes = this.#state.evictable.payloadBytes - evictedBytes + maxPayloadBytesPerBudget;
+    const evictedBytes = timerIndexes.reduce((sum, timerIndex) => sum + this.#bytesOf(timerIndex), 0);
+    this.#nextCheckAtBytes = this.#finishedBytes - evictedBytes + maxPayloadBytesPerBudget;
     this.#remainingCount = this.#state.timers.size - timerIndexes.length;
     this.#proposeEviction(timerIndexes);
   }
@@ -338,17 +350,22 @@ export class FinishedTimers {
    */
   #findSurplus(): number[] {
     const { timers, evictable, limits } = this.#state;
-    const createBudget = () => ({ count: limits.maxEvictable, bytes: maxPayloadBytesPerBudget });
+    const createBudget = (factor = 1) => ({
+      count: factor * limits.maxEvictable,
+      bytes: factor * maxPayloadBytesPerBudget,
+    });
     const others = createBudget();
+    const failedDependents = createBudget(failedDependentFactor);
     const budgets = { dead: createBudget(), missed: createBudget(), cancelled: createBudget() };
     const surplus: number[] = [];
     for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
       // Pinned timers don't count against the limits, or they could push out others that the same change needs next.
       if (this.#isPinned(timerIndex) || this.#mustRetain(timerIndex)) continue;
       const finalState = finishedStateOf(timers.status.get(timerIndex));
-      const budget = finalState === "completed" || finalState === "dismissed" ? others : budgets[finalState];
+      const stateBudget = finalState === "completed" || finalState === "dismissed" ? others : budgets[finalState];
+      const budget = this.#state.dependencies.hasFailed(timerIndex) ? failedDependents : stateBudget;
       budget.count -= 1;
-      budget.bytes -= timers.payloads.bytesOf(timerIndex);
+      budget.bytes -= this.#bytesOf(timerIndex);
       if (budget.count < 0 || budget.bytes < 0) surplus.push(timerIndex);
     }
     return surplus;

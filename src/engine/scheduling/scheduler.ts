@@ -16,6 +16,7 @@ import type { Outcome } from "../../core/apply/applied.ts";
 import { Kind, type LogRecord, runOf, timerOf } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
+import { dependencyProgressOf, formatDependencyProgress } from "../../core/views/dependency-progress.ts";
 import type { Logger } from "../../ports.ts";
 import type { PayloadRejections } from "../execution/payload-rejections.ts";
 import type { BlockedReason } from "../views.ts";
@@ -233,6 +234,10 @@ export class Scheduler implements SchedulerParts {
 
   /** Describes every closed gate between the timer's due work and its processes. Undefined if there's none, or no such work. */
   delayedBy(timerIndex: number): string | undefined {
+    const dependent = this.#state.dependencies.get(timerIndex);
+    if (dependent?.phase === "blocked")
+      return `dependencies: ${formatDependencyProgress(dependencyProgressOf(dependent))}`;
+
     if (this.#isDue(timerIndex) && this.timeline.isHeldForMemory(timerIndex)) return memoryDelay;
     return describeDelay(this, this.#state.pauseOf(timerIndex), this.dueLaneOf(timerIndex));
   }
@@ -278,7 +283,7 @@ export class Scheduler implements SchedulerParts {
 
   #isDue(timerIndex: number): boolean {
     const nextAtMs = this.#state.timers.nextAtMs.get(timerIndex);
-    return nextAtMs !== 0 && nextAtMs <= this.#deps.clock.nowMs();
+    return nextAtMs !== 0 && nextAtMs <= this.#deps.clock.nowMs() && !this.#state.dependencies.isBlocked(timerIndex);
   }
 
   /** The number of runs that are waiting for a slot or for an earlier run. */

@@ -1,8 +1,8 @@
 /**
  * Holds each timer and pending run on the timeline until it's due, and then moves it to a lane.
  *
- * Work that its own timer holds back is in neither place: the timer is paused, has no callback, is being changed, or is waiting for one of
- * its other runs. Whatever changes that must call `arm`.
+ * Work that its own timer holds back is in neither place: the timer is paused or blocked, has no callback, is being changed, or is waiting
+ * for one of its other runs. Whatever changes that must call `arm`.
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
@@ -313,7 +313,7 @@ export class Timeline {
     if (liveRuns.get(timerIndex) !== 1 || runningRuns.get(timerIndex) !== 0) return;
     const [run] = this.#state.runs.ofTimer(timerIndex);
     if (run === undefined || this.#parts.lanes.laneOf(timerIndex, run) === undefined) return;
-    if (this.#state.isJobPaused(timerIndex)) this.onRunChanged(run);
+    if (this.#state.isJobHeld(timerIndex)) this.onRunChanged(run);
     else this.#addRunToLane(run);
   }
 
@@ -366,6 +366,7 @@ export class Timeline {
     const { timers } = this.#state;
     const nextAtMs = timers.nextAtMs.get(timerIndex);
     if (nextAtMs === 0 || timers.status.get(timerIndex) !== Status.ACTIVE) return undefined;
+    if (this.#state.dependencies.isBlocked(timerIndex)) return undefined;
     if (awaitsTrustedClock(this.#state, timerIndex) || this.isHeldForMemory(timerIndex)) return undefined;
     const canRun = this.#deps.canRun(timerIndex);
     const isDue = nextAtMs <= this.#state.atMs;

@@ -167,6 +167,7 @@ const statuses: ReadonlyMap<KronErrorCode, number> = new Map([
   ...withStatus(404, "KRON_JOB_NOT_FOUND", "KRON_QUEUE_NOT_FOUND", "KRON_RUN_NOT_FOUND", "KRON_TIMER_NOT_FOUND"),
   ...withStatus(404, "KRON_WORKER_NOT_FOUND"),
   ...withStatus(409, "KRON_CONFLICT", "KRON_ID_TAKEN", "KRON_TIMER_STATE", "KRON_TIMERS_FULL", "KRON_WORKERS_FULL"),
+  ...withStatus(409, "KRON_DEPENDENCY_INVALID"),
   ...withStatus(429, "KRON_QUEUE_FULL"),
   ...withStatus(503, "KRON_BACKLOG_FULL", "KRON_DEADLINE", "KRON_DISK_FULL", "KRON_JOURNAL_FAILED"),
   ...withStatus(503, "KRON_STOPPED", "KRON_WRITE_FAILED"),

@@ -63,11 +63,12 @@ export function pythonFields(row: TimerRow): Pick<TimerResponse, "state" | "targ
   return { state: toPythonState(state), target: toPythonTarget(row), lastStatus: latestEvent(row, state) };
 }
 
-/** Kron for Python has no waiting, completed, missed, or dismissed state, so map those to the closest one. */
+/** Kron for Python has no waiting, blocked, completed, missed, or dismissed state, so map those to the closest one. */
 function toPythonState(state: TimerState): TimerResponse["state"] {
   switch (state) {
     case "scheduled":
     case "waiting":
+    case "blocked":
     case "completed":
       return "Scheduled";
     case "running":

@@ -5,7 +5,8 @@
  *     row    0, generation, position in the free list                                        a free index
  *            flags, bits:4, id, a number per bit set, [evictableSince], [labels], [payload], [extras]    a timer
  *     labels tags and group, each as a block that may be empty
- *     extras [format 1's payload or null, retries or null, last error or null?, traceparent or null?, run count?], count of live runs, each as a block
+ *     extras [format 1's payload or null, retries or null, last error or null?, traceparent or null?, run count or null?,
+ *            dependencies?], count of live runs, each as a block
  *
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
@@ -16,6 +17,7 @@ import { attemptOutcomeCode, attemptOutcomeOf, isTermination } from "../../core/
 import type { CancelReason, LoggedError } from "../../core/model/record.ts";
 import type { AttemptRecord, Run, RunState } from "../../core/model/run.ts";
 import { timersPerPage } from "../../core/state/changes.ts";
+import { isStoredDependent } from "../../core/state/dependency-table.ts";
 import type { State } from "../../core/state/state.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import { fromFormat1, fromStoredField, toStoredField } from "../../core/values/format-1.ts";
@@ -96,9 +98,10 @@ export class PageEncoder {
     const error = timers.lastErrors.get(timerIndex);
     const traceparent = timers.traceparents.get(timerIndex);
     const runCount = timers.runCounts.get(timerIndex);
+    const dependent = this.#state.dependencies.stored(timerIndex);
     const liveRuns = runs.ofTimer(timerIndex);
     const evictableSince = evictable.get(timerIndex);
-    const hasOtherExtras = retries.length > 0 || (error ?? traceparent ?? runCount) !== undefined;
+    const hasOtherExtras = retries.length > 0 || (error ?? traceparent ?? runCount ?? dependent) !== undefined;
     const hasExtras = inline !== null || hasOtherExtras || liveRuns.length > 0;
     let flags =
       flag.timer |
@@ -122,10 +125,9 @@ export class PageEncoder {
     if (hasPayloadBlock) writer.block(small);
     if (!hasExtras) return;
 
-    const extras = [inline, retries.length === 0 ? null : retries];
-    if (runCount !== undefined) this.#block([...extras, error ?? null, traceparent ?? null, runCount]);
-    else if (traceparent !== undefined) this.#block([...extras, error ?? null, traceparent]);
-    else this.#block(error === undefined ? extras : [...extras, error]);
+    const extras = [inline, retries.length === 0 ? null : retries, error, traceparent, runCount, dependent];
+    while (extras.at(-1) === undefined) extras.pop();
+    this.#block(extras.map((extra) => extra ?? null));
     writer.number(liveRuns.length);
     if (liveRuns.length > this.#backlogs.maxRuns) this.#backlogs.add(timerIndex, liveRuns, writer.length, format);
     else for (const run of liveRuns) writer.block(packRun(run, format));
@@ -226,7 +228,10 @@ export class PageDecoder {
 
   #decodeExtras(timerIndex: number, reader: ByteReader): void {
     const { timers } = this.#state;
-    const [inline, retries, error = null, traceparent, runCount] = asArray(reader.packed(), 2, reader, 5);
+    const [inline, retries, error = null, traceparent, runCount, dependent] = asArray(reader.packed(), 2, reader, 6);
+    if (isStoredDependent(dependent)) this.#state.dependencies.set(timerIndex, dependent);
+    else if (dependent !== undefined) throw reader.corrupt("has malformed fields");
+
     const payload = fromFormat1(inline);
     if (typeof runCount === "number") timers.runCounts.set(timerIndex, runCount);
     if (typeof traceparent === "string") timers.setTraceparent(timerIndex, traceparent);

@@ -8,7 +8,7 @@ const test = suite("queue text");
 
 const queue: QueueView = {
   ...{ name: "media", tenant: null, tasks: ["thumbnail"], limits: {}, declared: {}, isPaused: false, processCount: 2 },
-  ...{ waiting: 100, scheduled: 0, running: 6, retrying: 0, dead: 0, oldestWaitingMs: 120_000 },
+  ...{ waiting: 100, scheduled: 0, blocked: 0, running: 6, retrying: 0, dead: 0, oldestWaitingMs: 120_000 },
 };
 
 test("a queue is only healthy if every check has run and every issue is listed", () => {

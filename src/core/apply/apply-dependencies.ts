@@ -1,0 +1,266 @@
+/**
+ * The part of `apply` that blocks and releases jobs that have dependencies. See `DependentPhase` for the terms.
+ *
+ * The record that finishes a job also releases its dependents, and the record that retries it also blocks the failed ones again, so no
+ * crash can come in between. A death adds a history row and an event, and one failure can cause any number of them, so each has a record of
+ * its own. The state lists the ones that are owed in `DependencyTable.failing`, and whichever process leads writes them in batches.
+ *
+ * Nothing here may depend on the order of a job's dependents, which differs after loading a snapshot.
+ */
+
+import { splitScopedId } from "../model/ids.ts";
+import { finishedStateOf, isFinishedStatus, Status } from "../model/outcome.ts";
+import { Kind, type LoggedError, type LogRecord, type TimerBlocked } from "../model/record.ts";
+import type { Dependency, Dependent, StoredDependent } from "../state/dependency-table.ts";
+import type { State } from "../state/state.ts";
+import { type Applied, type Rejection, rejected, type TimerChange, type TimerOutcome } from "./applied.ts";
+import { addPendingRun, hasPendingRun, postponePendingRun } from "./apply-job.ts";
+
+/** Returns a job's current status and last row, even if it has been evicted. Undefined if there's no such job. */
+export function findDependency(state: State, id: string): Dependency | undefined {
+  const { timers, tombstones } = state;
+  const timerIndex = timers.indexOf(id);
+  if (timerIndex === undefined) {
+    const tombstone = tombstones.get(id);
+    return tombstone && { id, status: tombstone.status, row: tombstone.lastRow };
+  }
+  if (!state.isJob(timerIndex)) return undefined;
+
+  const status = timers.status.get(timerIndex);
+  return isFinishedStatus(status)
+    ? { id, status, row: timers.lastRow.get(timerIndex) }
+    : { id, status: Status.ACTIVE, row: 0 };
+}
+
+/** A job that has been removed, or has become a recurring timer, counts as cancelled. */
+function currentDependency(state: State, id: string): Dependency {
+  return findDependency(state, id) ?? { id, status: Status.CANCELLED, row: 0 };
+}
+
+/** Returns a rejection if a batch of `enqueue` records names an unknown dependency, or would create a cycle. */
+export function checkDependencies(state: State, records: readonly LogRecord[]): Rejection | undefined {
+  const blocks = records.filter((record) => record[0] === Kind.TIMER_BLOCKED);
+  if (blocks.length === 0) return undefined;
+
+  const requested = new Map(blocks.map(({ 1: id, 3: ids }) => [id, ids]));
+  const created = records.filter((record) => record[0] === Kind.TIMER_CREATED);
+  const positions = new Map(created.map(({ 1: id }, position) => [id, position]));
+  for (const [id, ids] of requested) {
+    const isEarlier = (other: string): boolean => (positions.get(other) ?? Infinity) < (positions.get(id) ?? Infinity);
+    const unknown = ids.find((other) => !isEarlier(other) && findDependency(state, other) === undefined);
+    if (unknown !== undefined) return invalid(`${nameOf(id)} depends on ${nameOf(unknown)}, but there's no such job`);
+  }
+
+  // A cycle has to pass through an ID that was already in use.
+  const isReused = (id: string): boolean => findDependency(state, id) !== undefined || isAwaited(state, id);
+  return checkCycles(state, [...requested.keys()].filter(isReused), requested);
+}
+
+/** Returns a rejection if retrying a job would make it wait for itself, because IDs have been reused since it was withdrawn. */
+export function checkRetryCycle(state: State, timerIndex: number): Rejection | undefined {
+  const dependent = state.dependencies.get(timerIndex);
+  if (dependent?.phase !== "withdrawn") return undefined;
+
+  const id = state.timers.ids.read(timerIndex);
+  return isAwaited(state, id) ? checkCycles(state, [id], new Map([[id, awaitedIdsOf(dependent)]])) : undefined;
+}
+
+/** A depth-first search from `startIds`, in which `requested` overrides the state. It's iterative because chains can be long. */
+function checkCycles(
+  state: State,
+  startIds: readonly string[],
+  requested: ReadonlyMap<string, readonly string[]>,
+): Rejection | undefined {
+  const isOnPath = new Map<string, boolean>();
+  const path = [{ id: "", remaining: [...startIds] }];
+
+  for (let top = path.at(-1); top !== undefined; top = path.at(-1)) {
+    const id = top.remaining.pop();
+    if (id === undefined) {
+      isOnPath.set(top.id, false);
+      path.pop();
+    } else if (isOnPath.get(id) === true) {
+      return invalid(`${nameOf(id)} would depend on itself`);
+    } else if (!isOnPath.has(id)) {
+      const dependent = state.dependencies.get(state.timers.indexOf(id) ?? -1);
+      const ids = requested.get(id) ?? (dependent && mayWait(dependent) ? awaitedIdsOf(dependent) : []);
+      isOnPath.set(id, true);
+      path.push({ id, remaining: [...ids] });
+    }
+  }
+  return undefined;
+}
+
+function mayWait({ phase }: Dependent): boolean {
+  return phase === "blocked" || phase === "failed";
+}
+
+function isAwaited({ dependencies }: State, id: string): boolean {
+  return [...dependencies.dependentsOf(id).keys()].some(mayWait);
+}
+
+function awaitedIdsOf({ dependencies }: Dependent): string[] {
+  return dependencies.filter(({ status }) => status !== Status.COMPLETED).map(({ id }) => id);
+}
+
+function invalid(reason: string): Rejection {
+  return rejected("KRON_DEPENDENCY_INVALID", reason);
+}
+
+function nameOf(id: string): string {
+  return `"${splitScopedId(id).name}"`;
+}
+
+/** Applies `TIMER_BLOCKED`. Its batch has already passed `checkDependencies`. */
+export function applyBlock(
+  state: State,
+  atMs: number,
+  record: TimerBlocked,
+  applied: Applied,
+): TimerOutcome | Rejection {
+  const [, id, acceptsFailures, ids] = record;
+  const { dependencies } = state;
+  const timerIndex = state.timers.indexOf(id);
+  if (timerIndex === undefined || !state.isJob(timerIndex) || !hasPendingRun(state, timerIndex)) {
+    return rejected("KRON_TIMER_STATE", "the job has no pending run");
+  }
+
+  state.changes.touch(timerIndex);
+  const wasBlocked = dependencies.isBlocked(timerIndex);
+  const on = acceptsFailures === 1 ? "finished" : "completed";
+  const current = [...new Set(ids)].map((other) => toStored(currentDependency(state, other)));
+  const dependent = dependencies.set(timerIndex, ["blocked", on, 0, current]);
+
+  if (wasBlocked) releaseIfReady({ state, atMs, timerIndex, applied }, dependent);
+  else if (isReady(dependent)) dependencies.setPhase(dependent, "released");
+  if (ids.length === 0) dependencies.delete(timerIndex);
+
+  return { kind: "timer", timerIndex };
+}
+
+/** Gives a restored job the dependencies from its last history row. */
+export function restoreDependent(state: State, timerIndex: number, [phase, on, , stored]: StoredDependent): void {
+  if (phase === "released") {
+    state.dependencies.set(timerIndex, ["finished", on, 0, stored]);
+    return;
+  }
+
+  const current = stored.map(([id, status, row]) =>
+    status === Status.COMPLETED ? { id, status, row } : currentDependency(state, id),
+  );
+  state.dependencies.set(timerIndex, ["withdrawn", on, 0, current.map(toStored)]);
+}
+
+function toStored({ id, status, row }: Dependency) {
+  return [id, status, row] as const;
+}
+
+/** Call after a record has changed a timer. If that finished or restarted a job, this updates its own phase and its dependents. */
+export function updateDependencies(change: TimerChange, { 0: kind }: LogRecord): void {
+  const { state, timerIndex } = change;
+  const isRetry = kind === Kind.RUN_REOPENED || kind === Kind.RUN_TRIGGERED;
+  const mayHaveRestarted = isRetry || kind === Kind.TIMER_CREATED || kind === Kind.TIMER_UPDATED;
+  if (!mayHaveRestarted && !state.evictable.has(timerIndex)) return;
+
+  const own = state.dependencies.get(timerIndex);
+  if (own !== undefined) updatePhase(change, own, kind);
+
+  // The list grows as failed dependents are blocked again.
+  const changed = [timerIndex];
+  for (const dependencyIndex of changed) {
+    for (const dependent of updateDependentsOf(state, dependencyIndex)) {
+      const job = { ...change, timerIndex: dependent.timerIndex };
+      if (isRetry && dependent.phase === "failed" && dependent.failedCount === 0) {
+        blockAgain(job, dependent);
+        changed.push(dependent.timerIndex);
+      } else releaseIfReady(job, dependent);
+    }
+  }
+}
+
+function updatePhase(job: TimerChange, dependent: Dependent, kind: LogRecord[0]): void {
+  const { dependencies, timers } = job.state;
+  const { phase, dueMs } = dependent;
+  const status = timers.status.get(job.timerIndex);
+
+  if (isFinishedStatus(status)) {
+    if (phase === "released") dependencies.setPhase(dependent, "finished");
+    else if (mayWait(dependent) && status !== Status.DEAD) dependencies.setPhase(dependent, "withdrawn");
+  } else if (kind === Kind.RUN_TRIGGERED) {
+    dependencies.setPhase(dependent, "released");
+  } else if (kind === Kind.RUN_REOPENED) {
+    dependencies.setPhase(dependent, phase === "finished" || isReady(dependent) ? "released" : "blocked");
+    if (dueMs > job.atMs) postponePendingRun(job, dueMs);
+  }
+}
+
+/** Copies a job's status to the dependents that still follow it, and returns the ones that this changed. */
+function updateDependentsOf(state: State, timerIndex: number): Dependent[] {
+  const id = state.timers.idOf(timerIndex) as string;
+  const dependents = state.dependencies.dependentsOf(id);
+  if (dependents.size === 0) return [];
+
+  const current = currentDependency(state, id);
+  const changed: Dependent[] = [];
+  for (const [dependent, dependency] of dependents) {
+    const isFinal =
+      dependency.status === Status.COMPLETED || dependent.phase === "released" || dependent.phase === "finished";
+    if (isFinal || dependency.status === current.status) continue;
+
+    state.changes.touch(dependent.timerIndex);
+    state.dependencies.update(dependent, dependency, current);
+    changed.push(dependent);
+  }
+  return changed;
+}
+
+function isReady({ doneCount, dependencies }: Dependent): boolean {
+  return doneCount === dependencies.length;
+}
+
+/** A job only becomes due when it's released, so time spent blocked never makes it late or missed. */
+function releaseIfReady(job: TimerChange, dependent: Dependent): void {
+  if (dependent.phase !== "blocked" || !isReady(dependent)) return;
+
+  job.state.dependencies.setPhase(dependent, "released");
+  postponePendingRun(job, job.atMs);
+  reportMoved(job);
+}
+
+function blockAgain(job: TimerChange, dependent: Dependent): void {
+  addPendingRun(job, Math.max(dependent.dueMs, job.atMs));
+  job.state.timers.lastErrors.delete(job.timerIndex);
+  job.state.dependencies.setPhase(dependent, "blocked");
+  reportMoved(job);
+}
+
+function reportMoved({ timerIndex, applied }: TimerChange): void {
+  applied.timerIndexes.push(timerIndex);
+  applied.movedDependents ??= [];
+  applied.movedDependents.push(timerIndex);
+}
+
+/** Whether `RUN_DEPENDENCY_FAILED` applies to a job once a dependency has failed. A follow-up waits for the active run to finish. */
+export function canFail({ timers }: State, { phase, on, timerIndex }: Dependent): boolean {
+  return phase === "blocked" && on === "completed" && timers.runningRuns.get(timerIndex) === 0;
+}
+
+/** Returns the error for a dependent that has a failed dependency. The message names the root cause, so a whole chain shares it. */
+export function dependencyErrorOf({ timers, dependencies }: State, dependent: Dependent): LoggedError {
+  const hasFailed = ({ status }: Dependency): boolean => isFinishedStatus(status) && status !== Status.COMPLETED;
+  const { id, status } = dependent.dependencies.find(hasFailed) as Dependency;
+  const { name: dependencyId } = splitScopedId(id);
+
+  const timerIndex = timers.indexOf(id) ?? -1;
+  const cause = dependencies.hasFailed(timerIndex) ? timers.lastErrors.get(timerIndex) : undefined;
+  const outcome = status === Status.DEAD ? "is dead" : `was ${finishedStateOf(status)}`;
+  const { 1: message = `Dependency ${nameOf(id)} ${outcome}`, 4: details } = cause ?? [];
+
+  return [
+    "KronError",
+    message,
+    null,
+    "KRON_DEPENDENCY_FAILED",
+    { dependencyId, rootId: details?.rootId ?? dependencyId },
+  ];
+}

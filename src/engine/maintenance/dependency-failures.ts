@@ -1,0 +1,55 @@
+/** Records the deaths of jobs whose dependencies have failed. One batch is in flight at a time, so a long chain can't stall the process. */
+
+import { canFail } from "../../core/apply/apply-dependencies.ts";
+import { Kind } from "../../core/model/record.ts";
+import type { Dependent } from "../../core/state/dependency-table.ts";
+import type { LogWriter } from "../log-writer.ts";
+
+const maxBatchSize = 256;
+/** The limit on what a batch copies to the history. */
+const maxBatchBytes = 4 << 20;
+
+/** Works through `DependencyTable.failing`. */
+export class DependencyFailures {
+  readonly #logWriter: LogWriter;
+  #inFlightCount = 0;
+
+  constructor(logWriter: LogWriter) {
+    this.#logWriter = logWriter;
+  }
+
+  /** Proposes the next batch, if there is one. Leader only. */
+  pump(): void {
+    const { state, isWritable } = this.#logWriter;
+    if (state.dependencies.failing.size === 0 || this.#inFlightCount > 0 || !isWritable) return;
+
+    const settle = (): void => {
+      this.#inFlightCount -= 1;
+    };
+    for (const { timerIndex } of this.#nextBatch()) {
+      this.#inFlightCount += 1;
+      this.#logWriter.propose([Kind.RUN_DEPENDENCY_FAILED, state.timers.reference(timerIndex)], settle);
+    }
+  }
+
+  /** Includes the jobs that the batch itself will cause to fail. A chain would otherwise take one commit per link. */
+  #nextBatch(): ReadonlySet<Dependent> {
+    const { state } = this.#logWriter;
+    const batch = new Set<Dependent>();
+    let bytes = 0;
+
+    const add = (dependents: Iterable<Dependent>): void => {
+      for (const dependent of dependents) {
+        if (batch.size === maxBatchSize || bytes >= maxBatchBytes) return;
+        if (batch.has(dependent) || !canFail(state, dependent)) continue;
+
+        batch.add(dependent);
+        bytes += state.historyBytesOf(dependent.timerIndex);
+      }
+    };
+
+    add(state.dependencies.failing);
+    for (const { timerIndex } of batch) add(state.dependencies.dependentsOf(state.timers.ids.read(timerIndex)).keys());
+    return batch;
+  }
+}

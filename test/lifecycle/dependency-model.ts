@@ -1,0 +1,125 @@
+/** A reference model of `dependsOn`. It recomputes everything after each step, where Kron keeps counts. */
+
+import type { DependencyCondition, JobState } from "../../src/index.ts";
+
+/** A job in the model. With no limits, a job runs as soon as nothing holds it. */
+export interface ModelJob {
+  phase: "pending" | "running" | "completed" | "dead" | "dismissed" | "cancelled";
+  on: DependencyCondition;
+  /** The dependencies that it hasn't seen complete. Empty once it's released. */
+  awaited: string[];
+  isPaused: boolean;
+  /** Whether it's dead because of a dependency. */
+  hasFailed: boolean;
+}
+
+/** The operations that take only an ID. */
+export const changes = ["cancel", "retry", "trigger", "remove", "dismiss", "pause", "resume"] as const;
+
+/** Each operation returns "ok" or an error code. Only `end` applies to a running job. */
+export class DependencyModel {
+  readonly jobs = new Map<string, ModelJob>();
+  readonly startCounts = new Map<string, number>();
+
+  stateOf(id: string): JobState | undefined {
+    const job = this.jobs.get(id);
+    if (job?.phase !== "pending") return job?.phase;
+    return job.isPaused ? "paused" : "blocked";
+  }
+
+  /** Enqueues with `unique: "waiting"`. */
+  enqueue(id: string, dependsOn: { jobs: string[]; on: DependencyCondition } | undefined): string {
+    const { jobs = [], on = "completed" } = dependsOn ?? {};
+    if (jobs.some((other) => !this.jobs.has(other) || this.#leadsTo(other, id))) return "KRON_DEPENDENCY_INVALID";
+
+    const job = this.jobs.get(id);
+    if (job?.phase !== "pending")
+      this.jobs.set(id, { phase: "pending", on, awaited: jobs, isPaused: false, hasFailed: false });
+    else if (dependsOn !== undefined) Object.assign(job, { on, awaited: jobs });
+    return "ok";
+  }
+
+  end(id: string, ending: "succeed" | "die"): void {
+    (this.jobs.get(id) as ModelJob).phase = ending === "succeed" ? "completed" : "dead";
+  }
+
+  change(op: (typeof changes)[number], id: string): string {
+    const job = this.jobs.get(id) as ModelJob;
+    const isPending = job.phase === "pending";
+    switch (op) {
+      case "cancel":
+        if (isPending) Object.assign(job, { phase: "cancelled", isPaused: false });
+        return "ok";
+      case "remove":
+        this.jobs.delete(id);
+        return "ok";
+      case "dismiss":
+        if (job.phase !== "dead" && job.phase !== "dismissed") return "KRON_TIMER_STATE";
+        Object.assign(job, { phase: "dismissed", hasFailed: false });
+        return "ok";
+      case "retry":
+        return this.#retry(id, job);
+      case "trigger":
+        if (isPending) return job.awaited.length > 0 ? "KRON_TIMER_STATE" : "ok";
+        job.awaited = [];
+        this.#reopen(id, job);
+        return "ok";
+      default:
+        if (!isPending) return "KRON_TIMER_STATE";
+        job.isPaused = op === "pause";
+        return "ok";
+    }
+  }
+
+  /** Starts an attempt. */
+  start(id: string): void {
+    (this.jobs.get(id) as ModelJob).phase = "running";
+    this.startCounts.set(id, (this.startCounts.get(id) ?? 0) + 1);
+  }
+
+  /** Releases, starts, and fails jobs until nothing more changes. */
+  settle(): void {
+    for (let round = 0; round < this.jobs.size; round++) for (const [id, job] of this.jobs) this.#advance(id, job);
+  }
+
+  #advance(id: string, job: ModelJob): void {
+    job.awaited = job.awaited.filter((other) => this.jobs.get(other)?.phase !== "completed");
+    if (job.phase !== "pending") return;
+
+    const failed = job.awaited.filter((other) => this.#isOver(other));
+    if (job.on === "completed" && failed.length > 0)
+      Object.assign(job, { phase: "dead", hasFailed: true, isPaused: false });
+    else if (failed.length === job.awaited.length) {
+      job.awaited = [];
+      if (!job.isPaused) this.start(id);
+    }
+  }
+
+  #retry(id: string, job: ModelJob): string {
+    if (job.phase === "pending" || job.phase === "completed") return "KRON_TIMER_STATE";
+    if (job.awaited.some((other) => this.#leadsTo(other, id))) return "KRON_DEPENDENCY_INVALID";
+
+    this.#reopen(id, job);
+    return "ok";
+  }
+
+  #reopen(id: string, job: ModelJob): void {
+    Object.assign(job, { phase: "pending", hasFailed: false });
+    for (const [otherId, other] of this.jobs) {
+      const isRepaired =
+        other.hasFailed && other.awaited.includes(id) && !other.awaited.some((each) => this.#isOver(each));
+      if (isRepaired) this.#reopen(otherId, other);
+    }
+  }
+
+  #isOver(id: string): boolean {
+    const phase = this.jobs.get(id)?.phase;
+    return phase !== "pending" && phase !== "running";
+  }
+
+  #leadsTo(from: string, to: string): boolean {
+    const job = this.jobs.get(from);
+    const awaited = job?.phase === "pending" || job?.hasFailed ? job.awaited : [];
+    return from === to || awaited.some((next) => this.#leadsTo(next, to));
+  }
+}
