@@ -304,6 +304,8 @@ export interface AttemptSpec {
   /** Set if this job delivers a notification. */
   readonly notification?: NotificationFormat | undefined;
   readonly payload: EncodedValue | undefined;
+  /** The cursor that an earlier attempt saved. */
+  readonly cursor?: EncodedValue | undefined;
   /** Unique to the occurrence, and the same for all of its attempts. */
   readonly idempotencyKey: string;
   /** Increases with every attempt, across all timers. A system that tracks the highest token can reject late writes from stale attempts. */

@@ -5,7 +5,7 @@ import { fork } from "node:child_process";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { kronAsync } from "./bin/kron-process.ts";
-import { module } from "./runners/module/task-handlers.ts";
+import { module, resumable } from "./runners/module/task-handlers.ts";
 import { until } from "./support/deadline.ts";
 import { type Deployment, deploy, type Mode, modes, skipReasonOf } from "./support/modes.ts";
 import { codeOf, freshDirectory } from "./support/runtimes.ts";
@@ -50,6 +50,24 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.deepEqual([outcome, error?.message, attempts], ["DEAD", "stuck", [1, 2]]);
     await until(() => dead.length > 0, "onDead has run");
     assert.deepEqual(dead, ["pump-1"]);
+  },
+
+  async "a job resumes from its cursor after a failure and a deploy"({ kron }) {
+    const options = { retry: { maxAttempts: 2, base: 1 } };
+    const definitions = [
+      () => kron.task("backfill", options, resumable),
+      () => kron.task("backfill-module", { ...options, module, export: "resumable" }),
+    ];
+
+    for (const define of definitions) {
+      const task = define();
+      const job = await task.enqueue(null);
+      await until(async () => Array.isArray((await kron.jobs.get(job.id))?.cursor), "the retry has saved");
+      await task.stop({ drain: "1h" });
+
+      define();
+      assert.deepEqual(await job.result(), [{ since: new Date(5), id: 7n }]);
+    }
   },
 
   async "a timeout or a cancellation aborts the handler"({ kron }) {

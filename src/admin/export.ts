@@ -154,6 +154,11 @@ function exportedAnchorMs(state: State, timerIndex: number): number {
 /** Builds the line for a finished occurrence. */
 export function historyLine(row: FinishedRun): object {
   const entry = { ...viewRow(row.timerId, row), timerId: row.timerId };
-  const { result } = entry;
-  return { kind: "history", ...entry, ...(result !== undefined && { result: toJsonValue(result, "tagged") }) };
+  const { result, cursor } = entry;
+  return {
+    kind: "history",
+    ...entry,
+    ...(result !== undefined && { result: toJsonValue(result, "tagged") }),
+    ...(cursor !== undefined && { cursor: toJsonValue(cursor, "tagged") }),
+  };
 }

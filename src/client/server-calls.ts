@@ -9,7 +9,15 @@ import type { ServerEvent } from "../api/contract/results.ts";
 import { buildRequest, type HttpName, type RouteInput, type RouteOutput, routes } from "../api/contract/routes.ts";
 import { claims as claimsSchema } from "../api/contract/run-schemas.ts";
 import { event } from "../api/contract/server-schemas.ts";
-import type { Claim, HeartbeatResponse, ProgressReport, Report, ReportResult } from "../api/contract/work-api.ts";
+import type {
+  Claim,
+  CursorRequest,
+  CursorResponse,
+  HeartbeatResponse,
+  ProgressReport,
+  Report,
+  ReportResult,
+} from "../api/contract/work-api.ts";
 import { maxResultBytes } from "../core/model/payload.ts";
 import type { RequestIdSource } from "../core/model/request-id.ts";
 import { formatQueueLimits } from "../core/options/queue-options.ts";
@@ -230,6 +238,10 @@ export class HttpWorkerTransport implements WorkerTransport {
     const body = { workerId, holds, ...(progress.length > 0 && { progress }) };
     const { known, stop = [] } = await this.#calls.call("worker.heartbeat", body, this.#timeouts);
     return { known: known !== false, stop };
+  }
+
+  saveCursor(request: CursorRequest): Promise<CursorResponse> {
+    return this.#calls.call("run.cursor", request, this.#timeouts);
   }
 
   async claim(request: WorkRequest, signal: AbortSignal): Promise<readonly Claim[]> {

@@ -9,12 +9,15 @@
 import type {
   Claim,
   ClaimRequest,
+  CursorRequest,
+  CursorResponse,
   HeartbeatResponse,
   ProgressReport,
   Report,
   ReportResult,
 } from "../api/contract/work-api.ts";
 import { type AbortReason, abortError, isInterruption } from "../core/model/abort-reasons.ts";
+import { cursorRejectionCodes, staleCursorError } from "../core/model/cursor.ts";
 import { toLoggedError } from "../core/model/logged-error.ts";
 import type { StoredResult } from "../core/model/payload.ts";
 import {
@@ -62,6 +65,8 @@ export interface WorkerTransport {
     progress: readonly ProgressReport[],
     holds: readonly string[],
   ): Promise<HeartbeatResponse>;
+  /** Rejects with `KRON_CONFLICT` if this worker no longer holds the attempt. */
+  saveCursor(request: CursorRequest): Promise<CursorResponse>;
   /** `signal` cancels the request, releasing any runs already claimed. */
   claim(request: WorkRequest, signal: AbortSignal): Promise<readonly Claim[]>;
   report(workerId: string, reports: readonly Report[], requestId: string): Promise<readonly ReportResult[]>;
@@ -140,6 +145,7 @@ export class TaskWorker {
   /** Active runs by fencing token. The same run can have two attempts here if the first one doesn't stop. */
   readonly #runs = new ChurnMap<number, TaskRun>();
   #overdueCount = 0;
+  #cursorSequence = 0;
   /** Log lines and progress that the server hasn't acknowledged yet. */
   readonly #unsent = new Map<TaskRun, Pick<RunMetadata, "log" | "progress">>();
   /** Aborted when the worker stops accepting work, and when it has fully stopped, respectively. */
@@ -231,6 +237,29 @@ export class TaskWorker {
     if (run === undefined) return;
     this.#unsent.set(run, { ...this.#unsent.get(run), progress });
     this.#heartbeatWithin(progressFlushMs);
+  }
+
+  /** Saves a run's cursor, retrying for as long as its attempt lasts. During a shutdown, it then interrupts the attempt. */
+  async saveCursor(fencingToken: number, cursor: unknown): Promise<void> {
+    const { id: workerId, transport } = this.#deps;
+    const run = this.#runs.get(fencingToken);
+    if (run === undefined) throw staleCursorError();
+
+    const request = { workerId, runId: run.claim.runId, fencingToken, cursor, sequence: ++this.#cursorSequence };
+    const send = async (): Promise<void> => {
+      if (!this.#runs.has(fencingToken) || isKronError(run.abortReason, "KRON_LEASE_LOST")) throw staleCursorError();
+      const { canResume } = await transport.saveCursor(request);
+      if (canResume && this.#stopping.signal.aborted) this.#abort(run, "shutdown");
+    };
+
+    try {
+      await this.#retry(send, this.#stopped, [...cursorRejectionCodes, "KRON_OPTION_INVALID", "KRON_CONFLICT"]);
+    } catch (error) {
+      if (!isKronError(error, "KRON_CONFLICT")) throw error;
+      this.#abort(run, "lost");
+      throw staleCursorError();
+    }
+    if (this.#stopped.signal.aborted) throw staleCursorError();
   }
 
   /** Queues a run's log line for the next heartbeat or its final report. */

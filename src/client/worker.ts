@@ -33,7 +33,7 @@ import {
 } from "../core/options/queue-options.ts";
 import { checkQueueConcurrency } from "../core/policy/queue.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
-import { encodeTrusted } from "../core/values/encoded-value.ts";
+import { decodeValue, encodeTrusted } from "../core/values/encoded-value.ts";
 import { parseTraceparent, startAttemptSpan } from "../engine/execution/tracing.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpan, Clock, Logger } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
@@ -351,6 +351,7 @@ export class Worker implements AsyncDisposable {
       priority: claim.priority,
       group: claim.group,
       payload: claim.payload === undefined ? undefined : encodeTrusted(claim.payload),
+      cursor: claim.cursor === undefined ? undefined : encodeTrusted(claim.cursor),
       idempotencyKey: claim.idempotencyKey,
       fencingToken: claim.fencingToken,
     };
@@ -378,6 +379,7 @@ export class Worker implements AsyncDisposable {
       this.#logger[level]({ ...logFieldsOf(spec), ...fields }, message);
     },
     progress: ({ fencingToken }, progress) => this.#worker?.recordProgress(fencingToken, progress),
+    saveCursor: async ({ fencingToken }, cursor) => this.#worker?.saveCursor(fencingToken, decodeValue(cursor)),
   };
 }
 

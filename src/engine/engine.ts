@@ -13,6 +13,7 @@ import type { NotificationContext } from "../core/model/notification.ts";
 import { type Entry, Kind, type LoggedError, type LogRecord, type RunFailed } from "../core/model/record.ts";
 import { type Cancellation, formatRunId, type Run } from "../core/model/run.ts";
 import type { State } from "../core/state/state.ts";
+import type { EncodedValue } from "../core/values/encoded-value.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";
 import { AdmissionQueue } from "../primitives/admission-queue.ts";
 import { unreachable } from "../primitives/assert.ts";
@@ -207,6 +208,7 @@ export class Engine implements LogWriterListener {
       prefetch: () => this.dispatcher.prefetch,
       onOverdue: (run) => this.#onOverdue(run),
       onTasksChanged: () => this.onTasksChanged(),
+      saveCursor: (run, token, cursor) => this.saveCursor(run, token, cursor),
       onAwaiting: (run, id) => this.onAwaiting(run, id),
       onCapacityAvailable: () => this.wakeSoon(),
     });
@@ -702,11 +704,22 @@ export class Engine implements LogWriterListener {
     if (this.isInService || this.isWindingDown) this.#wakeIn(0);
   }
 
+  /** Saves the cursor of an attempt in this process or an app, then interrupts it if its process is draining. Rejects like `RunOutput.saveCursor`. */
+  async saveCursor(run: Run, token: number, cursor: EncodedValue): Promise<void> {
+    await this.output.saveCursor(run, token, cursor);
+    if (run.state !== "running" || run.token !== token || !this.#stranded.canStopEarly(run)) return;
+
+    this.#interrupt(run);
+    this.rearm();
+  }
+
   #interruptStranded(nowMs: number): void {
-    for (const run of this.#stranded.take(nowMs)) {
-      if (this.apps.has(run)) this.apps.abort(run, "shutdown");
-      else this.dispatcher.abort(run, "shutdown");
-    }
+    for (const run of this.#stranded.take(nowMs)) this.#interrupt(run);
+  }
+
+  #interrupt(run: Run): void {
+    if (this.apps.has(run)) this.apps.abort(run, "shutdown");
+    else this.dispatcher.abort(run, "shutdown");
   }
 
   /** Schedules an immediate wake-up, such as when a queue drops back below its limit. */

@@ -123,6 +123,7 @@ export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Ru
     leaseEndsAtMs: worker && clock.nowMs() + Math.round(remainingMs),
     ...(run.cancellation !== undefined && { isCancelling: true }),
     progress: copyPayload(metadata?.progress),
+    ...(metadata?.cursor !== undefined && { cursor: decodeValue(metadata.cursor) }),
     failures: (run.failures?.list() ?? []).map(viewFailure),
     ...viewDiagnostics(run, metadata),
   };
@@ -218,6 +219,7 @@ export function viewRow(timerId: string, row: HistoryRow): HistoryEntry {
     ...(detail?.worker !== undefined && { workerId: splitScopedId(detail.worker).name }),
     ...(detail?.token !== undefined && { fencingToken: detail.token }),
     ...(detail?.progress !== undefined && { progress: detail.progress }),
+    ...(detail?.cursor !== undefined && { cursor: decodeValue(detail.cursor) }),
     ...viewDiagnostics(row, detail),
   };
 }

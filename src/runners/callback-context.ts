@@ -3,15 +3,17 @@
 import { inspect } from "node:util";
 import { isInterruption } from "../core/model/abort-reasons.ts";
 import type { AttemptInfo } from "../core/model/attempt-info.ts";
+import { encodeCursor } from "../core/model/cursor.ts";
 import { splitScopedId, tenantOf } from "../core/model/ids.ts";
 import { wellFormed } from "../core/model/logged-error.ts";
 import { toStoredProgress } from "../core/model/run-details.ts";
 import { isPlainObject, optionError } from "../core/options/option-parser.ts";
-import { copyValue, decodeValue } from "../core/values/encoded-value.ts";
+import { copyValue, decodeValue, type EncodedValue } from "../core/values/encoded-value.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, Clock, ToDate } from "../ports.ts";
 import { describe, truncateText } from "../primitives/describe.ts";
 import { isKronError } from "../primitives/errors.ts";
 import { runInRootContext } from "../system/async-context.ts";
+import { CursorSaver } from "./cursor-saver.ts";
 
 /** The argument passed to a handler. You can destructure it (`({ signal, progress }) => …`) or spread it (`{ ...context, database }`). */
 export interface RunContext<Payload = unknown> extends AttemptInfo<Payload> {
@@ -45,6 +47,22 @@ export interface RunContext<Payload = unknown> extends AttemptInfo<Payload> {
    * It never throws. A percentage, or an object that can't be stored, adds a warning to the run's log.
    */
   readonly progress: (value: number | object, note?: string) => void;
+  /**
+   * The last value that an earlier attempt of this run passed to `saveCursor`, or undefined if there's none. It survives retries, snoozes,
+   * crashes, and `retry` of a dead job. A follow-up request and a timer's next occurrence start without one.
+   */
+  readonly cursor: unknown;
+  /**
+   * Saves the position that the next attempt should resume from, and resolves once it's durable. A cursor can hold the same types as a
+   * payload, up to 64 KiB. Saving a new position resets the count toward `retry.maxInterruptions`. If there's no leader, it waits for one.
+   *
+   * Let its errors propagate. During a shutdown, it saves and then rejects with `KRON_STOPPED`, and the run resumes elsewhere without using
+   * an attempt. An at-most-once run can't resume, so it isn't stopped early.
+   *
+   * @throws `KRON_PAYLOAD_INVALID` if the cursor is undefined, too large, or can't be stored, `KRON_LEASE_LOST` if the attempt has ended, or
+   * `signal.reason` if it has been aborted.
+   */
+  readonly saveCursor: (cursor: unknown) => Promise<void>;
 }
 
 /** A run's logger. Its lines are stored with the run, except for `debug` lines. */
@@ -71,11 +89,13 @@ export interface OutputSink {
   readonly toDate: ToDate;
   line(spec: ContextSpec, level: LogLevel, message: string, fields: object | undefined, atMs: number): void;
   progress(spec: ContextSpec, progress: object, atMs: number): void;
+  /** Resolves once the cursor is durable. An attempt has one call in flight at most. Absent if the sink doesn't store anything. */
+  saveCursor?(spec: ContextSpec, cursor: EncodedValue): Promise<void>;
   /** The handler has started waiting in `finished()` for this timer or run ID or, for undefined, is no longer waiting for any. */
   awaiting?(spec: ContextSpec, id: string | undefined): void;
 }
 
-/** Marks a payload that hasn't been accessed yet. */
+/** Marks a payload or cursor that hasn't been accessed yet. */
 const unread = Symbol("unread");
 
 /** Allows for rounding error when a handler adds up fractions. */
@@ -99,6 +119,8 @@ export class CallbackContext implements RunContext, AttemptHandle {
   #log: RunLog | undefined;
   #progress: RunContext["progress"] | undefined;
   #payload: unknown = unread;
+  #cursor: unknown = unread;
+  #cursorSaver: CursorSaver | undefined;
   #delegatedResult: AttemptResult | undefined;
   #waits: Set<Wait> | undefined;
 
@@ -225,6 +247,29 @@ export class CallbackContext implements RunContext, AttemptHandle {
     return this.#progress;
   }
 
+  get cursor(): unknown {
+    if (this.#cursor === unread) this.#cursor = decodeValue(this.#spec.cursor);
+    return this.#cursor;
+  }
+
+  get saveCursor(): RunContext["saveCursor"] {
+    return (cursor) => {
+      const saved = this.#saveCursor(cursor);
+      // Otherwise a call that isn't awaited would crash the process during a shutdown.
+      saved.catch(() => undefined);
+      return saved;
+    };
+  }
+
+  async #saveCursor(cursor: unknown): Promise<void> {
+    this.#cursorSaver ??= new CursorSaver(async (encoded) => this.#output.saveCursor?.(this.#spec, encoded));
+    // Reading the signal also means that a handler can't succeed by swallowing an interruption. See `interruptionOf`.
+    const { signal } = this;
+
+    await this.#cursorSaver.save(encodeCursor(cursor));
+    signal.throwIfAborted();
+  }
+
   /**
    * Reports the attempt as waiting until `result` settles, naming its oldest wait. Rejects if a shutdown interrupts the attempt first. It's
    * static to keep it off the context that handlers see.
@@ -308,13 +353,14 @@ export class CallbackContext implements RunContext, AttemptHandle {
 
   /** Returns only the data properties, for JSON loggers. */
   toJSON(): object {
-    const { signal, log, progress, ...data } = this[inspectSymbol]();
+    const { signal, log, progress, saveCursor, ...data } = this[inspectSymbol]();
     return data;
   }
 
   /** Aborts the signal. If it hasn't been created yet, it will start out aborted. */
   abort(reason: Error): void {
     this.#abortReason = reason;
+    this.#cursorSaver?.rejectWaiting(reason);
     if (this.#waits?.size && isKronError(reason, "KRON_STOPPED")) {
       // The handler can now tell that it was interrupted, as if it had read the signal.
       this.#controller ??= new AbortController();

@@ -2,6 +2,7 @@
 
 import type {
   Claim,
+  CursorResponse,
   HeartbeatResponse,
   ProgressReport,
   Report,
@@ -53,6 +54,10 @@ export class ScriptedServer implements WorkerTransport {
   async register(worker: WorkerRegistrationInfo): Promise<void> {
     this.#throwIfFailing();
     this.registered.push(worker);
+  }
+
+  async saveCursor(): Promise<CursorResponse> {
+    return { canResume: true };
   }
 
   async heartbeat(

@@ -16,6 +16,8 @@ import {
   type WorkerOptions,
 } from "../../src/client.ts";
 import { KronProcess } from "../bin/kron-process.ts";
+import { module, resumable } from "../runners/module/task-handlers.ts";
+import { until } from "../support/deadline.ts";
 import { codeOf } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { receivedValue, sentValue } from "../support/typed-values.ts";
@@ -52,6 +54,19 @@ async function waitForResult(id: string) {
     await new Promise((resolve) => setImmediate(resolve));
   }
 }
+
+test("a job resumes from its cursor after a failure and a worker's shutdown", async () => {
+  const job = await client.enqueue("backfill", null, { retry: { maxAttempts: 2, base: 1 } });
+  const worker = createWorker().task("backfill", { module, export: "resumable", isolate: "process" });
+  void worker.run();
+  await until(async () => Array.isArray((await client.jobs.get(job.id))?.cursor), "the retry has saved");
+  await worker.shutdown({ drain: "1h" });
+
+  const expected = [{ since: new Date(5), id: 7n }];
+  deepStrictEqual((await client.jobs.get(job.id))?.cursor, expected);
+  await createWorker().task("backfill", resumable).runOnce();
+  deepStrictEqual(await job.result(), expected);
+});
 
 test("a client coalesces, promotes and removes a job, and workers snooze it", async () => {
   const post = async (path: string, body: object) => {

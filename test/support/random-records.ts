@@ -38,6 +38,7 @@ type ProgressKind =
   | typeof Kind.RUN_CANCEL_REQUESTED
   | typeof Kind.RUN_RETRY_ADVANCED
   | typeof Kind.RUN_LOGGED
+  | typeof Kind.RUN_CURSOR_SAVED
   | typeof Kind.RUN_LEASE_EXPIRED
   | typeof Kind.RUN_SUCCEEDED
   | typeof Kind.RUN_FAILED
@@ -319,6 +320,8 @@ export class RandomRecords {
         return [kind, id, "requested", draw.below(2) === 0 ? 0 : 1];
       case Kind.RUN_RETRY_ADVANCED:
         return [kind, id];
+      case Kind.RUN_CURSOR_SAVED:
+        return [kind, id, token, Buffer.of(draw.below(3)), draw.below(3)];
       case Kind.RUN_LOGGED:
         return [kind, id, [[this.atMs, 1, "info", "line"]], draw.below(2), this.#payload(draw)];
       case Kind.RUN_SUCCEEDED:

@@ -183,6 +183,7 @@ function statusLines(context: CommandContext, job: JobView): LabeledValue[] {
       ({ attempt, error }) => ["error:", `attempt ${attempt}: ${fullError(error, maxValueLength)}`] as const,
     ),
     ["progress:", json(job.progress)],
+    ["cursor:", json(job.cursor)],
     ["payload:", json(job.payload)],
     ["result:", job.resultOmittedReason ?? json(job.result)],
   ];

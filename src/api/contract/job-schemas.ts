@@ -33,6 +33,7 @@ export const jobView = object({
   maxAttempts: integer(),
   failures,
   progress: optional(anything()),
+  cursor: optional(anything()),
   delayedBy: optional(string("What's blocking a waiting job")),
   dependencies: optional(object({ on: oneOf(["completed", "finished"]), total: integer(), done: integer() })),
   priority: integer("Lower runs first", -(2 ** 31)),

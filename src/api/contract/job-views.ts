@@ -50,6 +50,8 @@ export interface JobView<Payload = unknown, Result = unknown> {
   readonly failures: readonly AttemptView[];
   /** The most recently reported progress. */
   readonly progress?: unknown;
+  /** The last value that its handler passed to `saveCursor`. It's dropped when the job completes. */
+  readonly cursor?: unknown;
   /** What's holding up a waiting or blocked job, such as a pause, a limit, a missing handler, or its dependencies. */
   readonly delayedBy?: string;
   /** Only for a job that was enqueued with `dependsOn`. */

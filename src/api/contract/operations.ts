@@ -951,6 +951,12 @@ export const operations = {
     summary: "Postpone a run without failing it or using up an attempt",
     http: "POST /v1/runs/:run_id/snooze",
   },
+  "run.cursor": {
+    ...work,
+    audit: "rejections",
+    summary: "Save the position that a run's next attempt should resume from",
+    http: "POST /v1/runs/:run_id/cursor",
+  },
   "run.progress": {
     ...work,
     audit: "rejections",

@@ -77,6 +77,7 @@ const run = object({
   leaseEndsAtMs: nullable(instant()),
   isCancelling: optional(boolean("True if it was cancelled or replaced during an attempt that's still running")),
   progress: optional(anything("The most recently reported progress")),
+  cursor: optional(anything("The most recently saved cursor")),
   failures,
   ...runDiagnostics,
 });
@@ -112,6 +113,7 @@ export const claim = object({
   payload: optional(anything("If there is no payload, this is omitted, or null if the request had no `max`")),
   attempt: integer("", 1),
   maxAttempts: integer("", 1),
+  cursor: optional(anything("The cursor that an earlier attempt saved")),
   snoozeCount: optional(integer("How many times the run has snoozed. Omitted if it never has", 1)),
   fencingToken: integer("Greater than every earlier token. Send it with every report"),
   idempotencyKey: string("Unique to the occurrence, and the same for all of its attempts"),
@@ -318,6 +320,16 @@ export const runRouteSchemas = {
     response: okResponse,
   },
   "run.snooze": { id: "snoozeRun", body: object({ workerId, fencingToken, snoozeMs }), response: okResponse },
+  "run.cursor": {
+    id: "saveRunCursor",
+    body: object({
+      workerId,
+      fencingToken,
+      cursor: anything("At most 64 KiB"),
+      sequence: optional(integer("Numbers the attempt's saves, so that a delayed request can't undo a later one", 1)),
+    }),
+    response: object({ canResume: boolean("False if the run is at-most-once, so that interrupting it would end it") }),
+  },
   "run.progress": {
     id: "runProgress",
     body: object({ workerId, fencingToken, progress }),

@@ -178,6 +178,7 @@ export const occurrence = object({
   workerId: optional(string()),
   fencingToken: optional(integer()),
   progress: optional(anything()),
+  cursor: optional(anything()),
   ...runDiagnostics,
 });
 

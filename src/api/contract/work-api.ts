@@ -61,6 +61,12 @@ export interface ClaimRequest {
 /** An attempt claimed by a worker. */
 export type Claim = ValueOf<typeof claim>;
 
+/** A worker's request to save an attempt's cursor. */
+export type CursorRequest = RouteInput<"run.cursor">;
+
+/** The response to a `CursorRequest`. */
+export type CursorResponse = RouteOutput<"run.cursor">;
+
 /** An attempt's result, as reported by its worker. */
 export type Report = RouteInput<"run.complete">["runs"][number];
 

@@ -116,6 +116,11 @@ export function openApi(
         () => work.heartbeat(workerId, tenant, progress, holds),
         ({ known, stop }) => known && stop.every(({ reason }) => reason !== "lost"),
       ),
+    saveCursor: (tenant, request) =>
+      leader.run(
+        () => work.saveCursor(tenant, request),
+        (saved) => saved !== undefined,
+      ),
     claim: (request) => leader.run(() => work.claim(request)),
     report: (workerId, tenant, reports, requestId) =>
       leader.run(

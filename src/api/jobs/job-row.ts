@@ -62,7 +62,7 @@ export function toJobView({
     createdAtMs,
   } = row;
   const entry = last && viewRow(last.timerId, last);
-  const { runId, failures = [], progress, startedAtMs, scheduledAtMs } = run ?? entry ?? {};
+  const { runId, failures = [], progress, cursor, startedAtMs, scheduledAtMs } = run ?? entry ?? {};
   const isPending = state !== "running" && !isFinishedState(state);
 
   return omitUndefined({
@@ -71,7 +71,7 @@ export function toJobView({
     result: entry?.result,
     resultOmittedReason: entry?.resultOmittedReason,
     error: state === "completed" ? undefined : failures.at(-1)?.error,
-    ...{ attempts, maxAttempts, failures, progress, delayedBy, priority, group, tags: [...tags] },
+    ...{ attempts, maxAttempts, failures, progress, cursor, delayedBy, priority, group, tags: [...tags] },
     ...{ isPaused, isCancelling, runId, createdAtMs },
     dueAtMs: isPending ? (run?.retryAtMs ?? atMs) : scheduledAtMs,
     startedAtMs: attempts === 0 ? undefined : startedAtMs,

@@ -2,12 +2,13 @@
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import { abortError } from "../../core/model/abort-reasons.ts";
+import { encodeCursor } from "../../core/model/cursor.ts";
 import { lookupId, parseName, scopedId, splitScopedId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import { encodeResult } from "../../core/model/payload.ts";
 import { Kind, type LoggedError, type LogRecord, tokenOf } from "../../core/model/record.ts";
 import { validateRequestId } from "../../core/model/request-id.ts";
-import { SnoozeError } from "../../core/model/retry.ts";
+import { maxInterruptionsOf, SnoozeError } from "../../core/model/retry.ts";
 import { parseRunId } from "../../core/model/run.ts";
 import { countLines, maxProgressBytes, skipLines, toStoredLine } from "../../core/model/run-details.ts";
 import { optionError, parseInteger } from "../../core/options/option-parser.ts";
@@ -26,6 +27,8 @@ import { isKronError, KronError } from "../../primitives/errors.ts";
 import type {
   Claim,
   ClaimRequest,
+  CursorRequest,
+  CursorResponse,
   HeartbeatResponse,
   ProgressReport,
   Report,
@@ -91,6 +94,25 @@ export class EngineWorkApi {
     }
     const stopping = worker === undefined ? [] : this.#deliverStops(worker.number);
     return { known: worker !== undefined, stop: [...stopping, ...lost] };
+  }
+
+  /** Saves an attempt's cursor. Resolves to undefined if the worker no longer holds the attempt. Rejects with `KRON_PAYLOAD_INVALID`. */
+  async saveCursor(tenant: Tenant, request: CursorRequest): Promise<CursorResponse | undefined> {
+    const { workerRegistry, output, data } = this.#engine;
+    const { workerId, runId, fencingToken, cursor, sequence } = request;
+    const worker = this.#workers.find(workerId, tenant);
+    const lease = workerRegistry.leases.verify(worker?.number ?? 0, parseRunId(runId) ?? 0, fencingToken);
+    if (typeof lease === "string") return undefined;
+
+    const { run } = lease.spec;
+    const canResume = maxInterruptionsOf(data.definitionOf(run.timerIndex).retry) > 0;
+    try {
+      await output.saveCursor(run, fencingToken, encodeCursor(cursor), sequence);
+      return { canResume };
+    } catch (error) {
+      if (isKronError(error, "KRON_LEASE_LOST")) return undefined;
+      throw error;
+    }
   }
 
   /** Returns the attempts that a worker must stop, and starts their grace periods. */

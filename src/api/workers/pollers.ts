@@ -274,6 +274,7 @@ function createClaim({ data: state, notificationContext }: Engine, run: Run): Cl
     payload: decodeValue(payloadToSend({ definition, run }, payloadOfRun(state, run), notificationContext)),
     attempt: run.attempt,
     maxAttempts: attemptLimitOf(run, retry),
+    cursor: decodeValue(run.metadata?.cursor),
     snoozeCount: run.metadata?.snoozeCount,
     fencingToken: run.token,
     idempotencyKey: idempotencyKeyOf({ timerId: id, keyRun: keyRunOf(run), scheduledAtMs }),

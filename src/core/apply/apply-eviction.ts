@@ -109,7 +109,8 @@ export function restoreTimer(state: State, record: TimerRestored, tombstone: Tom
   setDefinition(state, timerIndex, state.definitions.read(definition) as TimerDefinition);
   setPayload(state, timerIndex, payload);
   timers.setTags(timerIndex, tags);
-  const { 18: group } = record;
+  const { 18: group, 20: cursor } = record;
+  if (cursor instanceof Uint8Array) timers.setReopenCursor(timerIndex, cursor);
   timers.groups.set(timerIndex, group || undefined);
   if (lastError !== null) timers.lastErrors.set(timerIndex, lastError);
   timers.status.set(timerIndex, tombstone.status);

@@ -155,6 +155,7 @@ export function reactivate({ timers, evictable }: State, timerIndex: number): vo
   if (!isFinishedStatus(timers.status.get(timerIndex))) return;
   timers.status.set(timerIndex, Status.ACTIVE);
   evictable.delete(timerIndex);
+  timers.setReopenCursor(timerIndex, undefined);
 }
 
 /** Whether `TIMER_CANCELLED` would change anything. */

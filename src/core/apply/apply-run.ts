@@ -12,6 +12,7 @@ import { type AttemptOutcome, isFinishedStatus, Status } from "../model/outcome.
 import {
   Kind,
   type RunCancelled,
+  type RunCursorSaved,
   type RunDependencyFailed,
   type RunDue,
   type RunFailed,
@@ -27,14 +28,15 @@ import { maxInterruptionsOf } from "../model/retry.ts";
 import { attemptLimitOf, chargedInterruptionsOf, type Run } from "../model/run.ts";
 import { isOneShot, jitterOf } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
-import { endStreak, extendStreak } from "../state/streaks.ts";
-import type { EncodedValue } from "../values/encoded-value.ts";
+import { endSnoozeStreak, endStreak, extendStreak } from "../state/streaks.ts";
+import { type EncodedValue, isEqualValue } from "../values/encoded-value.ts";
 import { fromStoredField } from "../values/format-1.ts";
 import {
+  type Accepted,
   type Applied,
   jobBlocked,
-  rejected,
   type Rejection,
+  rejected,
   resolveTimer,
   type TimerChange,
   timerGone,
@@ -193,6 +195,7 @@ function reopen(
   if (cycle !== undefined) return cycle;
 
   state.changes.touch(timerIndex);
+  const cursor = timers.reopenCursors.get(timerIndex);
   reactivate(state, timerIndex);
   const scheduledAtMs = timers.reopenScheduledAtMs.get(timerIndex);
   const run = createRun(state, atMs, timerIndex, {
@@ -204,6 +207,7 @@ function reopen(
     payload: state.isJob(timerIndex) ? null : payload,
   });
   if (scheduledAtMs !== 0) run.metadata = { keyRun: timers.reopenKeyRun.get(timerIndex) };
+  if (cursor !== undefined) state.runs.update(run, { metadata: { ...run.metadata, cursor } });
   if (startedBy !== "") run.metadata = { ...run.metadata, startedBy };
   return run;
 }
@@ -413,6 +417,11 @@ function succeed(state: State, atMs: number, record: RunSucceeded, applied: Appl
   state.changes.touch(run.timerIndex, run);
   state.timers.succeededCount.add(run.timerIndex, 1);
   endStreak(state, run);
+  if (run.metadata?.cursor !== undefined) {
+    const { cursor, lastCursorSave, ...metadata } = run.metadata;
+    state.runs.update(run, { metadata });
+  }
+
   const isPlain = run.failures === null && result === null && resultOmittedReason === null;
   const detail = isPlain ? undefined : successDetail(run, fromStoredField(result, state.format), resultOmittedReason);
   return finishRun(state, atMs, run, { outcome: "SUCCEEDED", durationUs, nextAtMs, detail }, applied);
@@ -461,7 +470,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
   state.runs.update(run, { failures });
   run.interruptions += interrupted;
   const isShutdown = interrupted === 1 && wasStopped === 1;
-  if (isShutdown) run.metadata = { ...run.metadata, shutdownCount: (run.metadata?.shutdownCount ?? 0) + 1 };
+  if (isShutdown) run.metadata = { ...run.metadata, excusedCount: (run.metadata?.excusedCount ?? 0) + 1 };
 
   const { retry } = state.definitionOf(run.timerIndex);
   const mayRestart = maxInterruptionsOf(retry) >= (isShutdown ? 1 : chargedInterruptionsOf(run));
@@ -491,6 +500,31 @@ function snooze(state: State, atMs: number, [, id, token, untilMs]: RunSnoozed, 
   run.isSnoozed = true;
   run.metadata = { ...run.metadata, snoozeCount: (run.metadata?.snoozeCount ?? 0) + 1 };
   return scheduleNextAttempt(state, run, untilMs);
+}
+
+/** Applies `RUN_CURSOR_SAVED`. This doesn't affect scheduling, so the run isn't reported to the engine as changed. */
+export function saveCursor(state: State, [, id, token, bytes, sequence]: RunCursorSaved): Accepted | Rejection {
+  const run = state.runs.get(id);
+  if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
+
+  const [lastToken, lastSequence] = run.metadata?.lastCursorSave ?? [0, 0];
+  if (sequence !== undefined && token === lastToken && sequence <= lastSequence) return { kind: "accepted" };
+
+  // Copy it, because the record may hold a view of a much larger buffer.
+  const cursor = new Uint8Array(bytes) as EncodedValue;
+  // A handler that saves the same cursor before every crash is still in a crash loop.
+  const isProgress = !isEqualValue(cursor, run.metadata?.cursor);
+  const metadata = {
+    ...run.metadata,
+    cursor,
+    ...(sequence !== undefined && { lastCursorSave: [token, sequence] as const }),
+    ...(isProgress && run.interruptions > 0 && { excusedCount: run.interruptions }),
+  };
+
+  state.changes.touch(run.timerIndex, run);
+  state.runs.update(run, { metadata });
+  if (isProgress) endSnoozeStreak(state, run);
+  return { kind: "accepted" };
 }
 
 /** Ends the current attempt, and makes the next one due at `dueMs`. */

@@ -196,6 +196,7 @@ function reuseId(state: State, timerIndex: number, cutoffMs: number): void {
   pinPayload(state, timerIndex);
   state.dependencies.delete(timerIndex);
   timers.runCounts.delete(timerIndex);
+  timers.setReopenCursor(timerIndex, undefined);
   if (timers.lastScheduledAtMs.get(timerIndex) > cutoffMs) {
     retireDueTimes(state, timerIndex);
     timers.lastScheduledAtMs.set(timerIndex, 0);

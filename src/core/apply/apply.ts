@@ -46,7 +46,7 @@ import { evictTimers, removeTimer } from "./apply-eviction.ts";
 import { applyIssue, applyRules } from "./apply-issues.ts";
 import { applyNode } from "./apply-nodes.ts";
 import { applyQueue } from "./apply-queue.ts";
-import { applyRun, leaseToWorker, startAttempt, unknownWorker } from "./apply-run.ts";
+import { applyRun, leaseToWorker, saveCursor, startAttempt, unknownWorker } from "./apply-run.ts";
 import { applyTimer, checkEnqueues } from "./apply-timer.ts";
 import { applyToken } from "./apply-tokens.ts";
 import { cancelRuns } from "./finish-run.ts";
@@ -220,6 +220,8 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       return trackChange(applied, requestCancellation(state, atMs, record, applied));
     case Kind.RUN_RETRY_ADVANCED:
       return trackChange(applied, advanceRetry(state, atMs, record));
+    case Kind.RUN_CURSOR_SAVED:
+      return saveCursor(state, record);
     case Kind.RUN_LOGGED:
       return appendRunLog(state, record);
     case Kind.WORKER_REGISTERED:

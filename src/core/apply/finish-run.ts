@@ -39,7 +39,8 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   // A job's run only has its own payload if it was superseded. In that case, `retry` should reopen the newer run instead.
   const isSuperseded = run.payload !== null && state.isJob(timerIndex);
   if (!state.isJob(timerIndex) && outcome !== "DEAD") setReopenable(state, timerIndex, 0, 0);
-  else if (outcome !== "SUCCEEDED" && !isSuperseded) setReopenable(state, timerIndex, run.scheduledAtMs, keyRunOf(run));
+  else if (outcome !== "SUCCEEDED" && !isSuperseded)
+    setReopenable(state, timerIndex, run.scheduledAtMs, keyRunOf(run), run.metadata?.cursor);
   const detail = run.metadata === undefined ? end.detail : { ...end.detail, ...run.metadata };
   const row: HistoryRow = {
     outcome,
@@ -69,10 +70,17 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   return run;
 }
 
-/** Stores the identity that `RUN_REOPENED` gives to the timer's next retry. A `scheduledAtMs` of 0 means a fresh one. */
-export function setReopenable({ timers }: State, timerIndex: number, scheduledAtMs: number, keyRun: number): void {
+/** Stores the identity and cursor that `RUN_REOPENED` gives to the timer's next retry. A `scheduledAtMs` of 0 means a fresh one. */
+export function setReopenable(
+  { timers }: State,
+  timerIndex: number,
+  scheduledAtMs: number,
+  keyRun: number,
+  cursor?: EncodedValue,
+): void {
   timers.reopenScheduledAtMs.set(timerIndex, scheduledAtMs);
   timers.reopenKeyRun.set(timerIndex, keyRun);
+  timers.setReopenCursor(timerIndex, cursor);
 }
 
 /** A job with no active or pending run left takes its state from the outcome of the last one. That also clears a pause. */

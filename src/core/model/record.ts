@@ -81,6 +81,7 @@ export const Kind = {
   RUN_RELEASED: 31,
   RUN_LEASE_EXPIRED: 32,
   RUN_RETRY_ADVANCED: 33,
+  RUN_CURSOR_SAVED: 34,
   RUN_LOGGED: 36,
   RUN_REOPENED: 37,
   RUN_SNOOZED: 38,
@@ -326,6 +327,7 @@ export type TimerRestored = readonly [
   reopenKeyRun: number,
   group?: string,
   dependencies?: StoredDependent | null,
+  reopenCursor?: unknown,
 ];
 /** The history has pruned job rows through `jobsThrough` and dead rows through `deadThrough`, so their IDs can be reused. */
 export type IdsDropped = readonly [kind: typeof Kind.IDS_DROPPED, jobsThrough: number, deadThrough: number];
@@ -468,6 +470,14 @@ export type RunClaimed = readonly [
 export type RunReleased = readonly [kind: typeof Kind.RUN_RELEASED, run: number, token: number];
 /** Advances a retrying run's next attempt to `retryAtMs`, or to now. */
 export type RunRetryAdvanced = readonly [kind: typeof Kind.RUN_RETRY_ADVANCED, run: number, retryAtMs?: number];
+/** A running attempt saved its cursor. A worker numbers each attempt's saves with `sequence`, so that a delayed request can't undo a later one. */
+export type RunCursorSaved = readonly [
+  kind: typeof Kind.RUN_CURSOR_SAVED,
+  run: number,
+  token: number,
+  cursor: Uint8Array,
+  sequence?: number,
+];
 /** A run's new log lines, and optionally its progress. `droppedCount` more lines were written but discarded. */
 export type RunLogged = readonly [
   kind: typeof Kind.RUN_LOGGED,
@@ -632,6 +642,7 @@ export type LogRecord =
   | RunReleased
   | RunRetryAdvanced
   | RunLogged
+  | RunCursorSaved
   | WorkerRegistered
   | WorkerHeartbeat
   | WorkerLost
@@ -721,9 +732,12 @@ export function workerOf(record: RunDue | RunTriggered | RunStarted | RunClaimed
   return (record[0] === Kind.RUN_DUE ? record[6] : record[0] === Kind.RUN_TRIGGERED ? record[4] : record[3]) ?? 0;
 }
 
-/** Returns the size of a new record's payload or result, or 0 if it has none. No other field is binary. */
+/** Returns the size of a new record's payload, result, and cursor. No other field is binary. */
 export function payloadBytesOf(record: LogRecord): number {
-  return (record as readonly unknown[]).find((field): field is Uint8Array => field instanceof Uint8Array)?.length ?? 0;
+  return (record as readonly unknown[]).reduce<number>(
+    (sum, field) => (field instanceof Uint8Array ? sum + field.length : sum),
+    0,
+  );
 }
 
 /** Returns the attempt's fencing token. */

@@ -4,7 +4,7 @@ import { truncateText } from "../../primitives/describe.ts";
 import { isNonNegativeInteger } from "../options/option-parser.ts";
 import type { StoredDependent } from "../state/dependency-table.ts";
 import { maxInstantMs } from "../time/instant.ts";
-import { copyValue } from "../values/encoded-value.ts";
+import { copyValue, type EncodedValue } from "../values/encoded-value.ts";
 import { toPlainData } from "../values/plain-data.ts";
 import { isSecretName, redactedPlaceholder, redactText } from "../views/redact-text.ts";
 import type { LogLine, ProcessName, WaitReason } from "../views/views.ts";
@@ -81,8 +81,8 @@ export interface RunMetadata {
   readonly lateMs?: number;
   /** How many times the handler has snoozed. */
   readonly snoozeCount?: number;
-  /** How many of its interruptions were graceful shutdowns. */
-  readonly shutdownCount?: number;
+  /** How many of its interruptions don't count: graceful shutdowns, and any from before its cursor last changed. */
+  readonly excusedCount?: number;
   /** See `keyRunOf`. Set on a reopened run, which inherits it, and on a job whose due time an earlier run may have used. */
   readonly keyRun?: number;
   /** The job's dependencies. A run only has a copy once it's superseded or in the history. */
@@ -92,6 +92,10 @@ export interface RunMetadata {
   readonly log?: StoredLog;
   /** The most recently reported progress. */
   readonly progress?: unknown;
+  /** Where the next attempt resumes. It's dropped when the run succeeds. */
+  readonly cursor?: EncodedValue;
+  /** The latest save that had a sequence number. See `RunCursorSaved`. */
+  readonly lastCursorSave?: readonly [token: number, sequence: number];
 }
 
 /** Returns how long after its due time a run's first attempt started, or undefined if it hasn't. */

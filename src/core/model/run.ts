@@ -112,7 +112,7 @@ export function outcomeFrom(record: LogRecord, run: Run): RunOutcome | undefined
 
 /** Returns how many of the run's interruptions count toward `maxInterruptions`. */
 export function chargedInterruptionsOf({ interruptions, metadata }: Run): number {
-  return interruptions - (metadata?.shutdownCount ?? 0);
+  return interruptions - (metadata?.excusedCount ?? 0);
 }
 
 /** Returns the highest attempt number the run may reach, barring further interruptions. */

@@ -23,7 +23,7 @@ export class RunTable {
   #bytes = 0;
   #payloadBytes = 0;
 
-  /** The approximate memory that the runs take, with their own payloads, failures, and log lines. */
+  /** The approximate memory that the runs take, with their own payloads, failures, log lines, and cursors. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -69,7 +69,7 @@ export class RunTable {
     this.#multiple.set(run.timerIndex, runs);
   }
 
-  /** Sets the fields that affect a run's size. Metadata other than `log` can also be assigned directly. */
+  /** Sets the fields that affect a run's size. Metadata other than `log` and `cursor` can also be assigned directly. */
   update(run: Run, fields: Partial<Pick<Run, "payload" | "failures" | "metadata">>): void {
     this.#count(run, -1);
     Object.assign(run, fields);
@@ -83,7 +83,7 @@ export class RunTable {
     const logBytes = lines === undefined ? 0 : lines.length * logLineBytes + charsOf(lines);
 
     this.#payloadBytes += sign * payloadBytes;
-    this.#bytes += sign * (baseRunBytes + payloadBytes + failureBytes + logBytes);
+    this.#bytes += sign * (baseRunBytes + payloadBytes + failureBytes + logBytes + (metadata?.cursor?.length ?? 0));
   }
 
   remove(run: Run): void {

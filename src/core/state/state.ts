@@ -161,7 +161,7 @@ export class State {
   /** Estimates how much cancelling a timer would copy into the history. */
   historyBytesOf(timerIndex: number): number {
     const bytesOf = ({ failures, metadata }: Run): number =>
-      (failures?.unpackedBytes ?? 0) + charsOf(metadata?.log?.lines ?? []);
+      (failures?.unpackedBytes ?? 0) + charsOf(metadata?.log?.lines ?? []) + (metadata?.cursor?.length ?? 0);
     const ownBytes = this.payloadBytesOf(timerIndex) + (this.dependencies.get(timerIndex)?.bytes ?? 0);
     return this.runs.ofTimer(timerIndex).reduce((sum, run) => sum + bytesOf(run), ownBytes);
   }

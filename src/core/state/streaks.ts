@@ -59,6 +59,11 @@ export function endStreak(state: State, run: Run): void {
   if (state.streaks.size > 0) state.streaks.delete(streakKeyOf(state, run.timerIndex));
 }
 
+/** Call when a run's cursor changes. Snoozing between pages is healthy, but failures still count, since every job may fail at a later step. */
+export function endSnoozeStreak(state: State, run: Run): void {
+  if (state.streaks.get(streakKeyOf(state, run.timerIndex))?.failureCount === 0) endStreak(state, run);
+}
+
 function streakKeyOf(state: State, timerIndex: number): StreakKey {
   const { target, notification } = state.definitionOf(timerIndex);
   return target.kind === "task" && notification === undefined && state.isJob(timerIndex)

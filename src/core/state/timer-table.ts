@@ -13,7 +13,7 @@ import { type Tenant, tenantSeparator } from "../model/ids.ts";
 import type { LoggedError } from "../model/record.ts";
 import { noTags } from "../model/tags.ts";
 import { hourMs } from "../time/units.ts";
-import { decodeValue, encodeTrusted } from "../values/encoded-value.ts";
+import { decodeValue, type EncodedValue, encodeTrusted } from "../values/encoded-value.ts";
 import type { Span } from "./clock-history.ts";
 import { byteColumn, Column, floatColumn, wordColumn } from "./column.ts";
 import { GroupTable } from "./group-table.ts";
@@ -104,6 +104,9 @@ export class TimerTable {
   readonly traceparents = new Map<number, string>();
   /** For timers with `times`, how many runs their current schedule has created. Absent if none. */
   readonly runCounts = new Map<number, number>();
+  /** The cursor of the run that `retry` would reopen. See `setReopenCursor`. */
+  readonly reopenCursors = new Map<number, EncodedValue>();
+  reopenCursorBytes = 0;
   /** The timers' own tags. See `ownTags` and `setTags`. */
   readonly tags = new PayloadTable();
   readonly groups = new GroupTable();
@@ -203,12 +206,22 @@ export class TimerTable {
     this.groups.set(timerIndex, undefined);
     if (this.#retries.size > 0) this.#retries.delete(timerIndex);
     if (this.lastErrors.size > 0) this.lastErrors.delete(timerIndex);
+    this.setReopenCursor(timerIndex, undefined);
     if (this.runCounts.size > 0) this.runCounts.delete(timerIndex);
     if (this.traceparents.size > 0) this.traceparents.delete(timerIndex);
     if (this.#generation.get(timerIndex) >= this.#maxGeneration) return;
     this.#generation.add(timerIndex, 1);
     this.#free.push(timerIndex);
     this.#freePosition.set(timerIndex, this.#free.length);
+  }
+
+  /** Stores a copy of `cursor`, or deletes the timer's if it's undefined. */
+  setReopenCursor(timerIndex: number, cursor: Uint8Array | undefined): void {
+    if (cursor === undefined && this.reopenCursors.size === 0) return;
+
+    this.reopenCursorBytes += (cursor?.length ?? 0) - (this.reopenCursors.get(timerIndex)?.length ?? 0);
+    if (cursor === undefined) this.reopenCursors.delete(timerIndex);
+    else this.reopenCursors.set(timerIndex, new Uint8Array(cursor) as EncodedValue);
   }
 
   /** Like `keyRunOf`, for the occurrence in `nextAtMs`. */

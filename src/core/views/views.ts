@@ -201,6 +201,8 @@ export interface RunView extends RunDiagnostics {
   readonly isCancelling?: boolean;
   /** The most recently reported progress: `{ fraction, note }`, or the object that the handler passed. */
   readonly progress: unknown;
+  /** The last value that the handler passed to `saveCursor`, if any. */
+  readonly cursor?: unknown;
   /** The attempts that have failed so far. */
   readonly failures: readonly AttemptView[];
 }
@@ -266,6 +268,8 @@ export interface HistoryEntry extends RunDiagnostics {
   readonly fencingToken?: number;
   /** The most recently reported progress, as in `RunView`. */
   readonly progress?: unknown;
+  /** The last saved cursor of a run that didn't succeed. */
+  readonly cursor?: unknown;
 }
 
 /** The state of a search result: a `scheduled`, `paused`, `blocked`, or `waiting` timer, an unfinished run, or a `finished` occurrence. */

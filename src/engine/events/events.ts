@@ -541,7 +541,7 @@ function emitNonRoutine(sink: EventSink, state: State, atMs: number, record: Non
     default:
       record satisfies
         | Exclude<LogRecord, RecordsOf<"RUN_">>
-        | RecordOf<MissedEvent["type"] | "RUN_LOGGED" | "RUN_CANCEL_REQUESTED" | "RUN_CANCELLED">;
+        | RecordOf<MissedEvent["type"] | "RUN_LOGGED" | "RUN_CURSOR_SAVED" | "RUN_CANCEL_REQUESTED" | "RUN_CANCELLED">;
   }
 }
 

@@ -11,6 +11,7 @@
  *                [CONFIRMED]                               the response to CONFIRM
  *                [RECALL, token, token, …]                 give these prefetched attempts back, unless they've started
  *                [POOLS, token, pools]                     the attempt now counts toward these pools (see `AttemptPools`)
+ *                [CURSOR_SAVED, token, error?]             the response to SAVE_CURSOR
  *
  * app → engine   [SUCCEEDED, run, token, durationUs, null?, note?, result?]
  *                [FAILED, run, token, durationUs, error, reason, isLost, termination]     reason: why it was aborted, or null
@@ -22,6 +23,7 @@
  *                [ABANDONED, token, isExecuting]           an abandoned handler is still running, or has returned
  *                [LINE, run, token, atMs, level, text, fields]
  *                [PROGRESS, run, token, atMs, progress]
+ *                [SAVE_CURSOR, run, token, cursor]         one at a time for each attempt, and resent after a reconnect
  *                [PONG]
  *                [CONFIRM]                                 checks that the lease is still valid after a long gap in messages
  *                [LEAVE]                                   every started attempt has been reported, and the app won't reconnect
@@ -47,7 +49,17 @@ import type { ResultReport } from "./result-recorder.ts";
 import { parseTraceparent } from "./tracing.ts";
 
 /** The kinds of messages that the engine sends. */
-export const ToApp = { START: 1, STOP: 2, ACK: 3, FREE: 4, PING: 5, CONFIRMED: 6, RECALL: 7, POOLS: 8 } as const;
+export const ToApp = {
+  START: 1,
+  STOP: 2,
+  ACK: 3,
+  FREE: 4,
+  PING: 5,
+  CONFIRMED: 6,
+  RECALL: 7,
+  POOLS: 8,
+  CURSOR_SAVED: 9,
+} as const;
 
 /** The kinds of messages that an app sends. */
 export const FromApp = {
@@ -64,6 +76,7 @@ export const FromApp = {
   STARTED: 11,
   EXPIRED: 12,
   RELEASED: 13,
+  SAVE_CURSOR: 14,
 } as const;
 
 /** A message in either direction. */
@@ -105,6 +118,7 @@ export function startMessage(spec: StoppableSpec, pools: AttemptPools, isPrefetc
     spec.jobId !== undefined,
     pools,
     isPrefetched,
+    spec.cursor ?? null,
   ];
 }
 
@@ -134,6 +148,7 @@ export class ReceivedAttemptSpec implements StoppableSpec {
   readonly priority: number;
   readonly group: string | undefined;
   readonly snoozeCount: number;
+  readonly cursor: EncodedValue | undefined;
   readonly pools: AttemptPools;
   readonly isPrefetched: boolean;
   span: AttemptSpan | undefined;
@@ -164,6 +179,7 @@ export class ReceivedAttemptSpec implements StoppableSpec {
     this.jobId = message[22] === true ? this.timerId : undefined;
     this.pools = parsePoolsField(message[23]);
     this.isPrefetched = message[24] === true;
+    this.cursor = parsePayloadField(message[25] ?? null);
   }
 
   get runId(): string {
@@ -215,7 +231,7 @@ function parseResultFields({ 4: inline, 5: rawNote, 6: encoded }: Message): Stor
   }
 }
 
-/** The engine validated the payload when it was enqueued. */
+/** The engine validated the payload or cursor when it was stored. */
 function parsePayloadField(value: unknown): EncodedValue | undefined {
   if (value === null) return undefined;
   if (value instanceof Uint8Array) return value as EncodedValue;
@@ -257,7 +273,8 @@ export function parseAbortReason(value: unknown): AbortReason {
   return parseChoiceField(value, abortReasons);
 }
 
-function parseErrorField(value: unknown): LoggedError {
+/** Parses a logged error. */
+export function parseErrorField(value: unknown): LoggedError {
   if (!Array.isArray(value)) throw malformedMessageError("an error");
   const [name, message, stack, code, details] = value as Message;
   const error = [

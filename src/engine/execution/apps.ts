@@ -19,14 +19,17 @@
 
 import { outlivesRuntime } from "../../core/apply/apply.ts";
 import { type AbortReason, abortError } from "../../core/model/abort-reasons.ts";
+import { cursorRejectionCodes, maxCursorBytes, staleCursorError } from "../../core/model/cursor.ts";
+import { toLoggedError } from "../../core/model/logged-error.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
 import { Kind } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import { appLeaseMs, isAppId } from "../../core/state/worker-table.ts";
+import { type EncodedValue, parseEncodedValue } from "../../core/values/encoded-value.ts";
 import type { CancelWait, Clock, Link } from "../../ports.ts";
-import { KronError } from "../../primitives/errors.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
 import { stallAllowanceMs } from "../../primitives/event-loop-stall.ts";
 import type { LogWriter } from "../log-writer.ts";
 import { canPrefetch, type PrefetchBuffer } from "../scheduling/prefetch.ts";
@@ -91,6 +94,8 @@ export interface AppsDeps extends ProcessProbe {
   readonly onOverdue: (run: Run) => void;
   /** Called when the apps' tasks or limits change. */
   readonly onTasksChanged: () => void;
+  /** See `Engine.saveCursor`. */
+  readonly saveCursor: (run: Run, token: number, cursor: EncodedValue) => Promise<void>;
   /** See `Engine.onAwaiting`. */
   readonly onAwaiting: (run: Run, id: string | undefined) => void;
   /** Called when an app may have capacity again for a reason that no record reports. */
@@ -707,6 +712,9 @@ export class Apps {
         if (lease !== undefined) session.connection.output(lease.spec, message);
         break;
       }
+      case FromApp.SAVE_CURSOR:
+        void this.#saveCursor(session, this.#findLease(app, message), message);
+        break;
       case FromApp.PONG:
         session.pings.shift()?.();
         break;
@@ -731,6 +739,25 @@ export class Apps {
     if (!app.isOwn && canPrefetch(lease.spec.definition))
       this.#deps.prefetch().recordDuration(this.#slotOf(lease), report.durationUs);
     this.#leases.complete(lease, report);
+  }
+
+  async #saveCursor(
+    { sender }: Session,
+    lease: Lease<App> | undefined,
+    { 2: token, 3: bytes }: Message,
+  ): Promise<void> {
+    // The app resends its cursor to the next leader.
+    if (!this.#isLeading) return;
+
+    try {
+      if (lease === undefined) throw staleCursorError();
+      const { run, fencingToken } = lease.spec;
+      await this.#deps.saveCursor(run, fencingToken, parseEncodedValue(bytes, "cursor", maxCursorBytes));
+      sender.send([ToApp.CURSOR_SAVED, token]);
+    } catch (error) {
+      const isRejected = this.#isLeading && isKronError(error) && cursorRejectionCodes.includes(error.code);
+      if (isRejected) sender.send([ToApp.CURSOR_SAVED, token, toLoggedError(error)]);
+    }
   }
 
   #receivePrefetchUpdate(app: App, message: Message): void {

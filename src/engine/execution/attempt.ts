@@ -347,6 +347,7 @@ export class RunAttemptSpec implements StoppableSpec {
   readonly startedAtMs: number;
   readonly group: string | undefined;
   readonly snoozeCount: number;
+  readonly cursor: EncodedValue | undefined;
   readonly timeoutMs: number;
   readonly graceMs: number;
   readonly run: Run;
@@ -363,6 +364,7 @@ export class RunAttemptSpec implements StoppableSpec {
     // The run object is reused for the next attempt, so copy the values that belong to this one.
     this.attempt = run.attempt;
     this.snoozeCount = run.metadata?.snoozeCount ?? 0;
+    this.cursor = run.metadata?.cursor;
     this.fencingToken = run.token;
     this.maxAttempts = attemptLimitOf(run, this.definition.retry);
     this.timeoutMs = limitsOf(run, this.definition).timeoutMs;

@@ -5,9 +5,11 @@
  * the attempt's result, so that they end up in the history.
  */
 
+import { staleCursorError } from "../../core/model/cursor.ts";
 import { Kind, type RunLogged } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { appendLog, charsOf, type RunMetadata, type StoredLog } from "../../core/model/run-details.ts";
+import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import type { BackPressure } from "../commands/back-pressure.ts";
@@ -51,7 +53,22 @@ export class RunOutput {
     this.#progressAtMs.set(run, this.#clock.nowMs());
   }
 
-  /** Returns when a running attempt started, or last reported progress to this leader. */
+  /** Commits an attempt's cursor, without buffering. Rejects with `KRON_LEASE_LOST` if the attempt has ended, or if the log can't be written. */
+  async saveCursor(run: Run, token: number, cursor: EncodedValue, sequence?: number): Promise<void> {
+    const blocker = this.#logWriter.checkWritable();
+    if (blocker !== undefined) throw blocker;
+
+    const record = [Kind.RUN_CURSOR_SAVED, run.id, token, cursor] as const;
+    const outcome = await this.#logWriter.submit(
+      sequence === undefined ? record : [...record, sequence],
+      64 + cursor.length,
+    );
+    if (outcome.kind === "rejected") throw staleCursorError();
+
+    this.#progressAtMs.set(run, this.#clock.nowMs());
+  }
+
+  /** Returns when a running attempt started, or last reported progress or a cursor to this leader. */
   activeAtMsOf(run: Run): number {
     return Math.max(run.startedAtMs, this.#progressAtMs.get(run) ?? 0);
   }

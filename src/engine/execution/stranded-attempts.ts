@@ -45,10 +45,12 @@ export class StrandedAttempts {
 
   /** Call when the slot's handler starts waiting. */
   watch(slot: Slot | undefined): void {
-    if (slot?.run === undefined || !this.#isDraining(slot.run)) return;
+    if (slot?.run !== undefined && this.canStopEarly(slot.run)) this.#watched.add(slot);
+  }
 
-    const { retry } = this.#engine.data.definitionOf(slot.run.timerIndex);
-    if (maxInterruptionsOf(retry) > 0) this.#watched.add(slot);
+  /** Whether a drain is waiting for the run's attempt, and the run would survive an interruption. */
+  canStopEarly(run: Run): boolean {
+    return this.#isDraining(run) && maxInterruptionsOf(this.#engine.data.definitionOf(run.timerIndex).retry) > 0;
   }
 
   /** Returns the runs whose attempts have become stranded. */

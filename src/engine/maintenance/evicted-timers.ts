@@ -84,6 +84,7 @@ export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[
     keyRunOf({ id: current.run, isManual: current.isManual, metadata: current.detail }),
     last.group ?? "",
     current.detail?.dependencies ?? null,
+    current.detail?.cursor ?? null,
   ];
   return { tombstone, record };
 }

@@ -113,11 +113,16 @@ export class FinishedTimers {
   }
 
   get #finishedBytes(): number {
-    return this.#state.evictable.payloadBytes + this.#state.dependencies.finishedBytes;
+    return (
+      this.#state.evictable.payloadBytes + this.#state.dependencies.finishedBytes + this.#state.timers.reopenCursorBytes
+    );
   }
 
   #bytesOf(timerIndex: number): number {
-    return this.#state.payloadBytesOf(timerIndex) + (this.#state.dependencies.get(timerIndex)?.bytes ?? 0);
+    const cursorBytes = this.#state.timers.reopenCursors.get(timerIndex)?.length ?? 0;
+    return (
+      this.#state.payloadBytesOf(timerIndex) + (this.#state.dependencies.get(timerIndex)?.bytes ?? 0) + cursorBytes
+    );
   }
 
   /** Due work takes priority as long as the number of timers isn't growing, so that a burst of jobs doesn't wait for eviction. */

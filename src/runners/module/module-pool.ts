@@ -89,7 +89,7 @@ export class ModulePool implements ExecutionPool {
       void this.#run(request)
         .catch(threadLost)
         .then((result) => this.#listener({ kind: "result", id, result }));
-    } else if (request.kind === "abort") submission?.port.postMessage(request);
+    } else if (request.kind !== "terminate") submission?.port.postMessage(request);
     else if (submission !== undefined) this.#terminate(submission, threadLost("it was terminated"), exitTimeoutMs);
   }
 
@@ -220,6 +220,7 @@ export class ModulePool implements ExecutionPool {
 
   #onMessage(message: ThreadMessage, submission: Submission): void {
     if (message.kind === "output") this.#forwardOutput(message);
+    else if (message.kind === "save-cursor") this.#listener(message);
     else if (message.kind === "loading") submission.state = "loading";
     else if (message.kind === "started") {
       submission.state = "executing";

@@ -9,6 +9,7 @@ import { availableParallelism } from "node:os";
 import { toLoggedError } from "../../core/model/logged-error.ts";
 import type { StoredResult } from "../../core/model/payload.ts";
 import type { LoggedError } from "../../core/model/record.ts";
+import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { OutputFile } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { pathOf } from "../../system/file-path.ts";
@@ -33,7 +34,7 @@ export interface ExecutionPool {
 }
 
 /** A message to a pool. `terminate` kills the execution's thread. */
-export type PoolRequest = Execution | Abort | { readonly kind: "terminate"; readonly id: number };
+export type PoolRequest = Execution | Abort | CursorSaved | { readonly kind: "terminate"; readonly id: number };
 
 /** A request to run one attempt of a module. */
 export interface Execution {
@@ -59,10 +60,25 @@ export interface Abort {
   readonly reason: LoggedError;
 }
 
+/** Asks the runner to save an attempt's cursor. */
+export interface SaveCursor {
+  readonly kind: "save-cursor";
+  readonly id: number;
+  readonly cursor: EncodedValue;
+}
+
+/** The response to `SaveCursor`. */
+export interface CursorSaved {
+  readonly kind: "cursor-saved";
+  readonly id: number;
+  readonly error?: LoggedError;
+}
+
 /** A message from a pool. In `started`, `atMs` is on the machine's monotonic clock. In output, it's wall-clock time. */
 export type PoolMessage =
   | { readonly kind: "started"; readonly id: number; readonly atMs: number }
   | { readonly kind: "result"; readonly id: number; readonly result: ExecutionResult }
+  | SaveCursor
   | Output;
 
 /** How an execution finished. */
@@ -99,6 +115,7 @@ export type ThreadMessage =
   | { readonly kind: "loading" }
   | { readonly kind: "started"; readonly atMs: number }
   | { readonly kind: "result"; readonly result: ExecutionResult; readonly isReusable: boolean }
+  | SaveCursor
   | ThreadOutput;
 
 /** The error for a module that can't be used. The hint is repeated in the message, because the history doesn't store hints. */

@@ -22,7 +22,7 @@ import { KronError } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
 import type { ContextSpec, OutputSink } from "../callback-context.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
-import type { Execution, ExecutionPool, ExecutionResult, PoolMessage } from "./module-protocol.ts";
+import type { Execution, ExecutionPool, ExecutionResult, PoolMessage, SaveCursor } from "./module-protocol.ts";
 
 /** Dependencies for `ModuleRunner`. */
 export interface RunnerDeps {
@@ -153,8 +153,18 @@ export class ModuleRunner implements TargetRunner {
     const { spec } = execution.attempt;
     if (message.kind === "started") this.#onStarted(execution, message.atMs);
     else if (message.kind === "result") this.#onResult(execution, message.result);
+    else if (message.kind === "save-cursor") void this.#saveCursor(spec, message);
     else if (message.kind === "line") output.line(spec, message.level, message.text, message.fields, message.atMs);
     else output.progress(spec, message.progress, message.atMs);
+  }
+
+  async #saveCursor(spec: ModuleSpec, { id, cursor }: SaveCursor): Promise<void> {
+    try {
+      await this.#deps.output.saveCursor?.(spec, cursor);
+      this.#pool.send({ kind: "cursor-saved", id });
+    } catch (error) {
+      this.#pool.send({ kind: "cursor-saved", id, error: toLoggedError(error) });
+    }
   }
 
   #fileOf(target: ModuleTarget): ModuleFile {
@@ -317,6 +327,7 @@ function toPlainSpec(spec: AttemptSpec): ContextSpec {
     dueAtMs,
     startedAtMs,
     payload,
+    cursor: spec.cursor && (new Uint8Array(spec.cursor) as EncodedValue),
     priority,
     group,
     snoozeCount,

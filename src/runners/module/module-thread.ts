@@ -11,15 +11,17 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { type MessagePort, parentPort, receiveMessageOnPort } from "node:worker_threads";
+import { staleCursorError } from "../../core/model/cursor.ts";
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import { encodeResult } from "../../core/model/payload.ts";
+import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import { RunLogWriter } from "../../logs/run-log-writer.ts";
 import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { runInRootContext } from "../../system/async-context.ts";
 import { pathOf } from "../../system/file-path.ts";
 import { systemClock, toDate, yieldToEventLoop } from "../../system/system.ts";
-import { isThenable } from "../../system/waiting.ts";
+import { type Deferred, deferred, isThenable } from "../../system/waiting.ts";
 import {
   asRunContext,
   type Callback,
@@ -31,6 +33,7 @@ import {
 } from "../callback-context.ts";
 import {
   type Abort,
+  type CursorSaved,
   type Execution,
   type ExecutionResult,
   loadFailure,
@@ -75,7 +78,9 @@ export async function run(next: Assignment): Promise<void> {
   const { execution, port } = next;
   assignment = next;
   isAborted = false;
-  port.on("message", onAbort);
+  port.on("message", (message: Abort | CursorSaved) =>
+    message.kind === "abort" ? onAbort(message) : onCursorSaved(message),
+  );
   const result = await loadAndExecute(next);
   const isReusable = canRun(execution);
   // The pool terminates a thread that isn't reusable. If the thread exited on its own, Deno could lose the message.
@@ -144,6 +149,12 @@ function onAbort({ id, reason }: Abort): void {
   current?.context.abort(fromLoggedError(reason));
 }
 
+function onCursorSaved({ id, error }: CursorSaved): void {
+  if (id !== assignment?.execution.id) return;
+  if (error === undefined) current?.cursorSaved?.resolve();
+  else current?.cursorSaved?.reject(fromLoggedError(error));
+}
+
 /** An attempt's context and output. */
 class ThreadAttempt implements OutputSink {
   readonly context: CallbackContext;
@@ -151,6 +162,7 @@ class ThreadAttempt implements OutputSink {
   writer: RunLogWriter | undefined;
   /** Set as soon as the function has returned or thrown. */
   result: ExecutionResult | undefined;
+  cursorSaved: Deferred | undefined;
   readonly #id: number;
   readonly #file: Execution["outputFile"];
 
@@ -168,6 +180,14 @@ class ThreadAttempt implements OutputSink {
 
   progress(_: ContextSpec, progress: object, atMs: number): void {
     if (this === current) postOutput({ kind: "progress", id: this.#id, progress, atMs });
+  }
+
+  async saveCursor(_: ContextSpec, cursor: EncodedValue): Promise<void> {
+    if (this !== current) throw staleCursorError();
+
+    this.cursorSaved = deferred();
+    post({ kind: "save-cursor", id: this.#id, cursor });
+    await this.cursorSaved.promise;
   }
 
   /**

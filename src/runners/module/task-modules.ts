@@ -100,6 +100,7 @@ export class TaskModules {
         toDate,
         line: (spec, level, message, fields) => this.#contexts.get(spec)?.log[level](message, fields),
         progress: (spec, progress) => this.#contexts.get(spec)?.progress(progress),
+        saveCursor: async (spec, cursor) => this.#contexts.get(spec)?.saveCursor(decodeValue(cursor)),
       },
     };
     this.#runner = new ModuleTargets(
@@ -129,6 +130,7 @@ function toSpec(target: ModuleTarget, context: RunContext): AttemptSpec {
     task: context.task ?? undefined,
     queue: context.queue ?? undefined,
     payload: encodePayload(context.payload),
+    cursor: encodePayload(context.cursor, "cursor"),
     timerIndex: -1,
     timeoutMs: 0,
   };

@@ -6,14 +6,18 @@
 
 import { forwardOutput } from "../../api/workers/app-requests.ts";
 import type { AbortReason } from "../../core/model/abort-reasons.ts";
+import { staleCursorError } from "../../core/model/cursor.ts";
+import { fromLoggedError } from "../../core/model/logged-error.ts";
 import { formatProcess } from "../../core/model/run-details.ts";
 import { appLeaseMs } from "../../core/state/worker-table.ts";
+import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import {
   FromApp,
   type Message,
   MessageSender,
   malformedMessageError,
   parseAbortReason,
+  parseErrorField,
   parseIntegerField,
   parsePoolsField,
   parseStringField,
@@ -44,7 +48,7 @@ import {
 } from "../../runners/callback-context.ts";
 import { processName } from "../../system/process/process-name.ts";
 import { systemClock, toDate } from "../../system/system.ts";
-import { Conditions, resolvesWithin } from "../../system/waiting.ts";
+import { Conditions, type Deferred, deferred, resolvesWithin } from "../../system/waiting.ts";
 import { createAppId } from "./app-processes.ts";
 import { AppSlots } from "./app-slots.ts";
 
@@ -96,6 +100,8 @@ export class AppAttempts {
   readonly #abandoned = new Set<Attempt>();
   /** The ID that each handler blocked in `finished()` is waiting for. Resent on every new connection. */
   readonly #awaitedIds = new Map<StoppableSpec, string>();
+  /** Cursors that no engine has confirmed yet, keyed by fencing token. Resent on every new connection. */
+  readonly #cursorSaves = new Map<number, { readonly message: Message; readonly saved: Deferred }>();
   /** For each earlier engine in this process, the function that closes its runners and the attempts that still need them. */
   readonly #retiredRunners = new Map<() => void, readonly Attempt[]>();
   #engineLink: EngineLink | undefined;
@@ -169,6 +175,7 @@ export class AppAttempts {
     for (const attempt of this.#executing.values())
       if (attempt.phase === "overdue") this.#report(FromApp.OVERDUE, attempt.spec);
     for (const [spec, id] of this.#awaitedIds) this.#reportAwaiting(spec, id);
+    for (const { message } of this.#cursorSaves.values()) sender.send(message);
     // A batch may recall a job that an earlier message in it would start.
     link.onMessages((messages) => this.#slots.whilePaused(() => this.#onMessages(engineLink, messages)));
     link.onClose(() => {
@@ -202,6 +209,18 @@ export class AppAttempts {
       else this.#onResult(attempt, attempt.report);
     }
     this.#arm();
+  }
+
+  /** Saves a running attempt's cursor, waiting for a leader if there's none. */
+  saveCursor({ fencingToken }: ContextSpec, cursor: EncodedValue): Promise<void> {
+    const attempt = this.#executing.get(fencingToken);
+    if (attempt === undefined) return Promise.reject(staleCursorError());
+
+    const message = [FromApp.SAVE_CURSOR, attempt.spec.runNumber, fencingToken, cursor];
+    const saved = deferred();
+    this.#cursorSaves.set(fencingToken, { message, saved });
+    this.#engineLink?.sender.send(message);
+    return saved.promise.finally(() => this.#cursorSaves.delete(fencingToken));
   }
 
   /** Calls `close` once none of these adopted attempts is still running. */
@@ -287,7 +306,7 @@ export class AppAttempts {
       else if (message[0] !== ToApp.CONFIRMED) unconfirmed.push(message);
       else {
         engineLink.unconfirmed = undefined;
-        for (const deferred of unconfirmed) this.#receive(engineLink, deferred);
+        for (const held of unconfirmed) this.#receive(engineLink, held);
       }
     }
     this.#arm();
@@ -320,6 +339,9 @@ export class AppAttempts {
         if (attempt !== undefined) this.#timeouts.abort(attempt, parseAbortReason(reason));
         break;
       }
+      case ToApp.CURSOR_SAVED:
+        this.#onCursorSaved(message);
+        break;
       case ToApp.ACK:
         for (let index = 1; index < message.length; index++) this.#drop(parseIntegerField(message[index]));
         break;
@@ -332,6 +354,12 @@ export class AppAttempts {
       default:
         throw malformedMessageError("a known kind");
     }
+  }
+
+  #onCursorSaved([, token, error]: Message): void {
+    const saved = this.#cursorSaves.get(parseIntegerField(token))?.saved;
+    if (error === undefined) saved?.resolve();
+    else saved?.reject(fromLoggedError(parseErrorField(error)));
   }
 
   #start(spec: ReceivedAttemptSpec): void {
@@ -366,6 +394,7 @@ export class AppAttempts {
     const attempt = this.#executing.get(token);
     if (attempt === undefined) return;
     this.#executing.delete(token);
+    this.#cursorSaves.get(token)?.saved.reject(staleCursorError());
     this.#slots.free(token);
     this.#timeouts.drop(attempt, "lost");
   }
@@ -378,6 +407,7 @@ export class AppAttempts {
     }
     const result = resultMessage(spec, report);
     this.#executing.delete(spec.fencingToken);
+    this.#cursorSaves.get(spec.fencingToken)?.saved.reject(staleCursorError());
     this.#results.set(spec.fencingToken, result);
     if (this.#engineLink === undefined) this.onUnsentResults([result]);
     else this.#engineLink.sender.send(result);
@@ -449,6 +479,7 @@ export class AppAttempts {
       this.#reportAwaiting(spec, id);
       this.#updateSharedSlot(spec);
     },
+    saveCursor: (spec, cursor) => this.saveCursor(spec, cursor),
     progress: (spec, progress, atMs) => {
       this.#sendOutput(FromApp.PROGRESS, spec, atMs, [progress]);
     },

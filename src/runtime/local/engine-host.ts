@@ -517,7 +517,7 @@ function createEngine(
   deps: EngineHostDeps,
 ): Omit<EngineComponents, keyof OpenedDirectory> {
   const { settings, events, recurrences } = deps;
-  const output: OutputSink = createOutputRecorder(deps.output, () => engine);
+  const output: OutputSink = createOutputRecorder(deps.output, () => engine, deps.attemptAdopter);
   const { clock, logger, concurrency, isConcurrencyCeiling, orphanAfterMs, keepAlive } = settings;
   const { timers } = state;
   const referenceOf = (timerIndex: number): number => timers.reference(timerIndex);

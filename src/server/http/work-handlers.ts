@@ -57,6 +57,11 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
     async "run.progress"({ tenant = null, input: { workerId, ...report } }) {
       return { ok: true, ...(await api.heartbeat(workerId, tenant, [report])) };
     },
+    async "run.cursor"({ tenant = null, input }) {
+      const saved = await api.saveCursor(tenant, input);
+      if (saved === undefined) throw rejectedReportError("not-active");
+      return saved;
+    },
     async "worker.poll"({ tenant, input, caller }) {
       const { max, waitMs = defaultPollWaitMs } = input;
       const request = { ...input, tenant, max: max ?? 1, waitMs, signal: caller.signal };

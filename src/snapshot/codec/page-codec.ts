@@ -99,9 +99,11 @@ export class PageEncoder {
     const traceparent = timers.traceparents.get(timerIndex);
     const runCount = timers.runCounts.get(timerIndex);
     const dependent = this.#state.dependencies.stored(timerIndex);
+    const cursor = timers.reopenCursors.get(timerIndex);
     const liveRuns = runs.ofTimer(timerIndex);
     const evictableSince = evictable.get(timerIndex);
-    const hasOtherExtras = retries.length > 0 || (error ?? traceparent ?? runCount ?? dependent) !== undefined;
+    const hasOtherExtras =
+      retries.length > 0 || (error ?? traceparent ?? runCount ?? dependent ?? cursor) !== undefined;
     const hasExtras = inline !== null || hasOtherExtras || liveRuns.length > 0;
     let flags =
       flag.timer |
@@ -125,7 +127,7 @@ export class PageEncoder {
     if (hasPayloadBlock) writer.block(small);
     if (!hasExtras) return;
 
-    const extras = [inline, retries.length === 0 ? null : retries, error, traceparent, runCount, dependent];
+    const extras = [inline, retries.length === 0 ? null : retries, error, traceparent, runCount, dependent, cursor];
     while (extras.at(-1) === undefined) extras.pop();
     this.#block(extras.map((extra) => extra ?? null));
     writer.number(liveRuns.length);
@@ -228,11 +230,13 @@ export class PageDecoder {
 
   #decodeExtras(timerIndex: number, reader: ByteReader): void {
     const { timers } = this.#state;
-    const [inline, retries, error = null, traceparent, runCount, dependent] = asArray(reader.packed(), 2, reader, 6);
+    const extras = asArray(reader.packed(), 2, reader, 7);
+    const [inline, retries, error = null, traceparent, runCount, dependent = null, cursor] = extras;
     if (isStoredDependent(dependent)) this.#state.dependencies.set(timerIndex, dependent);
-    else if (dependent !== undefined) throw reader.corrupt("has malformed fields");
+    else if (dependent !== null) throw reader.corrupt("has malformed fields");
 
     const payload = fromFormat1(inline);
+    if (cursor instanceof Uint8Array) timers.setReopenCursor(timerIndex, cursor);
     if (typeof runCount === "number") timers.runCounts.set(timerIndex, runCount);
     if (typeof traceparent === "string") timers.setTraceparent(timerIndex, traceparent);
     if (error !== null) timers.lastErrors.set(timerIndex, asArray(error, 4, reader, 5) as unknown as LoggedError);

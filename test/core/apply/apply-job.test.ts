@@ -6,7 +6,13 @@ import { Status } from "../../../src/core/model/outcome.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { CancelMode, JobIntent, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { noRetry } from "../../../src/core/model/retry.ts";
-import { idempotencyKeyOf, isBackingOff, keyRunOf, type Run } from "../../../src/core/model/run.ts";
+import {
+  chargedInterruptionsOf,
+  idempotencyKeyOf,
+  isBackingOff,
+  keyRunOf,
+  type Run,
+} from "../../../src/core/model/run.ts";
 import { boom, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -157,6 +163,33 @@ test("a reopened run keeps its key and gets a full set of attempts, but a trigge
   assert.is(keyOf(last), keyOf(triggered));
   lab.succeed(lab.run([Kind.RUN_STARTED, last.id, 1]));
   lab.rejected(reopen, "KRON_TIMER_STATE");
+});
+
+test("a delayed or stale save can't replace a cursor, and only a new cursor excuses crashes", () => {
+  const lab = new JobLab();
+  lab.do([Kind.FORMAT_RAISED, 2]);
+  const run = lab.start();
+  const save = (page: number, sequence: number): LogRecord => [
+    Kind.RUN_CURSOR_SAVED,
+    run.id,
+    run.token,
+    Buffer.of(page),
+    sequence,
+  ];
+
+  lab.do(save(20, 2));
+  lab.do(save(10, 1));
+  assert.equal(run.metadata?.cursor, encodePayload(20));
+
+  const stale = save(30, 3);
+  lab.do([Kind.RUN_LOST, run.id, run.token, 5, 10_000, 0, boom, null, 1]);
+  lab.do([Kind.RUN_STARTED, run.id, 2]);
+  lab.rejected(stale, "KRON_CONFLICT");
+
+  lab.do(save(20, 1));
+  assert.is(chargedInterruptionsOf(run), 1);
+  lab.do(save(30, 2));
+  assert.is(chargedInterruptionsOf(run), 0);
 });
 
 test("reopening a cancelled follow-up doesn't borrow the key of the run it superseded", () => {

@@ -273,7 +273,12 @@ const entries: Entry[] = [
   [5_004, [Kind.TIMER_CREATED, "job", oneShot, 4_200, 4_200, null]],
   [8_000, [Kind.CLOCK_CORRECTED, 0, 6_000, 8_000]],
   [8_001, [Kind.TIMER_CREATED, "deployed", oneShot, 8_001, 8_001, null], [Kind.RUN_DUE, -1, 8_001, 0, 0, 1]],
+  [8_001, [Kind.RUN_CURSOR_SAVED, 1_121, 1_121, Buffer.of(7), 1]],
   [8_002, [Kind.RUN_LOST, 1_121, 1_121, 5, 8_002, 0, error, null, 1, 1]],
+  [
+    8_003,
+    [Kind.TIMER_RESTORED, "ended", oneShot, 12, null, [], error, 3_300, 5, 5, 0, 0, 0, 0, 0, 1, 5, 0, "", Buffer.of(7)],
+  ],
   [9_000, [Kind.ISSUE_OPENED, "k", "hung-runs", "hung", 0, 8_000, "acme", "q", "t", "id", "running", "Hung", "Fix"]],
   [9_001, [Kind.ISSUE_ESCALATED, "k", "hung-runs", "hung", 1, 8_000, "acme", "q", "t", "id", "running", "Hung", "Fix"]],
   [

@@ -51,3 +51,14 @@ export async function crashOrHold({ payload }: RunContext<string>): Promise<void
   writeFileSync(payload, "");
   while (existsSync(payload)) await sleep(10);
 }
+
+/** Fails after one save, then saves until it's stopped, and finally returns the cursor that it resumed from. */
+export async function resumable({ attempt, cursor, saveCursor }: RunContext): Promise<unknown> {
+  if (attempt === 3) return cursor;
+  if (attempt === 1) {
+    await saveCursor({ since: new Date(5), id: 7n });
+    throw new Error("Failed after one page");
+  }
+
+  for (;;) await saveCursor([cursor]);
+}

@@ -1,0 +1,126 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { until } from "../support/deadline.ts";
+import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
+import { type Kron, type KronOptions, NonRetriableError, type RunContext } from "../support/shipped.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("cursors");
+const instances: Kron[] = [];
+
+test.afterEach(async () => {
+  for (const kron of instances.splice(0)) await kron.shutdown({ drain: 0 });
+});
+
+async function start(options: KronOptions = {}): Promise<Kron> {
+  const kron = createKron(options);
+  instances.push(kron);
+  await kron.start();
+  return kron;
+}
+
+async function saveAndDie({ payload, cursor, saveCursor }: RunContext): Promise<unknown> {
+  if (cursor !== undefined) return cursor;
+  await saveCursor(payload);
+  throw new NonRetriableError("Died");
+}
+
+test("an invalid cursor, or one from an attempt that has ended, changes nothing", async () => {
+  const kron = await start();
+  let first: RunContext | undefined;
+  const task = kron.task("scan", { retry: { base: 1 } }, async (context) => {
+    if (first === undefined) {
+      first = context;
+      await context.saveCursor(null);
+      throw new Error("Failed");
+    }
+
+    const invalid = [undefined, "x".repeat(64 * 1024), () => 1].map((value) => codeOf(() => context.saveCursor(value)));
+    const codes = new Set(await Promise.all([...invalid, codeOf(() => first?.saveCursor("late"))]));
+    return [...codes, context.cursor, (await kron.jobs.get(context.jobId))?.cursor];
+  });
+
+  const job = await task.enqueue(null);
+  assert.deepEqual(await job.result(), ["KRON_PAYLOAD_INVALID", "KRON_LEASE_LOST", null, null]);
+  assert.equal((await kron.jobs.get(job.id))?.cursor, undefined);
+});
+
+test("overlapping saves leave the newest cursor", async () => {
+  const kron = await start();
+  const task = kron.task("scan", async ({ jobId, saveCursor }) => {
+    await Promise.all([1, 2, 3].map(saveCursor));
+    return (await kron.jobs.get(jobId))?.cursor;
+  });
+  assert.equal(await (await task.enqueue(null)).result(), 3);
+});
+
+test("a follow-up keeps its own payload, and starts without a cursor", async () => {
+  const kron = await start();
+  const options = { id: "doc", unique: "waiting" } as const;
+  kron.task("index", async ({ payload, cursor, saveCursor }) => {
+    if (payload === "old") await kron.enqueue("index", "new", options);
+    await saveCursor(10);
+    return [payload, cursor ?? "none"];
+  });
+  assert.deepEqual(await (await kron.enqueue("index", "old", options)).result(), ["new", "none"]);
+});
+
+test("dead jobs keep their cursors across a restart, even if they are too large to stay in memory", async () => {
+  const dataDir = freshDirectory();
+  const padding = "x".repeat(60_000);
+  const before = await start({ dataDir });
+  const task = before.task("scan", (context) => saveAndDie({ ...context, payload: context.jobId + padding }));
+  const jobs = await task.enqueueMany(Array.from({ length: 150 }, () => ({ payload: null })));
+  await Promise.all(jobs.map((job) => job.finished()));
+  await before.checkpoint();
+  await before.shutdown();
+
+  const kron = await start({ dataDir });
+  kron.task("scan", ({ jobId, cursor }) => cursor === jobId + padding);
+  await kron.jobs.retry({ task: "scan" });
+  for (const { id } of jobs) assert.equal((await kron.finished(id)).result, true);
+});
+
+test("a timer's dead run resumes if it's retried, but its next run starts over", async () => {
+  const kron = await start();
+  await kron.schedule("nightly", { cron: "0 0 1 1 *", payload: 7 }, saveAndDie);
+  for (const _ of [1, 2]) assert.equal((await (await kron.trigger("nightly")).finished()).outcome, "DEAD");
+
+  await kron.retry("nightly");
+  assert.equal((await kron.finished("nightly")).result, 7);
+});
+
+test("a shutdown stops a handler at its next save, even if it swallows the error, unless it's at-most-once", async () => {
+  const dataDir = freshDirectory();
+  const before = await start({ dataDir });
+  let startedCount = 0;
+  before.task("scan", async ({ saveCursor }) => {
+    startedCount += 1;
+    await until(() => before.state !== "running", "the shutdown has begun");
+    return codeOf(() => saveCursor("page 2"));
+  });
+  await before.enqueue("scan", null, { id: "resumed", maxAttempts: 1 });
+  await before.enqueue("scan", null, { id: "once", retry: false });
+  await until(() => startedCount === 2, "both jobs have started");
+  await before.shutdown({ drain: "1h" });
+
+  const kron = await start({ dataDir });
+  kron.task("scan", ({ cursor }) => cursor);
+  assert.equal((await kron.finished("resumed")).result, "page 2");
+  assert.equal((await kron.finished("once")).result, "none");
+});
+
+test("a handler can still save after its signal is aborted", async () => {
+  const kron = await start();
+  const task = kron.task("scan", { timeout: 1, retry: false }, async ({ signal, saveCursor }) => {
+    await once(signal, "abort");
+    await saveCursor(1);
+    await saveCursor(2);
+  });
+
+  const job = await task.enqueue(null);
+  assert.equal((await job.finished()).error?.code, "KRON_RUN_TIMEOUT");
+  assert.equal((await kron.jobs.get(job.id))?.cursor, 1);
+});
+
+test.run();
