@@ -90,6 +90,11 @@ class Checker {
       case "finished":
         this.#driver.wait(step.id);
         return update((model) => model.timer(step.id).wait());
+      case "saveCursors":
+        await this.#ledger.saveCursors(step.cursor);
+        return update(({ timers }) => {
+          for (const timer of Object.values(timers)) timer.saveCursor(step.cursor);
+        });
       case "advance":
         this.#driver.now += 1;
         await this.#deployment.advance();

@@ -70,6 +70,13 @@ export class Ledger {
     for (const { context, end } of [...this.#entries.values()].flat()) if (end !== undefined) context.progress(0);
   }
 
+  /** Saves the cursor of every running attempt that hasn't been aborted. */
+  async saveCursors(cursor: number): Promise<void> {
+    for (const { context, end } of [...this.#entries.values()].flat()) {
+      if (end !== undefined && !context.signal.aborted) await context.saveCursor(cursor);
+    }
+  }
+
   /** Runs `stop`, during which every handler obeys its signal. */
   async whileStopping(stop: () => Promise<void>): Promise<void> {
     const { hangs } = this;
@@ -86,10 +93,12 @@ export class Ledger {
     const handler = running === undefined ? "idle" : running.context.signal.aborted ? "aborted" : "running";
     const keys = entries.map(({ context }) => context.idempotencyKey);
     const distinctKeys = [...new Set(keys)];
-    const attempts = entries.map(({ context: { payload, scheduledAtMs, attempt, snoozeCount } }, index): Attempt => {
-      const scheduledAt = Math.floor((scheduledAtMs - this.#zeroMs) / tickMs);
-      return { payload, key: distinctKeys.indexOf(keys[index] as string), scheduledAt, attempt, snoozeCount };
-    });
+    const attempts = entries.map(
+      ({ context: { payload, scheduledAtMs, attempt, snoozeCount, cursor } }, index): Attempt => {
+        const scheduledAt = Math.floor((scheduledAtMs - this.#zeroMs) / tickMs);
+        return { payload, key: distinctKeys.indexOf(keys[index] as string), scheduledAt, attempt, snoozeCount, cursor };
+      },
+    );
     return { attempts, handler };
   }
 

@@ -54,6 +54,8 @@ export type Fault = "restart" | "crash" | "failover";
 export type Step =
   | { readonly op: "calls"; readonly calls: readonly Call[] }
   | { readonly op: "finished"; readonly id: string }
+  /** Every running handler saves this cursor, unless it has been aborted. */
+  | { readonly op: "saveCursors"; readonly cursor: number }
   | { readonly op: "advance" | "pauseAll" | "resumeAll" | Fault };
 
 /** A test case. */
@@ -89,6 +91,7 @@ export function generateSequence(seed: number, length: number): Sequence {
       [60, () => calls(1)],
       [12, () => calls(random.int(2, 3))],
       [7, () => ({ op: "finished", id: pickId() })],
+      [8, () => ({ op: "saveCursors", cursor: random.int(1, 3) })],
       [9, () => ({ op: "advance" })],
       [2, () => ({ op: "pauseAll" })],
       [5, () => ({ op: "resumeAll" })],

@@ -22,6 +22,7 @@ export interface Work {
   isExact?: boolean;
   /** Numbers the timer's idempotency keys in the order that handlers first see them. */
   key?: number;
+  cursor?: number;
   /** Overrides the timer's payload. */
   payload?: string | undefined;
 }
@@ -53,6 +54,7 @@ export interface Attempt {
   readonly scheduledAt: number;
   readonly attempt: number;
   readonly snoozeCount: number;
+  readonly cursor: unknown;
 }
 
 /** The observable state of one job or timer. */
@@ -180,9 +182,19 @@ export abstract class TimerModel {
       scheduledAt,
       attempt: 1 + run.failures + run.interruptions,
       snoozeCount: run.snoozes,
+      cursor: run.work.cursor,
     });
     this.active = { run, timesOut: settings.timesOut };
     return true;
+  }
+
+  /** A new cursor is progress, which excuses the run's crashes. */
+  saveCursor(cursor: number): void {
+    if (this.active === undefined || this.active.abortedBy !== undefined) return;
+
+    const { run } = this.active;
+    if (run.work.cursor !== cursor) run.crashes = 0;
+    run.work.cursor = cursor;
   }
 
   /** Ends the active attempt. `stop` and `crash` are interruptions, by a graceful shutdown or otherwise. */

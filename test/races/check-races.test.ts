@@ -71,6 +71,8 @@ const faults: Record<string, readonly (Fact | Fact[])[]> = {
   "more runs than requests": [enqueue, final(2, id, "completed", ["run", "other"])],
   "run not recorded once": [enqueue, attempt(2, { runId: "other" }), final(2)],
   "key changed": [enqueue, attempt(2, { key: "other" }, "failed"), attempt(3), final(3)],
+  "cursor lost": [enqueue, attempt(2, {}, "failed"), { kind: "saved", token: 2 }, attempt(3), final(3)],
+  "cursor from other work": [enqueue, attempt(3, { cursor: 2 }), final(3)],
   "success repeated": [enqueue, attempt(2), attempt(3), final(3)],
   "no run after a unique enqueue": [call("enqueue", "unique:1"), final(2, "unique:1")],
   "call overtook an enqueue": [enqueue, call("cancel", id, { code: "KRON_TIMER_NOT_FOUND" }), final(2)],

@@ -78,6 +78,7 @@ function* checkJob(job: Job, timeline: Timeline): Generator<string> {
   yield* checkFinalState(job, final);
   yield* checkRuns(job, final, timeline);
   yield* checkCallEffects(job);
+  yield* checkCursors(job);
   if (kind === "plain") yield* checkScript(job, timeline);
   if (findExcess(attempts, 1, timeline).length > 0) yield "attempts overlapped";
 }
@@ -116,6 +117,14 @@ function* checkRuns({ kind, calls, attempts }: Job, { history }: FinalJob, timel
   }
 }
 
+function* checkCursors({ attempts }: Job): Generator<string> {
+  for (const { key, token, cursor = 0 } of attempts) {
+    const earlier = attempts.filter((other) => other.key === key && other.token < token);
+    if (earlier.some((other) => other.hasSaved && other.token > cursor)) yield "cursor lost";
+    if (cursor !== 0 && !earlier.some((other) => other.token === cursor)) yield "cursor from other work";
+  }
+}
+
 function* checkCallEffects({ kind, calls, attempts }: Job): Generator<string> {
   const enqueues = possibleCalls(calls, "enqueue").filter(isAcknowledged);
   const isServed = (call: RaceCall): boolean => attempts.some(({ atMs }) => atMs > call.atMs);
@@ -148,6 +157,7 @@ function* checkScript({ calls, attempts, final }: Job, timeline: Timeline): Gene
 
     const next = attempts[index + 1];
     if (next === undefined || next.token < attempt.token || timeline.mayBeLost(attempt, next.atMs)) continue;
+    if (attempt.outcome === "interrupted") continue;
     const waitMs = attempt.outcome === "snoozed" ? limits.snoozeMs : limits.retryMs;
     if (next.atMs < attempt.endMs + waitMs - toleranceMs) yield "retried early";
   }

@@ -69,11 +69,13 @@ export interface Start {
   readonly runId: string;
   readonly token: number;
   readonly key: string;
+  /** The token of the attempt that last saved a cursor. */
+  readonly cursor?: number | undefined;
   readonly version: string;
 }
 
 /** How a handler ended. */
-export type Outcome = "succeeded" | "failed" | "snoozed";
+export type Outcome = "succeeded" | "failed" | "snoozed" | "interrupted";
 
 /** A job once all work has finished. */
 export interface FinalJob {
@@ -93,6 +95,7 @@ export type Fact =
   | { readonly kind: "call"; readonly callId: string; readonly requests: readonly Request[] }
   | { readonly kind: "reply"; readonly callId: string; readonly reply: Reply }
   | ({ readonly kind: "start" } & Start)
+  | { readonly kind: "saved"; readonly token: number }
   | { readonly kind: "end"; readonly token: number; readonly outcome: Outcome }
   | ({ readonly kind: "final" } & FinalJob)
   | { readonly kind: "counts"; readonly queue: QueueName; readonly dead: number; readonly unfinished: number }

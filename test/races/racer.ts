@@ -133,16 +133,30 @@ export class Racer {
   async #handle(queue: QueueName, context: RunContext): Promise<number> {
     const { timerId: id, runId, group, fencingToken: token, idempotencyKey: key } = context;
     const { version, workMs, failureCount, snoozeCount } = context.payload as Script;
-    this.#ledger.record({ kind: "start", id, queue, group, runId, token, key, version });
+    const cursor = context.cursor as number | undefined;
+    this.#ledger.record({ kind: "start", id, queue, group, runId, token, key, version, cursor });
     if (workMs > 0) await sleep(workMs);
 
     let outcome: Outcome = context.attempt <= failureCount ? "failed" : "succeeded";
     if (context.snoozeCount < snoozeCount) outcome = "snoozed";
+    if (outcome !== "succeeded") await this.#saveCursor(context);
     this.#ledger.record({ kind: "end", token, outcome });
 
     if (outcome === "snoozed") throw new SnoozeError(limits.snoozeMs);
     if (outcome === "failed") throw new Error("Scripted failure");
     return token;
+  }
+
+  async #saveCursor({ fencingToken: token, saveCursor, signal }: RunContext): Promise<void> {
+    try {
+      await saveCursor(token);
+      this.#ledger.record({ kind: "saved", token });
+    } catch (error) {
+      // After any other error, such as a full disk, the script still decides the outcome.
+      if (!signal.aborted) return;
+      this.#ledger.record({ kind: "end", token, outcome: "interrupted" });
+      throw error;
+    }
   }
 
   #act(): void {

@@ -21,6 +21,8 @@ export interface Attempt extends Start, Span {
   readonly pid: number;
   /** Undefined if its process exited first. */
   readonly outcome: Outcome | undefined;
+  /** Whether Kron acknowledged its cursor. */
+  readonly hasSaved: boolean;
   /** Kron assigned the attempt at some point between this time and `atMs`. */
   readonly assignedAfterMs: number;
 }
@@ -90,6 +92,7 @@ export class Timeline {
 
   #joinAttempts(lastSeenMs: ReadonlyMap<number, number>): Attempt[] {
     const ends = new Map(this.linesOf("end").map((line) => [line.token, line]));
+    const savedTokens = new Set(this.linesOf("saved").map(({ token }) => token));
     const writtenAtMs = new Map(this.calls.map(({ script, atMs }) => [script?.version, atMs]));
 
     // Kron's clocks may be wrong, but tokens are in log order. So an attempt was assigned after the enqueue of any job with a lower token.
@@ -103,6 +106,7 @@ export class Timeline {
         return {
           ...start,
           assignedAfterMs,
+          hasSaved: savedTokens.has(start.token),
           outcome: end?.outcome,
           endMs: end?.atMs ?? lastSeenMs.get(start.pid) ?? start.atMs,
         };
