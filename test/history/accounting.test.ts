@@ -170,4 +170,28 @@ test("a declared job doesn't run again after history.age, whether Kron was up or
   assert.equal(runs, ["now", "soon", "at"]);
 });
 
+test("a dependency's result outlasts the size limit until its dependent has finished", async () => {
+  const dataDir = join(scratchDirectory(), "data");
+  const { kron } = await start(dataDir, { history: { size: "8KiB" }, ipc: false });
+  const isStoredAfterPruning = async (): Promise<boolean> => {
+    for (let round = 0; round < 3; round++) {
+      await runJobs(kron, "work", 10, 2_000);
+      await kron.checkpoint();
+    }
+    return (await kron.history("first")).length > 0;
+  };
+
+  try {
+    await (await kron.enqueue("work", null, { id: "first" })).finished();
+    await kron.enqueue("work", null, { id: "second", dependsOn: ["first"], after: "1h" });
+    assert.ok(await isStoredAfterPruning());
+
+    await kron.cancel("second");
+    assert.not.ok(await isStoredAfterPruning());
+  } finally {
+    await kron.shutdown();
+  }
+  assert.equal(doctor(dataDir).problems, []);
+});
+
 test.run();

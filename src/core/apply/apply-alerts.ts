@@ -221,6 +221,7 @@ export function lateAtMs(state: State, timerIndex: number): number {
   const isWatched =
     timers.status.get(timerIndex) === Status.ACTIVE &&
     expectedMs !== reportedLate &&
+    !state.dependencies.isBlocked(timerIndex) &&
     state.pauseOf(timerIndex) === undefined;
   if (!isWatched || (expectedMs === 0 && timers.nextAtMs.get(timerIndex) === 0)) return Number.POSITIVE_INFINITY;
   const definition = state.definitionOf(timerIndex);
@@ -244,7 +245,7 @@ export function latenessOf(
   const expectedMs = timers.expectedMs.get(timerIndex);
   const nextAtMs = timers.nextAtMs.get(timerIndex);
   const isDue = nextAtMs !== 0 && nextAtMs <= nowMs;
-  if (expectedMs === 0 && !isDue) return undefined;
+  if ((expectedMs === 0 && !isDue) || state.dependencies.isBlocked(timerIndex)) return undefined;
   if (timers.status.get(timerIndex) !== Status.ACTIVE || state.pauseOf(timerIndex) !== undefined) return undefined;
   const limitMs = state.definitionOf(timerIndex).expectMs;
   if (expectedMs === reportedLate) {

@@ -17,6 +17,7 @@ export const filterStates: readonly (TimerState | undefined)[] = [
   "paused" as const,
   "orphaned" as const,
   "scheduled" as const,
+  "blocked" as const,
   "completed" as const,
   "dismissed" as const,
   "cancelled" as const,
