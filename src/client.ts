@@ -31,7 +31,13 @@ export type {
   TimersFilter,
 } from "./api/contract/params.ts";
 export type { Queue, QueueClearOptions, QueuePauseOptions } from "./api/contract/queue-handle.ts";
-export type { QueueChangeResult, QueueClearResult, QueueCounts, QueueView } from "./api/contract/queue-schemas.ts";
+export type {
+  GroupPause,
+  QueueChangeResult,
+  QueueClearResult,
+  QueueCounts,
+  QueueView,
+} from "./api/contract/queue-schemas.ts";
 export type { ServerEvent } from "./api/contract/results.ts";
 export type { SearchQuery } from "./api/contract/search-query.ts";
 export type { WorkerInfo } from "./api/contract/work-api.ts";

@@ -174,17 +174,23 @@ async function longestDelayMs(kron: Kron, nowMs: number): Promise<number> {
       cursor,
     });
     for (const { dueAtMs = 0, delayedBy } of page.items)
-      untilMs = Math.max(untilMs, dueAtMs, nowMs + rateWindowMs(delayedBy));
+      untilMs = Math.max(untilMs, dueAtMs, gatesOpenAtMs(delayedBy, nowMs));
     cursor = page.cursor;
   } while (cursor !== undefined);
 
   return untilMs - nowMs;
 }
 
-/** Returns the window of a rate limit that's the only thing blocking a job, or else 0. */
-function rateWindowMs(delayedBy = ""): number {
-  const [, window = 0] = /^rate \d+\/(\w+)$/.exec(delayedBy) ?? [];
-  return parseDuration(window, "rate");
+/** If only rate limits and its group's timed pause are blocking a job, returns a time by which one has opened. Otherwise returns 0. */
+function gatesOpenAtMs(delayedBy: string | undefined, nowMs: number): number {
+  const timesMs = (delayedBy ?? "").split("; ").map((reason) => {
+    const [, window] = /^(?:rate|groupRate) \d+\/(\w+)$/.exec(reason) ?? [];
+    if (window !== undefined) return nowMs + parseDuration(window, "rate");
+
+    const [, end] = /^group .* is paused until (\S+Z)/.exec(reason) ?? [];
+    return end === undefined ? 0 : Date.parse(end);
+  });
+  return Math.min(...timesMs);
 }
 
 /**

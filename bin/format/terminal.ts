@@ -280,9 +280,9 @@ export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void 
   kron.on("pause", ({ type, tenant, untilMs, reason }) => {
     logger.warn(omitUndefined({ tenant, until: untilMs && formatInstant(untilMs), reason }), type);
   });
-  kron.on("queue", ({ type, queue, tenant, untilMs, reason, limits, by }) => {
+  kron.on("queue", ({ type, queue, tenant, group, untilMs, reason, limits, by }) => {
     logger.info(
-      omitUndefined({ queue, tenant, until: untilMs && formatInstant(untilMs), reason, ...limits, by }),
+      omitUndefined({ queue, tenant, group, until: untilMs && formatInstant(untilMs), reason, ...limits, by }),
       type,
     );
   });

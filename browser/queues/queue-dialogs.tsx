@@ -2,7 +2,7 @@
 
 import { Fragment, type VNode } from "preact";
 import { useId, useState } from "preact/hooks";
-import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
+import type { GroupPause, QueueView } from "../../src/api/contract/queue-schemas.ts";
 import { describePause } from "../../src/api/dashboard/job-text.ts";
 import {
   arrivalsPerMinute,
@@ -34,6 +34,25 @@ export function PauseButton({ queue, variant }: ButtonProps): VNode {
   return (
     <DialogButton variant={variant} renderDialog={(close) => <PauseOrResumeDialog queue={queue} close={close} />}>
       {queue.isPaused ? "Resume…" : "Pause…"}
+    </DialogButton>
+  );
+}
+
+/** "Resume…", for one of a queue's paused groups. */
+export function ResumeGroupButton({ queue, pause }: QueueProps & { readonly pause: GroupPause }): VNode {
+  const { times } = usePageState();
+  const renderDialog = (close: DialogProps["close"]): VNode => (
+    <ConfirmDialog
+      title={`Resume group ${shortId(pause.group)}?`}
+      description={sentence(describePause(pause, times))}
+      confirmLabel="Resume group"
+      close={close}
+      onConfirm={() => callApi("queue.resume", { queue: queue.name, group: pause.group })}
+    />
+  );
+  return (
+    <DialogButton variant="text" renderDialog={renderDialog}>
+      Resume…
     </DialogButton>
   );
 }
@@ -121,7 +140,7 @@ function EditLimitsDialog({ queue, close }: QueueProps & DialogProps): VNode {
   const changes: QueueChanges = Object.fromEntries(
     Object.entries(edits).map(([limit, text]) => [
       limit,
-      text.trim() === "" ? null : limit === "rate" ? text.trim() : Number(text),
+      text.trim() === "" ? null : isRate(limit) ? text.trim() : Number(text),
     ]),
   );
   const overridden = { ...override?.limits, ...changes };
@@ -142,12 +161,12 @@ function EditLimitsDialog({ queue, close }: QueueProps & DialogProps): VNode {
           <Fragment key={limit}>
             <label for={fieldId + limit}>
               {limitText[limit].name}
-              {limit === "rate" && <span class="faint">, such as 100/1m</span>}
+              {isRate(limit) && <span class="faint">, such as 100/1m</span>}
             </label>
             <span class="soft">{declared[limit] ?? "None"}</span>
             <input
               id={fieldId + limit}
-              {...(limit === "rate" ? { maxLength: 100 } : { type: "number", min: 1 })}
+              {...(isRate(limit) ? { maxLength: 100 } : { type: "number", min: 1 })}
               value={edits[limit] ?? override?.limits[limit] ?? ""}
               onInput={({ currentTarget }) => setEdits({ ...edits, [limit]: currentTarget.value })}
             />
@@ -159,4 +178,8 @@ function EditLimitsDialog({ queue, close }: QueueProps & DialogProps): VNode {
       </p>
     </ConfirmDialog>
   );
+}
+
+function isRate(limit: keyof QueueChanges): boolean {
+  return limit === "rate" || limit === "groupRate";
 }

@@ -288,7 +288,7 @@ function CopyDialog({ job: { id, task }, onResult, close }: ActionProps & Dialog
 function Conditions({ details: { job, conditions } }: { readonly details: JobDetails }): VNode {
   const { times } = usePageState();
   const fixable = conditions.find(
-    ({ kind, isBlocking }) => isBlocking && (kind === "queuePause" || kind === "rate" || /concurrency$/i.test(kind)),
+    ({ kind, isBlocking }) => isBlocking && (kind === "queuePause" || /(rate|concurrency)$/i.test(kind)),
   );
   const queue = useLive(fixable && job.queue, () => callApi("queue.get", { queue: job.queue ?? "" })).value;
   const Fix = fixable?.kind === "queuePause" ? PauseButton : EditLimitsButton;

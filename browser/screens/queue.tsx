@@ -21,7 +21,7 @@ import { callApi } from "../connection.ts";
 import { useFreshHealth } from "../health.tsx";
 import { usePageState } from "../live.ts";
 import { JobList } from "../queues/job-list.tsx";
-import { EditLimitsButton, PauseButton } from "../queues/queue-dialogs.tsx";
+import { EditLimitsButton, PauseButton, ResumeGroupButton } from "../queues/queue-dialogs.tsx";
 import { href, hrefWithQuery, queueHref, type Route, searchTerm } from "../route.ts";
 import { Count, toneOf } from "./queues.tsx";
 
@@ -54,6 +54,7 @@ function Queue({ details }: DetailsProps): VNode {
         </div>
         <div>
           <Limits details={details} />
+          {queue.pausedGroups !== undefined && <PausedGroups details={details} />}
           {groups.length > 0 && <Groups details={details} />}
           {errors.length > 0 && <TopErrors details={details} />}
           {tasks.length > 0 && (
@@ -125,7 +126,7 @@ function Limits({ details: { queue, processes, maxGroupRunningCount } }: Details
                 {limitText[name].name}
                 {override?.limits[name] !== undefined && " *"}
               </span>
-              {name !== "rate" && typeof limit === "number" ? (
+              {name !== "rate" && name !== "groupRate" && typeof limit === "number" ? (
                 <span class={`end usage ${used[name] >= limit ? "warn" : "soft"}`}>
                   <progress max={limit} value={used[name]} aria-hidden="true" />
                   <span>{`${formatCount(used[name])} of ${formatCount(limit)}`}</span>
@@ -143,6 +144,37 @@ function Limits({ details: { queue, processes, maxGroupRunningCount } }: Details
           .
         </p>
       )}
+    </Section>
+  );
+}
+
+const maxPausedGroupRows = 10;
+
+function PausedGroups({ details: { queue } }: DetailsProps): VNode {
+  const { times } = usePageState();
+  const { pausedGroups = [], pausedGroupCount = 0 } = queue;
+  const note = pausedGroupCount > maxPausedGroupRows && `${maxPausedGroupRows} of ${formatCount(pausedGroupCount)}`;
+  return (
+    <Section name="Paused groups" note={note}>
+      <ul class="lines">
+        {pausedGroups.slice(0, maxPausedGroupRows).map((pause) => (
+          <li key={`${pause.tenant} ${pause.group}`} title={describePause(pause, times)}>
+            <a
+              class="link truncate"
+              href={queueHref(queue.name, { state: "waiting", q: searchTerm("group", pause.group) })}
+            >
+              {pause.group}
+            </a>
+            <span class="end soft">
+              {pause.tenant === queue.tenant ? (
+                <ResumeGroupButton queue={queue} pause={pause} />
+              ) : (
+                `Tenant ${pause.tenant}`
+              )}
+            </span>
+          </li>
+        ))}
+      </ul>
     </Section>
   );
 }

@@ -92,12 +92,18 @@ export function headerLine(state: State, { version, uuid, nowMs, timerCount, has
 
 /** Builds a line for each queue that has a pause or overridden limits. Queues themselves are declared in code, so they aren't exported. */
 export function queueLines({ queues }: State): object[] {
-  return [...new Set([...queues.pauses.keys(), ...queues.overrides.keys()])].sort().map((key) => {
+  const keys = new Set([...queues.pauses.keys(), ...queues.overrides.keys(), ...queues.groupPauses.byQueue.keys()]);
+  return [...keys].sort().map((key) => {
+    const pausedGroups = Array.from(queues.groupPauses.of(key), ([group, { sinceMs, ...pause }]) => ({
+      group,
+      ...pause,
+    }));
     const [pause, override] = [queues.pauseOf(key), queues.overrideOf(key)];
     return {
       kind: "queue",
       name: key,
       ...(pause && { pause: { untilMs: pause.untilMs, reason: pause.reason, by: pause.by } }),
+      ...(pausedGroups.length > 0 && { pausedGroups }),
       ...(override && { override: { limits: formatQueueLimits(override.limits), by: override.by } }),
     };
   });

@@ -4,6 +4,7 @@ import type { InputOf } from "../api/contract/operations.ts";
 import { parseInput } from "../api/contract/params.ts";
 import { parseNote } from "../api/handlers/pause-all.ts";
 import type { TimerDefinition } from "../core/model/definition.ts";
+import { parseGroup } from "../core/model/group.ts";
 import { parseScopedId, reservedPrefix, scopedId, splitScopedId } from "../core/model/ids.ts";
 import {
   isPlainObject,
@@ -39,9 +40,9 @@ export interface ImportedTimer {
   readonly payloadBytes: number;
 }
 
-/** The calls that restore a queue's pause and overridden limits. */
+/** The calls that restore a queue's pauses and overridden limits. */
 export interface ImportedQueue {
-  readonly pause: InputOf<"queue.pause"> | undefined;
+  readonly pauses: readonly InputOf<"queue.pause">[];
   readonly update: InputOf<"queue.update"> | undefined;
 }
 
@@ -67,8 +68,9 @@ const timerFields: ReadonlySet<string> = new Set([
   ...["runCount", "isScheduled"],
 ]);
 
-const queueFields: ReadonlySet<string> = new Set(["kind", "name", "pause", "override"]);
+const queueFields: ReadonlySet<string> = new Set(["kind", "name", "pause", "pausedGroups", "override"]);
 const pauseFields: ReadonlySet<string> = new Set(["untilMs", "reason", "by"]);
+const groupPauseFields: ReadonlySet<string> = new Set([...pauseFields, "group"]);
 const overrideFields: ReadonlySet<string> = new Set(["limits", "by"]);
 
 /** Parses an export line by line. */
@@ -202,22 +204,28 @@ function parseQueue(line: RawOptions): ImportedQueue {
   const { tenant, name } = splitScopedId(parseScopedId(line.name));
   // No process has declared the queue here yet.
   const queue = { queue: parseQueueName(name), ...(tenant !== null && { tenant }), isDeclared: true };
-  const imported: { -readonly [Name in keyof ImportedQueue]: ImportedQueue[Name] } = {
-    pause: undefined,
-    update: undefined,
+  const parsePause = ({ untilMs, reason, by }: RawOptions, group?: string): InputOf<"queue.pause"> => {
+    const fields = { reason: reason ?? undefined, by: by ?? undefined, until: parseTime(untilMs, "pause.untilMs", 1) };
+    return parseInput("queue.pause", { ...queue, ...fields, group });
   };
-  if (line.pause !== undefined) {
-    const { untilMs, reason, by } = validateOptions(line.pause, "pause", "pause.", pauseFields);
-    const notes = { reason: reason ?? undefined, by: by ?? undefined };
-    imported.pause = parseInput("queue.pause", { ...queue, ...notes, until: parseTime(untilMs, "pause.untilMs", 1) });
-  }
-  if (line.override !== undefined) {
-    const { limits, by } = validateOptions(line.override, "override", "override.", overrideFields);
+
+  const { pause, pausedGroups = [], override } = line;
+  if (!Array.isArray(pausedGroups)) throw optionError("pausedGroups", "Expected pausedGroups to be an array");
+  const pauses = pausedGroups.map((each) => {
+    const fields = validateOptions(each, "a paused group", "pausedGroups.", groupPauseFields);
+    return parsePause(fields, parseGroup(fields.group));
+  });
+  if (pause !== undefined) pauses.push(parsePause(validateOptions(pause, "pause", "pause.", pauseFields)));
+
+  let update: ImportedQueue["update"];
+  if (override !== undefined) {
+    const { limits, by } = validateOptions(override, "override", "override.", overrideFields);
     parseQueueChanges(limits);
-    imported.update = parseInput("queue.update", { ...queue, limits, by: by ?? undefined });
+    update = parseInput("queue.update", { ...queue, limits, by: by ?? undefined });
   }
-  for (const note of [imported.pause?.reason, imported.pause?.by, imported.update?.by]) parseNote(note ?? "", "a note");
-  return imported;
+
+  for (const note of [...pauses.flatMap(({ reason, by }) => [reason, by]), update?.by]) parseNote(note ?? "", "a note");
+  return { pauses, update };
 }
 
 function parseLine(text: string): RawOptions {

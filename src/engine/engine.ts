@@ -41,7 +41,7 @@ import { HealthSchedule } from "./maintenance/health-schedule.ts";
 import { MisfireLog } from "./maintenance/misfire-log.ts";
 import { QueueRegistry } from "./queue-registry.ts";
 import { OrphanDeadlines } from "./scheduling/orphan-deadlines.ts";
-import { maxUnloggedDelayMs } from "./scheduling/rate-window.ts";
+import { type ConfirmStart, maxUnloggedDelayMs } from "./scheduling/rate-window.ts";
 import type { Recurrences } from "./scheduling/recurrences.ts";
 import { Scheduler } from "./scheduling/scheduler.ts";
 import { WorkerSignals } from "./scheduling/task-router.ts";
@@ -217,6 +217,7 @@ export class Engine implements LogWriterListener {
       runner: options.runner,
       apps: this.apps,
       onChanged: () => this.onTasksChanged(),
+      onGroupPauseChanged: (group) => this.scheduler.onGroupPauseChanged(group),
     });
     this.dispatcher = new Dispatcher({
       ...options,
@@ -599,16 +600,28 @@ export class Engine implements LogWriterListener {
   }
 
   /** Starts a rate-limited run, and calls `confirm` with the time it actually started. A late start is logged for the next leader. */
-  #startRateLimited(run: Run, confirm: (atMs: number) => void): void {
-    const queue = this.scheduler.slots.of(run)?.group?.queue.config;
+  #startRateLimited(run: Run, confirm: ConfirmStart): void {
+    const slot = this.scheduler.slots.of(run);
+    const group = slot?.group;
     const claimedAtMs = run.startedAtMs;
     const onStarted = (): void => {
       confirm(this.clock.monotonicMs());
       const isLate = this.clock.nowMs() - claimedAtMs > maxUnloggedDelayMs;
-      if (isLate && queue?.rate !== undefined && this.isInService) {
-        this.logWriter.propose([Kind.RATE_START_DELAYED, queue.key, queue.rate.withinMs, claimedAtMs]);
-      }
+      if (!isLate || group === undefined || !this.isInService) return;
+
+      const { key, rate, groupRate } = group.queue.config;
+      if (rate) this.logWriter.propose([Kind.RATE_START_DELAYED, key, rate.withinMs, claimedAtMs]);
+      if (groupRate) this.logWriter.propose([Kind.RATE_START_DELAYED, key, groupRate.withinMs, claimedAtMs, group.key]);
     };
+
+    if (slot?.isPrefetched === true) {
+      slot.onUnbuffered = (hasStarted) => {
+        if (hasStarted) onStarted();
+        else confirm(undefined);
+        this.wakeSoon();
+      };
+      return;
+    }
 
     if (this.apps.has(run)) {
       this.apps.whenStarted(run, () => {

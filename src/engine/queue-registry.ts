@@ -7,7 +7,7 @@
 
 import { hasAnythingToCarry } from "../core/apply/move-tasks.ts";
 import { type Tenant, tenantOf } from "../core/model/ids.ts";
-import { Kind, type LogRecord } from "../core/model/record.ts";
+import { Kind, type LogRecord, pausedGroupOf } from "../core/model/record.ts";
 import {
   type DeclaredBy,
   DeclaredQueues,
@@ -32,6 +32,7 @@ export interface QueueRegistryDeps {
   readonly apps: Pick<Apps, "connected" | "byWorker">;
   /** Must call `invalidate`, and make the scheduler reread every queue. */
   readonly onChanged: () => void;
+  readonly onGroupPauseChanged: (group: string) => void;
 }
 
 /** A live process that may execute tasks. */
@@ -172,9 +173,15 @@ export class QueueRegistry {
         if (declarations.length > 0 || this.declared.size > 0) this.#deps.onChanged();
         break;
       }
-      case Kind.QUEUES_DECLARED:
       case Kind.QUEUE_PAUSED:
-      case Kind.QUEUE_RESUMED:
+      case Kind.QUEUE_RESUMED: {
+        const group = pausedGroupOf(record);
+        this.#nextResumeAtMs = undefined;
+        if (group === undefined) this.#deps.onChanged();
+        else this.#deps.onGroupPauseChanged(group);
+        break;
+      }
+      case Kind.QUEUES_DECLARED:
       case Kind.QUEUE_UPDATED:
         this.#deps.onChanged();
         break;
@@ -185,11 +192,16 @@ export class QueueRegistry {
   /** Returns the wall-clock time at which `pump` next has a pause to end, or Infinity. */
   nextWakeMs(): number {
     if (this.#pendingRecordCount > 0 || !this.#deps.logWriter.isWritable) return Number.POSITIVE_INFINITY;
-    this.#nextResumeAtMs ??= [...this.#state.queues.pauses.values()].reduce(
-      (firstMs, { untilMs = firstMs }) => Math.min(firstMs, untilMs),
-      Number.POSITIVE_INFINITY,
-    );
+    this.#nextResumeAtMs ??= this.#findNextResumeAtMs();
     return this.#nextResumeAtMs;
+  }
+
+  #findNextResumeAtMs(): number {
+    const { pauses, groupPauses } = this.#state.queues;
+    let firstMs = Number.POSITIVE_INFINITY;
+    for (const each of [pauses, ...groupPauses.byQueue.values()])
+      for (const { untilMs = firstMs } of each.values()) firstMs = Math.min(firstMs, untilMs);
+    return firstMs;
   }
 
   /** Ends expired pauses, and logs the declarations if they've changed. Only call it while `Engine.isInService` is true. */
@@ -197,6 +209,9 @@ export class QueueRegistry {
     if (this.nextWakeMs() <= nowMs) {
       for (const [key, { untilMs }] of this.#state.queues.pauses) {
         if (untilMs !== undefined && untilMs <= nowMs) this.#propose([Kind.QUEUE_RESUMED, key, untilMs]);
+      }
+      for (const [key, group, { untilMs }] of this.#state.queues.groupPauses) {
+        if (untilMs !== undefined && untilMs <= nowMs) this.#propose([Kind.QUEUE_RESUMED, key, untilMs, group]);
       }
     }
     if (!this.#isLogStale || this.#pendingRecordCount > 0 || !this.#deps.logWriter.isWritable) return;

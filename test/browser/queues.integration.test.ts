@@ -364,11 +364,11 @@ for (const store of ["files", "PostgreSQL"] as const) {
       await rig.button("Edit limits…").click();
       await rig.page.getByLabel("Concurrency per process").fill("2");
       await rig.waitForText("Up to 1 more job would start now");
-      await rig.page.getByLabel("Rate limit").fill("often");
+      await rig.page.getByLabel("Rate limit,").fill("often");
       await rig.button("Save limits").click();
       await rig.page.getByRole("dialog").getByRole("alert").waitFor();
       assert.is((await handle.status()).override, undefined);
-      await rig.page.getByLabel("Rate limit").fill("");
+      await rig.page.getByLabel("Rate limit,").fill("");
       await rig.confirm("Save limits");
       await rig.link("running 2").click();
       await rig.waitForText("Overrides the value in code. Set by ada");

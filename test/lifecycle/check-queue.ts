@@ -52,6 +52,7 @@ class QueueChecker {
           [24, () => this.#changeJob()],
           [4, () => this.#updateLimits()],
           [4, () => this.#pauseOrResume()],
+          [5, () => this.#pauseOrResumeGroup()],
           [3, () => this.#injectFault()],
         ]);
         await this.#compare();
@@ -102,15 +103,20 @@ class QueueChecker {
   async #updateLimits(): Promise<void> {
     const total = this.#random.int(1, 4);
     const isGlobal = this.#random.chance(0.5);
+    const groupStartCount = Math.max(0, ...this.#model.groupStartCounts.values());
     this.#model.limits = {
       concurrency: isGlobal ? null : total,
       globalConcurrency: isGlobal ? total : null,
       groupConcurrency: this.#random.pick([null, 1, 2]),
       rateCount: this.#random.chance(0.4) ? this.#model.ratedStartCount + this.#random.int(1, 8) : null,
+      groupRateCount: this.#random.chance(0.4) ? groupStartCount + this.#random.int(1, 2) : null,
     };
     this.trace.push(`update ${JSON.stringify(this.#model.limits)}`);
-    const { rateCount, ...limits } = this.#model.limits;
-    await this.#deployment.api.queue(task).update({ ...limits, rate: rateCount === null ? null : `${rateCount}/30m` });
+    const { rateCount, groupRateCount, ...limits } = this.#model.limits;
+    const rateOf = (count: number | null) => (count === null ? null : `${count}/30m`);
+    await this.#deployment.api
+      .queue(task)
+      .update({ ...limits, rate: rateOf(rateCount), groupRate: rateOf(groupRateCount) });
   }
 
   async #pauseOrResume(): Promise<void> {
@@ -118,6 +124,14 @@ class QueueChecker {
     this.trace.push(op);
     this.#model.isPaused = op === "pause";
     await this.#deployment.api.queue(task)[op]();
+  }
+
+  async #pauseOrResumeGroup(): Promise<void> {
+    const group = this.#random.pick(["a", "b"]);
+    const op = this.#model.pausedGroups.delete(group) ? "resume" : "pause";
+    if (op === "pause") this.#model.pausedGroups.add(group);
+    this.trace.push(`${op} group ${group}`);
+    await this.#deployment.api.queue(task)[op]({ group });
   }
 
   async #injectFault(): Promise<void> {

@@ -12,6 +12,8 @@ export interface Limits {
   readonly groupConcurrency: number | null;
   /** The count of a `rate` whose window is longer than the test. */
   readonly rateCount: number | null;
+  /** Likewise, for `groupRate`. */
+  readonly groupRateCount: number | null;
 }
 
 /** An unfinished job. */
@@ -31,11 +33,20 @@ export interface QueuedJob {
 
 /** The expected state of a queue whose jobs all run in one process. */
 export class QueueModel {
-  limits: Limits = { concurrency: null, globalConcurrency: null, groupConcurrency: null, rateCount: null };
+  limits: Limits = {
+    concurrency: null,
+    globalConcurrency: null,
+    groupConcurrency: null,
+    rateCount: null,
+    groupRateCount: null,
+  };
   isPaused = false;
+  readonly pausedGroups = new Set<string | undefined>();
   jobs: QueuedJob[] = [];
   /** The starts that happened under a `rate`. A restart or failover must not reset it. */
   ratedStartCount = 0;
+  /** Likewise, for each group under a `groupRate`. */
+  readonly groupStartCounts = new Map<string | undefined, number>();
   #deadCount = 0;
   #lastPlace = 0;
   /** For each group, the other groups that have started a job since its last start, while it could have gone instead. */
@@ -54,13 +65,15 @@ export class QueueModel {
 
   /** The jobs that may start next: for each group that has room and the most urgent priority, the job that was due first. */
   get candidates(): QueuedJob[] {
-    const { concurrency, globalConcurrency, groupConcurrency } = this.limits;
+    const { concurrency, globalConcurrency, groupConcurrency, groupRateCount } = this.limits;
     const running = this.jobs.filter(({ state }) => state === "running");
     const hasRoom = (count: number, limit: number | null): boolean => limit === null || count < limit;
     if (this.isPaused || this.isRateUsedUp) return [];
     if (!hasRoom(running.length, concurrency) || !hasRoom(running.length, globalConcurrency)) return [];
     const open = this.jobs
       .filter(({ state }) => state === "waiting")
+      .filter(({ group }) => !this.pausedGroups.has(group))
+      .filter(({ group }) => hasRoom(this.groupStartCounts.get(group) ?? 0, groupRateCount))
       .filter((job) => hasRoom(running.filter(({ group }) => group === job.group).length, groupConcurrency))
       .sort((a, b) => a.priority - b.priority || a.place - b.place);
     return open.filter(
@@ -110,6 +123,8 @@ export class QueueModel {
       this.#passedBy.set(group, passedBy.add(job.group));
     }
     if (this.limits.rateCount !== null) this.ratedStartCount += 1;
+    if (this.limits.groupRateCount !== null)
+      this.groupStartCounts.set(job.group, (this.groupStartCounts.get(job.group) ?? 0) + 1);
     job.state = "running";
     job.firstPlace ??= job.place;
   }

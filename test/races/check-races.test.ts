@@ -86,6 +86,12 @@ const faults: Record<string, readonly (Fact | Fact[])[]> = {
   "groupConcurrency exceeded": crowd("grouped", 1),
   "concurrency exceeded": crowd("local", limits.concurrency),
   "rate exceeded": crowd("rated", limits.rate),
+  "groupRate exceeded": crowd("paced", limits.groupRate),
+  "started in a paused group": [
+    call("pause-group", "group-1"),
+    marker,
+    attempt(2, { queue: "grouped", group: "group-1" }),
+  ],
   "started in a paused queue": [call("pause-queue", "pausable"), marker, attempt(2, { queue: "pausable" })],
   "wrong counts": [{ kind: "counts", queue: "global", dead: 1, unfinished: 0 }],
 };

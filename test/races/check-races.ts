@@ -168,24 +168,31 @@ function* checkQueues(timeline: Timeline): Generator<string> {
   const grouped = attemptsIn("grouped").filter(({ group }) => group !== undefined);
   const drainAtMs = timeline.linesOf("draining")[0]?.atMs ?? Number.POSITIVE_INFINITY;
   // A rate limit is a concurrency limit where each start holds its slot for one window.
-  const rated = attemptsIn("rated")
-    .filter(({ atMs }) => atMs < drainAtMs)
-    .map((attempt) => ({ ...attempt, endMs: attempt.atMs + limits.rateWindowMs - toleranceMs }));
+  const windowsIn = (name: Attempt["queue"]): Attempt[] =>
+    attemptsIn(name)
+      .filter(({ atMs }) => atMs < drainAtMs)
+      .map((attempt) => ({ ...attempt, endMs: attempt.atMs + limits.rateWindowMs - toleranceMs }));
 
   for (const [name, limit, scopes] of [
     ["globalConcurrency", limits.globalConcurrency, [attemptsIn("global")]],
     ["groupConcurrency", 1, groupBy(grouped, ({ group }) => group).values()],
     ["concurrency", limits.concurrency, groupBy(attemptsIn("local"), ({ pid }) => pid).values()],
-    ["rate", limits.rate, [rated]],
+    ["rate", limits.rate, [windowsIn("rated")]],
+    ["groupRate", limits.groupRate, groupBy(windowsIn("paced"), ({ group }) => group).values()],
   ] as const) {
     for (const scope of scopes)
       for (const { token } of findExcess(scope, limit, timeline)) yield `${name} exceeded: token ${token}`;
   }
 
-  const pauses = possibleCalls(timeline.calls, "pause-queue").filter((call) => !timeline.mayBeRolledBack(call));
-  const resumes = possibleCalls(timeline.calls, "resume-queue");
-  for (const attempt of attemptsIn("pausable"))
-    if (isForbidden(attempt, pauses, resumes)) yield `started in a paused queue: token ${attempt.token}`;
+  for (const [scope, attempts] of [
+    ["queue", attemptsIn("pausable")],
+    ["group", grouped.filter(({ group }) => group === "group-1")],
+  ] as const) {
+    const pauses = possibleCalls(timeline.calls, `pause-${scope}`).filter((call) => !timeline.mayBeRolledBack(call));
+    const resumes = possibleCalls(timeline.calls, `resume-${scope}`);
+    for (const attempt of attempts)
+      if (isForbidden(attempt, pauses, resumes)) yield `started in a paused ${scope}: token ${attempt.token}`;
+  }
 }
 
 function* checkCounts(timeline: Timeline): Generator<string> {

@@ -7,6 +7,7 @@ export const limits = {
   globalConcurrency: 2,
   concurrency: 4,
   rate: 3,
+  groupRate: 1,
   rateWindowMs: 2_000,
   maxAttempts: 3,
   retryMs: 200,
@@ -14,7 +15,7 @@ export const limits = {
 } as const;
 
 /** Each queue has one task, with the same name. */
-export type QueueName = "global" | "grouped" | "rated" | "pausable" | "local" | "unlimited" | "idle";
+export type QueueName = "global" | "grouped" | "rated" | "paced" | "pausable" | "local" | "unlimited" | "idle";
 
 /** What may happen to a job. Its ID starts with this, followed by a colon. */
 export type JobKind =
@@ -45,7 +46,7 @@ export type Operation = "enqueue" | "update" | "move" | "promote" | "pause" | "r
 
 /** A call on one job or queue. A batch has one of these for each job. */
 export interface Request {
-  readonly operation: Operation | "pause-queue" | "resume-queue" | "counts";
+  readonly operation: Operation | "pause-queue" | "resume-queue" | "pause-group" | "resume-group" | "counts";
   readonly id: string;
   readonly script?: Script;
   readonly delayMs?: number;

@@ -20,13 +20,14 @@ const queues = {
   global: { globalConcurrency: limits.globalConcurrency },
   grouped: { groupConcurrency: 1 },
   rated: { rate: `${limits.rate}/${limits.rateWindowMs / 1_000}s` },
+  paced: { groupRate: `${limits.groupRate}/${limits.rateWindowMs / 1_000}s` },
   pausable: {},
   local: { concurrency: limits.concurrency },
   unlimited: {},
   idle: {},
 } as const satisfies Record<QueueName, object>;
 const contestedQueues = ["global", "grouped", "pausable", "local", "unlimited"] as const;
-const activeQueues = [...contestedQueues, "rated"] as const;
+const activeQueues = [...contestedQueues, "rated", "paced"] as const;
 const edits = ["update", "move", "promote", "pause", "resume", "resume"] as const;
 const maxCallsInFlight = 40;
 const maxPauseMs = 120;
@@ -91,7 +92,9 @@ export class Racer {
     const paused = requests.filter(({ operation, id }) => operation === "pause" && !id.startsWith("future:"));
 
     await this.#kron.queue("rated").update({ rate: "1000/1s" });
+    await this.#kron.queue("paced").update({ groupRate: "1000/1s" });
     this.#changeQueue("resume");
+    this.#changeGroup("resume");
     for (const id of new Set(paused.map(({ id }) => id))) this.#change("resume", id);
     await this.stop();
     await this.#waitUntilIdle();
@@ -173,6 +176,7 @@ export class Racer {
       () => this.#enqueueBatch(random.pick(["local", "local", ...activeQueues])),
       () => this.#withdraw(`withdrawn:${this.#nextName()}`),
       () => this.#changeQueue(random.pick(["pause", "resume"])),
+      () => this.#changeGroup(random.pick(["pause", "resume"])),
       () => this.#call([{ operation: "counts", id: "global" }], () => this.#tenant.queue("global").counts()),
     ];
     random.pick(random.chance(0.1) ? rare : common)();
@@ -204,7 +208,7 @@ export class Racer {
       id,
       priority: this.#random.int(0, 2),
       ...(delayMs > 0 && { after: delayMs }),
-      ...(queue === "grouped" && { group: `group-${this.#random.int(1, 3)}` }),
+      ...(["grouped", "paced"].includes(queue) && { group: `group-${this.#random.int(1, 3)}` }),
       ...(id.startsWith("unique:") && { unique: "waiting" as const }),
     };
     this.#call([{ operation: "enqueue", id, script, delayMs }], () => this.#tenant.enqueue(queue, script, options));
@@ -235,6 +239,11 @@ export class Racer {
 
   #changeQueue(method: "pause" | "resume"): void {
     this.#call([{ operation: `${method}-queue`, id: "pausable" }], () => this.#kron.queue("pausable")[method]());
+  }
+
+  #changeGroup(method: "pause" | "resume"): void {
+    const group = "group-1";
+    this.#call([{ operation: `${method}-group`, id: group }], () => this.#kron.queue("grouped")[method]({ group }));
   }
 
   #call(requests: readonly Request[], send: () => Promise<unknown>): void {

@@ -195,7 +195,7 @@ test("pauses and resumes a queue, and replaces its overrides", () => {
     { kind: "queue.pause", input: { queue: "media", for: "1h", reason: "disk full" } },
   ]);
   equal(actionsOf(overview, "2", "G", "p", "y"), [{ kind: "queue.resume", queue: "webhooks" }]);
-  const inCode = { concurrency: null, globalConcurrency: null, groupConcurrency: null, rate: null };
+  const inCode = { concurrency: null, globalConcurrency: null, groupConcurrency: null, rate: null, groupRate: null };
   const update = (limits: object) => [
     { kind: "queue.update", input: { queue: "media", limits: { ...inCode, ...limits } } },
   ];

@@ -98,6 +98,8 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
     const { tenant, name } = splitScopedId(key);
     line("paused", printable(`${formatQueuePause(name, pause, time, tenant)} (since ${time(pause.sinceMs)})`));
   }
+  for (const [key, { size }] of state.queues.groupPauses.byQueue)
+    line("paused", printable(`${pluralize(size, "group")} in queue "${splitScopedId(key).name}"`));
   const segments = store === undefined ? `${pluralize(journalResult.segments, "segment")}, ` : "";
   line(
     "journal",
@@ -521,14 +523,18 @@ function explainPause({ state, zone }: PendingContext, timerIndex: number): stri
   if (pause !== undefined) return formatPause(pause, formatTime);
   const { queues, timers } = state;
   const { target } = state.definitionOf(timerIndex);
-  if (target.kind !== "task" || queues.pauses.size === 0) return undefined;
+  if (target.kind !== "task" || (queues.pauses.size === 0 && queues.groupPauses.isEmpty)) return undefined;
   const queue = resolveQueue(
     queues,
     (owner) => new DeclaredQueues(queues.declarations.get(owner)),
     target.task,
     timers.tenantOf(timerIndex),
   );
-  return queue.pause && formatQueuePause(queue.name, queue.pause, formatTime);
+  if (queue.pause !== undefined) return formatQueuePause(queue.name, queue.pause, formatTime);
+
+  const group = timers.groups.get(timerIndex);
+  const groupPause = queues.groupPauses.find(queue.names, timers.tenantOf(timerIndex), group);
+  return groupPause && formatQueuePause(queue.name, { ...groupPause, group }, formatTime);
 }
 
 function explainDelay(pendingContext: PendingContext, timerIndex: number): string {

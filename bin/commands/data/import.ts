@@ -81,9 +81,9 @@ function importInto(
   });
 }
 
-async function importQueue(client: Caller, { pause, update }: ImportedQueue, nowMs: number): Promise<void> {
-  if (pause !== undefined && Number(pause.until ?? Number.POSITIVE_INFINITY) > nowMs)
-    await client.call("queue.pause", pause);
+async function importQueue(client: Caller, { pauses, update }: ImportedQueue, nowMs: number): Promise<void> {
+  for (const pause of pauses)
+    if (Number(pause.until ?? Number.POSITIVE_INFINITY) > nowMs) await client.call("queue.pause", pause);
   if (update !== undefined) await client.call("queue.update", update);
 }
 

@@ -318,12 +318,15 @@ function addQueueCommands(program: KronCommand): void {
     .example("kron queue list", "See how much work each queue has")
     .handler(loadQueues, "queueList");
   add("pause <queue>", "Stop a queue from starting jobs (active runs continue)")
+    .option("--group <group>", "Pause only this group, including its future jobs")
     .option("--for <duration>", "Resume automatically after this long (default: stay paused until resumed)")
     .option("--until <instant>", "Resume automatically at this time, such as 2026-11-24T08:00+01:00")
     .option("--reason <text>", "Reason to display wherever the pause is shown")
     .example('kron queue pause media --for 1h --reason "storage outage"', "Pause for an hour")
+    .example("kron queue pause media --group acme", "Hold one customer's jobs")
     .handler(loadQueues, "queuePause");
   add("resume <queue>", "Resume a paused queue")
+    .option("--group <group>", "End this group's pause instead of the queue's")
     .example("kron queue resume media", "Let its jobs start again")
     .handler(loadQueues, "queueResume");
   add("update <queue>", "Override a queue's limits")
@@ -331,6 +334,7 @@ function addQueueCommands(program: KronCommand): void {
     .option("--global-concurrency <count>", "Maximum concurrent attempts across all processes")
     .option("--group-concurrency <count>", "Maximum concurrent attempts for each group")
     .option("--rate <rate>", "Rate limit on job starts, such as 10/1m")
+    .option("--group-rate <rate>", "Rate limit for each group")
     .note(
       "An override survives restarts and deploys. Pass `default` as the value to go back to the limit in your code.",
     )

@@ -55,24 +55,31 @@ export function queuesTable(queues: readonly QueueView[]): Table {
   return { columns, rows: queues.map(rowOf) };
 }
 
-/** Pauses a queue. */
+/** Pauses a queue or a group. */
 export async function queuePause(
   context: CommandContext,
   queue: string,
-  options: TenantOption & Options<"for" | "until" | "reason">,
+  options: TenantOption & Options<"group" | "for" | "until" | "reason">,
 ): Promise<void> {
-  const { tenant, reason } = options;
+  const { tenant, group, reason } = options;
   const durationMs = options.for === undefined ? undefined : parseDuration(options.for, "--for", { minMs: 1 });
   const until = options.until === undefined ? undefined : parseInstant(options.until, "--until");
-  const input = { queue, tenant, reason, for: durationMs, until, by: currentUser() };
+  const input = { queue, tenant, group, reason, for: durationMs, until, by: currentUser() };
   const result = await withConnection(context, "write", ({ client }) => client.call("queue.pause", input));
-  printPauseState(context, result, "");
+  printPauseState(context, result, group, "");
 }
 
-/** Resumes a queue. */
-export async function queueResume(context: CommandContext, queue: string, { tenant }: TenantOption): Promise<void> {
-  const result = await withConnection(context, "write", ({ client }) => client.call("queue.resume", { queue, tenant }));
-  printPauseState(context, result, `queue ${quote(queue)} ${result.changed ? "resumed" : "was not paused"}`);
+/** Resumes a queue or a group. */
+export async function queueResume(
+  context: CommandContext,
+  queue: string,
+  { tenant, group }: Options<"tenant" | "group">,
+): Promise<void> {
+  const result = await withConnection(context, "write", ({ client }) =>
+    client.call("queue.resume", { queue, tenant, group }),
+  );
+  const subject = `${group === undefined ? "" : `group ${quote(group)} in `}queue ${quote(queue)}`;
+  printPauseState(context, result, group, `${subject} ${result.changed ? "resumed" : "was not paused"}`);
 }
 
 /** Overrides a queue's limits. The value `default` removes an override. */
@@ -135,12 +142,18 @@ function clearVerbs(states: readonly string[] = []): readonly [verb: string, pas
 }
 
 /** A tenant's queue may still be paused after it's resumed, if it's also paused for everyone. */
-function printPauseState(context: CommandContext, result: QueueChangeResult, unpausedText: string): void {
-  const { name, tenant, pause } = result.queue;
+function printPauseState(
+  context: CommandContext,
+  result: QueueChangeResult,
+  group: string | undefined,
+  unpausedText: string,
+): void {
+  const { name, tenant } = result.queue;
+  const pause = group === undefined ? result.queue.pause : result.groupPause;
   const formatTime = (ms: number): string => formatTimeInline(ms, displayZone(context), context.nowMs());
   printResult(context, result, () =>
     context.output.line(
-      pause === undefined ? unpausedText : printable(formatQueuePause(name, pause, formatTime, tenant)),
+      pause === undefined ? unpausedText : printable(formatQueuePause(name, { ...pause, group }, formatTime, tenant)),
     ),
   );
 }
@@ -157,9 +170,10 @@ function currentUser(): string {
 
 function rowOf(queue: QueueView): Cell[] {
   const { name, isPaused, waiting, running, scheduled, retrying, dead, oldestWaitingMs } = queue;
+  const pausedGroups = queue.pausedGroupCount && `${pluralize(queue.pausedGroupCount, "group")} paused`;
   return [
     name,
-    isPaused ? ["paused", "warn"] : "active",
+    isPaused ? ["paused", "warn"] : pausedGroups || "active",
     ...[waiting, running, scheduled, retrying, dead].map(String),
     waiting === 0 ? "-" : formatDuration(Math.ceil(oldestWaitingMs / 1_000) * 1_000),
     formatLimits(queue) || "-",
@@ -172,6 +186,7 @@ function formatLimits({ limits, override }: QueueView): string {
     globalConcurrency: "global",
     groupConcurrency: "per group",
     rate: "rate",
+    groupRate: "rate per group",
   };
   return queueLimitNames
     .filter((name) => limits[name] !== undefined)

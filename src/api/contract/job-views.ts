@@ -142,6 +142,8 @@ export type StartCondition = { readonly isBlocking: boolean } & (
   /** Only listed during a `pauseAll`. */
   | { readonly kind: "pauseAll"; readonly pause: Pause }
   | { readonly kind: "queuePause"; readonly pause?: QueuePause | undefined }
+  /** Only listed while its group is paused. */
+  | { readonly kind: "groupPause"; readonly pause: QueuePause }
   /** The names of the live processes that handle its task. */
   | { readonly kind: "process"; readonly processes: readonly string[] }
   /** `concurrency` is the queue's slots, summed over those processes. */
@@ -152,8 +154,8 @@ export type StartCondition = { readonly isBlocking: boolean } & (
     }
   /** Only listed while every process's shared slots are busy. */
   | { readonly kind: "sharedSlots" }
-  /** `startCount` is the number of starts in the current window. */
-  | { readonly kind: "rate"; readonly startCount: number; readonly limit?: string | undefined }
+  /** `startCount` is the number of starts in the current window. `groupRate` is only listed if the queue has one. */
+  | { readonly kind: "rate" | "groupRate"; readonly startCount: number; readonly limit?: string | undefined }
   /** Only listed while it's waiting: the jobs in its queue and group that start before it. */
   | { readonly kind: "position"; readonly aheadCount: number }
 );

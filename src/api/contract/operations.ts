@@ -765,9 +765,10 @@ export const operations = {
   },
   "queue.pause": {
     ...change,
-    summary: "Pause a queue. Running attempts continue, while retries and new jobs wait",
+    summary: "Pause a queue, or one of its groups. Running attempts continue, while retries and new jobs wait",
     input: changeInput({
       ...queueInput,
+      group: optional(string("Pause only this group's jobs, including its future ones", { min: 1, max: 200 })),
       for: optional(duration("How long to pause, such as `2h`. Defaults to pausing until resumed")),
       until: timeParam("When to resume automatically. An alternative to `for`"),
       reason: optional(string("A note to display with the pause", { max: 200 })),
@@ -779,8 +780,12 @@ export const operations = {
   },
   "queue.resume": {
     ...change,
-    summary: "Resume a paused queue",
-    input: changeInput({ ...queueInput, dryRun: pauseDryRun }),
+    summary: "Resume a paused queue, or one of its groups",
+    input: changeInput({
+      ...queueInput,
+      group: optional(string("End this group's pause instead of the queue's", { min: 1, max: 200 })),
+      dryRun: pauseDryRun,
+    }),
     output: queueChangeResult,
     http: "POST /v1/queues/:queue/resume",
   },

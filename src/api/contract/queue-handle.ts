@@ -1,5 +1,6 @@
 /** The object that `kron.queue()` and `client.queue()` return. */
 
+import { parseGroup } from "../../core/model/group.ts";
 import { validateOptions } from "../../core/options/option-parser.ts";
 import { parseQueueChanges, type QueueChanges } from "../../core/options/queue-options.ts";
 import { parseDuration } from "../../core/time/duration.ts";
@@ -10,7 +11,10 @@ import { type PauseAllOptions, parseInput } from "./params.ts";
 import type { clearableStates, QueueChangeResult, QueueClearResult, QueueCounts, QueueView } from "./queue-schemas.ts";
 
 /** Options for a queue's `pause()`. Without `for` or `until`, the pause lasts until `resume()`. */
-export type QueuePauseOptions = Omit<PauseAllOptions, "dryRun">;
+export interface QueuePauseOptions extends Omit<PauseAllOptions, "dryRun"> {
+  /** Pauses only this group's jobs, including its future ones. An explicit `undefined` is rejected, so it can't pause the whole queue. */
+  readonly group?: string | undefined;
+}
 
 /** Options for a queue's `clear()`. */
 export interface QueueClearOptions {
@@ -32,10 +36,13 @@ export interface Queue {
   status(): Promise<QueueView>;
   /**
    * Stops the queue from starting attempts, even after a restart. Running attempts continue, while retries and new jobs wait. Calling it
-   * again can extend the pause, but never shortens it.
+   * again can extend the pause, but never shortens it. With `group`, the other groups keep running.
+   *
+   * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, or `KRON_QUEUE_FULL` if 10,000 groups are already paused.
    */
   pause(options?: QueuePauseOptions): Promise<QueueChangeResult>;
-  resume(): Promise<QueueChangeResult>;
+  /** Ends the queue's pause or, with `group`, that group's. Each is independent of the other. */
+  resume(options?: Pick<QueuePauseOptions, "group">): Promise<QueueChangeResult>;
   /**
    * Overrides limits. An override survives restarts and deploys until you set it to null. Lowering a limit doesn't stop running attempts.
    *
@@ -60,7 +67,8 @@ export type QueueCaller = <Name extends QueueOperationName>(
 ) => Promise<OutputOf<Name>>;
 
 const clearOptionNames: ReadonlySet<string> = new Set(["state", "dryRun"]);
-const pauseOptionNames: ReadonlySet<string> = new Set(["for", "until", "reason"]);
+const pauseOptionNames: ReadonlySet<string> = new Set(["group", "for", "until", "reason"]);
+const resumeOptionNames: ReadonlySet<string> = new Set(["group"]);
 
 /** Creates the handle for a queue whose name has been validated. */
 export function createQueueHandle(queue: string, call: QueueCaller): Queue {
@@ -83,9 +91,12 @@ export function createQueueHandle(queue: string, call: QueueCaller): Queue {
         for: length === undefined ? undefined : parseDuration(length, "for", { minMs: 1 }),
         until: until === undefined ? undefined : parseInstant(until, "until"),
       };
-      return call("queue.pause", parseInput("queue.pause", { queue, reason, ...times }));
+      return call("queue.pause", parseInput("queue.pause", { queue, reason, ...groupOf(options), ...times }));
     },
-    resume: async () => call("queue.resume", { queue }),
+    async resume(options = {}) {
+      validateOptions(options, "the resume() options", "", resumeOptionNames);
+      return call("queue.resume", { queue, ...groupOf(options) });
+    },
     async clear(options = {}) {
       const { state, dryRun } = validateOptions(options, "the clear() options", "", clearOptionNames);
       return call(
@@ -98,4 +109,8 @@ export function createQueueHandle(queue: string, call: QueueCaller): Queue {
       return call("queue.update", { queue, limits: { ...limits } });
     },
   });
+}
+
+function groupOf(options: QueuePauseOptions): { readonly group?: string } {
+  return "group" in options ? { group: parseGroup(options.group) } : {};
 }

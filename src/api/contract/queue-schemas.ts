@@ -38,10 +38,20 @@ export interface QueueView extends QueueCounts {
   /** The limits set with `update`, and when and by whom they were last changed. */
   readonly override?: { readonly limits: QueueLimitOptions; readonly atMs: number; readonly by?: string | undefined };
   readonly pause?: QueuePause;
+  /** Up to 100 of its paused groups, and how many there are in all. Both are absent if there are none. */
+  readonly pausedGroups?: readonly GroupPause[];
+  readonly pausedGroupCount?: number;
   /** Live processes and workers that handle at least one of its tasks. */
   readonly processCount: number;
   /** The most attempts that its limits allow across those processes. Absent if they set no maximum. */
   readonly slots?: number;
+}
+
+/** The pause of one group in a queue. */
+export interface GroupPause extends QueuePause {
+  readonly group: string;
+  /** The tenant that it was made for, or null if it covers every tenant's group of that name. */
+  readonly tenant: Tenant;
 }
 
 /** The result of pausing, resuming, or updating a queue. */
@@ -49,6 +59,8 @@ export interface QueueChangeResult {
   /** False if the queue was already in that state. */
   readonly changed: boolean;
   readonly queue: QueueView;
+  /** If the call named a group: the pause that now covers it, if any. */
+  readonly groupPause?: QueuePause | undefined;
 }
 
 /** The result of clearing a queue. */
@@ -71,9 +83,10 @@ export const queueLimits = object({
   globalConcurrency: limit("The most concurrent attempts across all processes"),
   groupConcurrency: limit("The most concurrent attempts for each group, across all processes"),
   rate: optional(string("The most starts in any window, across all processes, such as `10/1m`", { max: 100 })),
+  groupRate: optional(string("Like `rate`, but for each group", { max: 100 })),
 });
 
-const { concurrency, globalConcurrency, groupConcurrency, rate } = queueLimits.fields;
+const { concurrency, globalConcurrency, groupConcurrency, rate, groupRate } = queueLimits.fields;
 
 /** A `QueueChanges`. */
 export const queueChanges = object({
@@ -81,7 +94,17 @@ export const queueChanges = object({
   globalConcurrency: optional(nullable(globalConcurrency)),
   groupConcurrency: optional(nullable(groupConcurrency)),
   rate: optional(nullable(rate)),
+  groupRate: optional(nullable(groupRate)),
 });
+
+const queuePause = object({
+  sinceMs: instant(),
+  untilMs: optional(instant("When the pause expires")),
+  reason: optional(string()),
+  by: optional(string()),
+});
+
+const groupPause = object({ group: string(), tenant: nullable(string()), ...queuePause.fields });
 
 /** A `QueueView`. */
 export const queueView = object({
@@ -99,14 +122,9 @@ export const queueView = object({
   limits: queueLimits,
   declared: queueLimits,
   override: optional(object({ limits: queueLimits, atMs: instant(), by: optional(string()) })),
-  pause: optional(
-    object({
-      sinceMs: instant(),
-      untilMs: optional(instant("When the pause expires")),
-      reason: optional(string()),
-      by: optional(string()),
-    }),
-  ),
+  pause: optional(queuePause),
+  pausedGroups: optional(array(groupPause, "Up to 100 of its paused groups")),
+  pausedGroupCount: optional(integer()),
   processCount: integer("Live processes and workers that handle at least one of its tasks"),
   slots: optional(integer("The most attempts that its limits allow across those processes")),
 }) as Schema<QueueView>;
@@ -115,4 +133,5 @@ export const queueView = object({
 export const queueChangeResult: Schema<QueueChangeResult> = object({
   changed: boolean("False if the request was a no-op"),
   queue: queueView,
+  groupPause: optional(queuePause),
 });

@@ -291,8 +291,9 @@ export interface ApiEvent {
   readonly count?: number;
   readonly firstAtMs?: number;
   readonly lastAtMs?: number;
-  /** The queue that the event is about. `limits` and `by` are as in `QueueEvent`. */
+  /** The queue that the event is about. `group`, `limits`, and `by` are as in `QueueEvent`. */
   readonly queue?: string;
+  readonly group?: string;
   readonly limits?: QueueLimitOptions;
   readonly by?: string;
   /** The cluster node that the event is about. */

@@ -58,6 +58,7 @@ export const event = object({
   error: optional(errorInfo),
   untilMs: optional(instant()),
   queue: optional(string()),
+  group: optional(string()),
   limits: optional(anything()),
   by: optional(string()),
   retryAtMs: optional(instant()),

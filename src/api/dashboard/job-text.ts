@@ -264,6 +264,7 @@ function explainWait(job: JobRow, conditions: readonly StartCondition[], times: 
 }
 
 function describeBlocker({ kind }: StartCondition, { group }: JobRow): string {
+  const itsGroup = group === undefined ? "Its group" : `Group ${bidiIsolate(group)}`;
   return {
     dueTime: "It isn't due yet.",
     dependencies: "It's waiting for its dependencies.",
@@ -273,7 +274,9 @@ function describeBlocker({ kind }: StartCondition, { group }: JobRow): string {
     process: "No running process has a handler for it.",
     concurrency: "Its queue is at its concurrency limit.",
     globalConcurrency: "Its queue is at its global concurrency limit.",
-    groupConcurrency: `${group === undefined ? "Its group" : `Group ${bidiIsolate(group)}`} is at its concurrency limit.`,
+    groupConcurrency: `${itsGroup} is at its concurrency limit.`,
+    groupPause: `${itsGroup} is paused.`,
+    groupRate: `${itsGroup} is at its rate limit.`,
     sharedSlots: "Every slot is busy.",
     rate: "Its queue is at its rate limit.",
     position: "",
@@ -297,7 +300,8 @@ export function estimateWaitMs({ conditions }: JobDetails, completedPerMinute: n
 /** Whether a pause or a missing process is in the way. Unlike a limit, those don't clear up as other jobs finish. */
 export function isStalled(conditions: readonly StartCondition[]): boolean {
   return conditions.some(
-    ({ kind, isBlocking }) => isBlocking && ["jobPause", "pauseAll", "queuePause", "process"].includes(kind),
+    ({ kind, isBlocking }) =>
+      isBlocking && ["jobPause", "pauseAll", "queuePause", "groupPause", "process"].includes(kind),
   );
 }
 
@@ -321,6 +325,8 @@ export function describeCondition(
       return ["Global pause", describePause(condition.pause, times)];
     case "queuePause":
       return ["Queue", condition.pause === undefined ? "Active" : describePause(condition.pause, times)];
+    case "groupPause":
+      return ["Group", describePause(condition.pause, times)];
     case "process": {
       const names = [...new Set(condition.processes)].map(bidiIsolate);
       const { length } = condition.processes;
@@ -336,10 +342,11 @@ export function describeCondition(
       return ["Group concurrency", formatUsage(condition, `running${inGroup}`)];
     case "sharedSlots":
       return ["Shared slots", "All busy"];
-    case "rate": {
+    case "rate":
+    case "groupRate": {
       const { startCount, limit } = condition;
       return [
-        "Rate limit",
+        condition.kind === "rate" ? "Rate limit" : "Group rate limit",
         limit === undefined
           ? "No limit"
           : `${formatCount(startCount)} of ${limit.replace("/", " starts in the last ")}`,

@@ -104,6 +104,7 @@ export const limitText = {
   globalConcurrency: { name: "Global concurrency", unit: " global" },
   groupConcurrency: { name: "Concurrency per group", unit: " per group" },
   rate: { name: "Rate limit", unit: "" },
+  groupRate: { name: "Rate limit per group", unit: " per group" },
 } as const;
 
 /** The names of a queue's limits, in display order. */
@@ -152,12 +153,14 @@ export function describeWork({ waiting, running }: Pick<QueueView, "waiting" | "
   return `${pluralize(waiting, "job is", "jobs are")} waiting and ${running === 0 ? "none are" : pluralize(running, "is", "are")} running.`;
 }
 
-/** Says whether a missing process or a concurrency limit is holding up a queue's waiting jobs. Returns an empty string otherwise. */
+/** Says whether a missing process, a paused group, or a concurrency limit is holding up a queue's waiting jobs. Returns an empty string otherwise. */
 export function describeBottleneck({ queue, groups }: QueueDetails): string {
   const { waiting, running, slots, limits, isPaused, processCount } = queue;
   if (waiting === 0 || isPaused) return "";
   if (processCount === 0) return "No running process handles them.";
   if (slots !== undefined && running >= slots) return "Every slot is in use.";
+  if (queue.pausedGroupCount !== undefined)
+    return `${pluralize(queue.pausedGroupCount, "group is", "groups are")} paused.`;
   const limit = limits.groupConcurrency ?? Infinity;
   const full = groups.find(({ waitingCount, runningCount }) => waitingCount > 0 && runningCount >= limit);
   return full === undefined

@@ -109,6 +109,12 @@ export function explainWaits(
       waiting.ratePerMs = queue.config.rate.count / queue.config.rate.withinMs;
       continue;
     }
+    if (lane !== undefined && queue?.config.groupRate !== undefined && scheduler.lanes.isThrottled(lane.groupState)) {
+      // Groups drain in parallel, so assume that the others take as long as this one.
+      const { count, withinMs } = queue.config.groupRate;
+      waiting.ratePerMs = (count / withinMs) * (waiting.count / lane.count);
+      continue;
+    }
     if (!isIdleSince(Math.max(waiting.sinceMs, lastActiveMs))) continue;
 
     const rivals = lane === undefined ? [] : rivalsOf(engine, lane, scheduler.isAwaitingSharedSlot(timerIndex));

@@ -221,7 +221,10 @@ export class WorkloadScan {
 
       // A deduplicated job's next run has no failures of its own yet.
       const isReplaced =
-        timerIndex !== undefined && state.isJob(timerIndex) && state.timers.status.get(timerIndex) === Status.ACTIVE;
+        timerIndex !== undefined &&
+        state.isJob(timerIndex) &&
+        state.timers.status.get(timerIndex) === Status.ACTIVE &&
+        !this.#isInPausedGroup(timerIndex);
       const error = timerIndex === undefined ? undefined : lastErrorOf(state, timerIndex);
       draft.workload.streak = {
         ...streak,
@@ -318,7 +321,8 @@ export class WorkloadScan {
       failures !== null &&
       (hasFailed(run) || run.retryAtMs > this.nowMs) &&
       !run.isSnoozed &&
-      !this.#state.isJobPaused(timerIndex)
+      !this.#state.isJobPaused(timerIndex) &&
+      !this.#isInPausedGroup(timerIndex)
     ) {
       // A recurring timer that's stuck gets an issue of its own, rather than one for its task.
       const isStuck = (isJob || task === undefined) && this.nowMs - failures.firstEndedAtMs >= thresholds.stuckRetryMs;
@@ -340,7 +344,8 @@ export class WorkloadScan {
   #addProgress(run: Run, task: Draft | undefined): void {
     const state = this.#state;
     const isRunning = run.state === "running";
-    if (!isRunning && (!hasSetback(run) || state.isJobPaused(run.timerIndex))) return;
+    if (!isRunning && (!hasSetback(run) || state.isJobPaused(run.timerIndex) || this.#isInPausedGroup(run.timerIndex)))
+      return;
 
     const isLong = isRunning && this.nowMs - run.startedAtMs > thresholds.hungMarginMs;
     const isInStreak = hasSetback(run) && state.streaks.get(run.timer) !== undefined;
@@ -374,6 +379,8 @@ export class WorkloadScan {
   }
 
   #addWaiting(draft: Draft, timerIndex: number, dueMs: number): void {
+    if (this.#isInPausedGroup(timerIndex)) return;
+
     const { workload } = draft;
     workload.waiting ??= { count: 0, sinceMs: Number.POSITIVE_INFINITY, arrivedCount: 0, drainedCount: 0 };
     const waiting: WaitingFacts = workload.waiting;
@@ -382,6 +389,11 @@ export class WorkloadScan {
     if (dueMs >= waiting.sinceMs) return;
     waiting.sinceMs = dueMs;
     draft.oldestWaiting = this.#state.timers.reference(timerIndex);
+  }
+
+  /** Such a job isn't expected to make progress, and mustn't hide the state of the other groups. */
+  #isInPausedGroup(timerIndex: number): boolean {
+    return this.#engine.scheduler.tasks.isInPausedGroup(timerIndex);
   }
 
   #addDead(draft: Draft, timerIndex: number, atMs: number): void {
@@ -447,6 +459,7 @@ export class WorkloadScan {
       return undefined;
 
     const draft = this.#createDraft(tenant.tenant, task, timerId);
+    draft.workload.isPaused ||= this.#isInPausedGroup(timerIndex);
     if (outcomeOf(timers.lastOutcome.get(timerIndex)) === "SUCCEEDED")
       draft.workload.lastSuccessMs = timers.lastFinishedAtMs.get(timerIndex);
     this.#addSeverity(draft.workload, timerIndex);

@@ -1,5 +1,6 @@
 /** Implements `job.explain`: one job, its runs, and the conditions that must hold for its next attempt to start. */
 
+import { groupKeyOf } from "../../core/model/group.ts";
 import type { FinishedRun } from "../../core/model/history.ts";
 import { idempotencyKeyOf, keyRunOf } from "../../core/model/run.ts";
 import { formatRate } from "../../core/options/queue-options.ts";
@@ -159,7 +160,8 @@ function conditionsOf(engine: Engine, timerIndex: number, [state, atMs]: TimerSt
   if (state === "paused") conditions.push({ kind: "jobPause", isBlocking: true });
   const pause = data.pauseOf(timerIndex);
   if (pause !== undefined) conditions.push({ kind: "pauseAll", isBlocking: true, pause });
-  if (task !== undefined) conditions.push(...queueConditionsOf(engine, timerIndex, task, peers));
+  if (task !== undefined)
+    conditions.push(...queueConditionsOf(engine, timerIndex, task, peers), ...groupConditionsOf(engine, timerIndex));
   else if (scheduler.blockedReasonOf(timerIndex) === "orphaned")
     conditions.push({ kind: "process", isBlocking: true, processes: [] });
   if (state !== "waiting") return conditions;
@@ -201,4 +203,18 @@ function queueConditionsOf(engine: Engine, timerIndex: number, task: string, pee
       limit: rate && formatRate(rate.count, rate.withinMs),
     },
   ];
+}
+
+function groupConditionsOf({ data, scheduler: { tasks }, clock }: Engine, timerIndex: number): StartCondition[] {
+  const address = tasks.addressOf(timerIndex);
+  const pause = tasks.groupPauseOf(address);
+  const conditions: StartCondition[] = pause === undefined ? [] : [{ kind: "groupPause", isBlocking: true, pause }];
+
+  const { key, groupRate } = tasks.queueOf(address.route, address.tenant);
+  if (groupRate === undefined) return conditions;
+
+  const { count, withinMs } = groupRate;
+  const startCount = data.queues.groupStarts.countOf(key, groupKeyOf(address), clock.nowMs() - withinMs);
+  const limit = formatRate(count, withinMs);
+  return [...conditions, { kind: "groupRate", isBlocking: startCount >= count, startCount, limit }];
 }

@@ -1,15 +1,18 @@
 /** Handlers for the operations that inspect, pause, and update queues. Without a tenant, they apply to every tenant's jobs. */
 
+import { parseGroup } from "../../core/model/group.ts";
 import { parseName, splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { Kind, type RecordsOf } from "../../core/model/record.ts";
 import { formatQueueLimits, parseQueueChanges, parseQueueName } from "../../core/options/queue-options.ts";
-import { asSeenBy, noLimits, pauseSeenBy, queueKey, withOverride } from "../../core/policy/queue.ts";
+import { isWithinQuota } from "../../core/policy/fair-share.ts";
+import { asSeenBy, changeLimits, noLimits, pauseSeenBy, queueKey, withOverride } from "../../core/policy/queue.ts";
+import type { GroupPauses } from "../../core/state/group-pauses.ts";
 import { rejectedOutcome } from "../../core/state/session-table.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { InputOf } from "../contract/operations.ts";
-import type { QueueChangeResult, QueueView } from "../contract/queue-schemas.ts";
+import type { GroupPause, QueueChangeResult, QueueView } from "../contract/queue-schemas.ts";
 import { parseNote, planPause } from "../handlers/pause-all.ts";
 import type { QueryContext } from "../handlers/reads.ts";
 import { jobCountsOf, type TaskCounts } from "./job-counts.ts";
@@ -26,6 +29,9 @@ interface QueueContents {
 
 /** The limit on paused queues and, separately, on overridden ones, since every snapshot stores them all. */
 const maxPausedOrOverriddenQueues = 10_000;
+/** Likewise, for the paused groups of all queues. */
+const maxPausedGroups = 10_000;
+const maxListedGroups = 100;
 
 /** Lists the queues that are declared, have a handler, have unfinished or dead jobs, or have been paused or updated. */
 export async function listQueues(context: QueryContext, input: InputOf<"queue.list">): Promise<readonly QueueView[]> {
@@ -60,22 +66,31 @@ export async function getQueue(context: QueryContext, input: InputOf<"queue.get"
   throw new KronError("KRON_QUEUE_NOT_FOUND", `Queue ${quote(name)} doesn't exist`, { hint });
 }
 
-/** Pauses a queue, or extends its pause. The reason is kept unless there's a new one. */
+/** Pauses a queue or a group, or extends its pause. The reason is kept unless there's a new one. */
 export function pauseQueue(context: QueryContext, input: InputOf<"queue.pause">): Promise<QueueChangeResult> {
   const { data, clock } = context.engine;
+  const { group } = input;
   return changeQueue(context, input, (key) => {
-    const before = data.queues.pauseOf(key);
+    const before = data.queues.pauseOf(key, group);
     const { untilMs, reason } = planPause(before, input, clock.nowMs());
     if (before !== undefined && (before.untilMs ?? 0) === untilMs && (before.reason ?? "") === reason) return undefined;
-    if (before === undefined) requireRoom(data.queues.pauses.size, "paused");
-    return [Kind.QUEUE_PAUSED, key, untilMs, reason, parseNote(input.by ?? "", "by")];
+
+    if (before === undefined && group === undefined) requireRoom(data.queues.pauses.size, "paused");
+    else if (before === undefined) requireRoomForGroup(data.queues.groupPauses, tenantOf(key));
+
+    const record = [Kind.QUEUE_PAUSED, key, untilMs, reason, parseNote(input.by ?? "", "by")] as const;
+    return group === undefined ? record : [...record, group];
   });
 }
 
-/** Ends a queue's pause. A tenant can only end its own. */
+/** Ends a queue's or a group's pause. A tenant can only end its own. */
 export function resumeQueue(context: QueryContext, input: InputOf<"queue.resume">): Promise<QueueChangeResult> {
   const { queues } = context.engine.data;
-  return changeQueue(context, input, (key) => queues.pauseOf(key) && [Kind.QUEUE_RESUMED, key, 0]);
+  const { group } = input;
+  return changeQueue(context, input, (key) => {
+    if (queues.pauseOf(key, group) === undefined) return undefined;
+    return group === undefined ? [Kind.QUEUE_RESUMED, key, 0] : [Kind.QUEUE_RESUMED, key, 0, group];
+  });
 }
 
 /** Overrides a queue's limits. Rejects with `KRON_FORBIDDEN` if a tenant tries to change a shared queue. */
@@ -84,8 +99,8 @@ export async function updateQueue(context: QueryContext, input: InputOf<"queue.u
   const { queues } = engine.data;
   const changes = parseQueueChanges(input.limits);
   return changeQueue(context, input, (key, { name, tenant, tasks }) => {
-    const before = queues.overrideOf(key)?.limits;
-    if (changes.every((limit, at) => limit < 0 || limit === (before?.[at] ?? 0))) return undefined;
+    const before = queues.overrideOf(key);
+    if (changeLimits(before, changes).join() === (before?.limits ?? noLimits).join()) return undefined;
     // An import restores a tenant's override before the tenant's workers have declared the queue.
     const isKnown = tasks.length > 0 || engine.queues.declared.get(null)?.limitsOf(name) !== undefined;
     if (before === undefined && isKnown && ownerOf(engine, tenant, tasks) !== tenant) {
@@ -105,10 +120,13 @@ async function changeQueue(
   plan: (key: string, queue: QueueView) => RecordsOf<"QUEUE_"> | undefined,
 ): Promise<QueueChangeResult> {
   const { engine, call } = context;
-  const describe = async (changed: boolean) => ({
-    changed,
-    queue: await getQueue(context, { ...input, isDeclared: true }),
-  });
+  const group = input.group === undefined ? undefined : parseGroup(input.group);
+  const resultOf = (changed: boolean, queue: QueueView): QueueChangeResult => {
+    const pause = engine.data.queues.groupPauses.find([queue.name], queue.tenant, group);
+    return { changed, queue, ...(pause && { groupPause: { ...pause } }) };
+  };
+  const describe = async (changed: boolean) =>
+    resultOf(changed, await getQueue(context, { ...input, isDeclared: true }));
   if (call?.progress !== undefined) return describe(call.progress.outcomes[0] !== rejectedOutcome);
 
   return engine.admission.run({ keys: [`\nqueue ${input.queue}`] }, async () => {
@@ -116,7 +134,7 @@ async function changeQueue(
     // The end of a timed pause is written without a ticket, and may be in flight.
     await engine.logWriter.caughtUp();
     const record = plan(queueKey(before.tenant, before.name), before);
-    if (record === undefined || input.dryRun === true) return { changed: record !== undefined, queue: before };
+    if (record === undefined || input.dryRun === true) return resultOf(record !== undefined, before);
     engine.requireWritable();
     const receipt = call?.progressReceipt(() => null);
     const { kind } = await engine.logWriter.submit(record, undefined, receipt);
@@ -129,6 +147,20 @@ async function changeQueue(
 function requireRoom(count: number, adjective: string): void {
   if (count < maxPausedOrOverriddenQueues) return;
   throw new KronError("KRON_QUEUE_FULL", `Too many ${adjective} queues (limit: ${maxPausedOrOverriddenQueues})`);
+}
+
+function requireRoomForGroup({ byQueue }: GroupPauses, tenant: Tenant): void {
+  let heldCount = 0;
+  let freeCount = maxPausedGroups;
+  for (const [key, { size }] of byQueue) {
+    if (tenantOf(key) === tenant) heldCount += size;
+    freeCount -= size;
+  }
+
+  if (isWithinQuota(tenant, heldCount, freeCount)) return;
+  throw new KronError("KRON_QUEUE_FULL", `Too many paused groups (${heldCount})`, {
+    hint: "Resume some of them, or pause the whole queue",
+  });
 }
 
 function parseTenant(tenant: string | undefined): Tenant {
@@ -173,7 +205,8 @@ async function findQueues(
     if (isVisible(process.tenant))
       for (const task of process.tasks) addTask(task, process.tenant).workers.add(process.worker);
   }
-  for (const key of [...data.queues.pauses.keys(), ...data.queues.overrides.keys()]) {
+  const { pauses, overrides, groupPauses } = data.queues;
+  for (const key of [...pauses.keys(), ...overrides.keys(), ...groupPauses.byQueue.keys()]) {
     const { tenant: owner, name } = splitScopedId(key);
     if (owner === null || owner === tenant) contentsOf(name);
   }
@@ -226,7 +259,29 @@ function viewQueue(engine: Engine, name: string, tenant: Tenant, contents: Queue
       }),
     }),
     ...(pause !== undefined && { pause: { ...pause } }),
+    ...viewPausedGroups(data.queues.groupPauses, name, tenant),
     processCount: workers.size,
     ...(slots !== Number.POSITIVE_INFINITY && { slots }),
   };
+}
+
+/** A tenant only sees its own pauses, because the names of other groups may identify other customers. */
+function viewPausedGroups(
+  { byQueue }: GroupPauses,
+  name: string,
+  viewer: Tenant,
+): Pick<QueueView, "pausedGroups" | "pausedGroupCount"> {
+  const pausedGroups: GroupPause[] = [];
+  let pausedGroupCount = 0;
+  for (const [key, pauses] of byQueue) {
+    const tenant = viewer ?? tenantOf(key);
+    if (key !== queueKey(tenant, name)) continue;
+
+    pausedGroupCount += pauses.size;
+    for (const [group, pause] of pauses) {
+      if (pausedGroups.length === maxListedGroups) break;
+      pausedGroups.push({ group, tenant, ...pause });
+    }
+  }
+  return pausedGroupCount === 0 ? {} : { pausedGroups, pausedGroupCount };
 }

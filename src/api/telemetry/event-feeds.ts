@@ -265,7 +265,10 @@ function cachedView(event: RingEvent): ApiEvent {
 function isWanted({ tenant, types, name }: EventsQuery, event: ApiEvent): boolean {
   if (types !== undefined && !types.includes(event.type)) return false;
   if (name !== undefined && (event.issue ?? event).timerId !== name) return false;
-  const isForAll = event.tenant === null && (eventTypes[event.type] === "pause" || event.queue !== undefined);
+
+  // Every tenant hears about shared queues, but not about their groups, whose names may identify other customers.
+  const kind = eventTypes[event.type];
+  const isForAll = event.tenant === null && (kind === "pause" || (kind === "queue" && event.group === undefined));
   return tenant === undefined || event.tenant === tenant || isForAll;
 }
 

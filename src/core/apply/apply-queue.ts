@@ -2,7 +2,7 @@
 
 import { unreachable } from "../../primitives/assert.ts";
 import { Kind, type RecordsOf } from "../model/record.ts";
-import { mapLimits } from "../policy/queue.ts";
+import { changeLimits } from "../policy/queue.ts";
 import { queuePauseOf } from "../state/queue-table.ts";
 import type { State } from "../state/state.ts";
 import { type Accepted, type Rejection, rejected } from "./applied.ts";
@@ -22,23 +22,23 @@ export function applyQueue(state: State, atMs: number, record: RecordsOf<"QUEUE"
       break;
     }
     case Kind.QUEUE_PAUSED: {
-      const [, key, untilMs, reason, by] = record;
-      queues.pauses.set(key, queuePauseOf(queues.pauseOf(key)?.sinceMs ?? atMs, untilMs, reason, by));
+      const [, key, untilMs, reason, by, group] = record;
+      queues.setPause(key, group, queuePauseOf(queues.pauseOf(key, group)?.sinceMs ?? atMs, untilMs, reason, by));
       break;
     }
     case Kind.QUEUE_RESUMED: {
-      const [, key, untilMs] = record;
-      const pause = queues.pauseOf(key);
+      const [, key, untilMs, group] = record;
+      const pause = queues.pauseOf(key, group);
       if (pause === undefined || (untilMs !== 0 && untilMs !== pause.untilMs)) {
         return rejected("KRON_CONFLICT", "the pause has already ended, or its end time has changed");
       }
-      queues.pauses.delete(key);
+      if (group === undefined) queues.pauses.delete(key);
+      else queues.groupPauses.delete(key, group);
       break;
     }
     case Kind.QUEUE_UPDATED: {
       const [, key, by, ...changes] = record;
-      const before = queues.overrideOf(key)?.limits;
-      const limits = mapLimits((at) => (changes[at] < 0 ? (before?.[at] ?? 0) : changes[at]));
+      const limits = changeLimits(queues.overrideOf(key), changes);
       if (limits.every((limit) => limit === 0)) queues.overrides.delete(key);
       else queues.overrides.set(key, { limits, atMs, by: by || undefined });
       break;

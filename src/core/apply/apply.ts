@@ -8,6 +8,7 @@
 import { assert, unreachable } from "../../primitives/assert.ts";
 import { Failures } from "../model/failures.ts";
 import { requireFormat } from "../model/format.ts";
+import { groupKeyOf } from "../model/group.ts";
 import { isStorableId } from "../model/ids.ts";
 import { Status } from "../model/outcome.ts";
 import {
@@ -74,6 +75,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
   state.appliedTerm = term;
   // An empty entry only marks a log position, such as the start of a leader's term. Its timestamp is meaningless.
   if (entry.length > 1) state.atMs = atMs;
+  state.queues.groupStarts.expire(state.atMs);
   for (let i = 1; i < entry.length; i++) {
     const record = entry[i] as LogRecord;
     if (isNumbered(record)) state.recordCount += 1;
@@ -305,8 +307,9 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.QUEUE_UPDATED:
       return applyQueue(state, atMs, record);
     case Kind.RATE_START_DELAYED: {
-      const [, queueKey, rateWindowMs, claimedAtMs] = record;
-      state.queueStarts.move(queueKey, claimedAtMs, atMs, rateWindowMs);
+      const [, queueKey, rateWindowMs, claimedAtMs, groupKey] = record;
+      if (groupKey === undefined) state.queueStarts.move(queueKey, claimedAtMs, atMs, rateWindowMs);
+      else state.queues.groupStarts.move(queueKey, groupKey, claimedAtMs, atMs, rateWindowMs);
       return accepted;
     }
     case Kind.RULES_DECLARED:
@@ -453,16 +456,25 @@ function register(state: State, atMs: number, record: WorkerRegistered): Accepte
 
 /** Starts an attempt for a worker, or for the runtime itself (worker 0). This record's number becomes the fencing token. */
 function claim(state: State, atMs: number, record: RunClaimed): Run | Rejection {
-  const [, id, attempt, number, rateWindowMs = 0, waitedFor, queueKey] = record;
+  const [, id, attempt, number, rateWindowMs = 0, waitedFor, queueKey, groupWindowMs = 0] = record;
   const worker = state.workers.get(number);
   if (number !== 0 && (worker === undefined || worker.isLost)) return unknownWorker();
   // ID 0 means the run created by the previous record. A run's ID is the number of the record that created it.
   const run = state.runs.get(id === 0 ? state.recordCount - 1 : id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
-  const { target } = state.definitionOf(run.timerIndex);
+  const { timerIndex } = run;
+  const { target, notification } = state.definitionOf(timerIndex);
   const outcome = startAttempt(state, atMs, run, { attempt, worker: number, waitedFor });
-  if (rateWindowMs > 0 && outcome === run && target.kind === "task") {
-    state.queueStarts.add(queueKey ?? target.task, atMs, rateWindowMs);
+  if (outcome !== run || target.kind !== "task") return outcome;
+
+  if (rateWindowMs > 0) state.queueStarts.add(queueKey ?? target.task, atMs, rateWindowMs);
+  if (groupWindowMs > 0) {
+    const groupKey = groupKeyOf({
+      tenant: state.timers.tenantOf(timerIndex),
+      group: state.timers.groups.get(timerIndex),
+      isNotification: notification !== undefined,
+    });
+    state.queues.groupStarts.add(queueKey ?? target.task, groupKey, atMs, groupWindowMs);
   }
   return outcome;
 }

@@ -1,5 +1,5 @@
 /**
- * A task that leaves a queue takes along whatever was holding its jobs back: the pause, the operator's limits, and the starts that count
+ * A task that leaves a queue takes along whatever was holding its jobs back: the pauses, the operator's limits, and the starts that count
  * toward a rate. That's part of applying the new declarations, so it can't race with an operator's change or be cut short by a crash.
  */
 
@@ -13,7 +13,9 @@ import {
   pauseFor,
   placeTask,
   type QueueOverride,
+  type QueuePause,
   queueKey,
+  ratePositionOf,
   strictest,
   withOverride,
 } from "../policy/queue.ts";
@@ -41,34 +43,40 @@ export function moveTasks(
     queuesLeft(from, to).map((name) => {
       const key = queueKey(tenant, name);
       const pause = from.owner === tenant ? pauseFor(queues, name, tenant) : queues.pauseOf(key);
-      return { tenant, name, key, to, pause, override: to.owner === tenant ? queues.overrideOf(key) : undefined };
+      const override = to.owner === tenant ? queues.overrideOf(key) : undefined;
+      return { tenant, name, key, to, pause, override, groupPauses: [...queues.groupPauses.of(key)] };
     }),
   );
-  queueStarts.copy(
-    moves
-      .filter(({ from, to }) => from.owner === to.owner && from.key !== to.key)
-      .map(({ from, to }) => [from.key, to.key]),
-  );
+  const keyPairs = moves
+    .filter(({ from, to }) => from.owner === to.owner && from.key !== to.key)
+    .map(({ from, to }) => [from.key, to.key] as const);
+  queueStarts.copy(keyPairs);
+  queues.groupStarts.copy(keyPairs);
 
-  for (const { tenant, name, key, to, pause, override } of departures) {
-    const current = queues.pauseOf(queueKey(tenant, to.name));
-    if (pause !== undefined && (current === undefined || outlasts(pause, current)))
-      queues.pauses.set(queueKey(tenant, to.name), pause);
+  for (const { tenant, name, key, to, pause, override, groupPauses } of departures) {
+    if (pause !== undefined) carryPause(queues, queueKey(tenant, to.name), undefined, pause);
+    for (const [group, each] of groupPauses) carryPause(queues, queueKey(tenant, to.name), group, each);
     const isOverrideCarried = override !== undefined && carryOverride(queues, override, to);
 
     // A queue that's gone keeps no copy, or a rollback would bring back a pause that has since been lifted.
     const isDeclared = [null, tenant].some((owner) => queues.declaredBy(owner)?.limitsOf(name) !== undefined);
     if (isDeclared || (previous?.queuesOf(name) !== undefined && queues.nameOf(name, tenant) === name)) continue;
     queues.pauses.delete(key);
+    for (const [group] of groupPauses) queues.groupPauses.delete(key, group);
     if (isOverrideCarried) queues.overrides.delete(key);
   }
 }
 
 /** Whether `moveTasks` would have anything to take along. */
 export function hasAnythingToCarry({ queues, queueStarts }: State, { tenant, from, to }: Move): boolean {
-  if (from.key !== to.key && queueStarts.of(from.key).length > 0) return true;
+  if (from.key !== to.key && (queueStarts.of(from.key).length > 0 || queues.groupStarts.has(from.key))) return true;
+
+  const hasPausedGroups = (name: string): boolean =>
+    [name, queueKey(tenant, name)].some((key) => queues.groupPauses.byQueue.has(key));
   return queuesLeft(from, to).some(
-    (name) => (pauseFor(queues, name, tenant) ?? queues.overrideOf(queueKey(from.owner, name))) !== undefined,
+    (name) =>
+      hasPausedGroups(name) ||
+      (pauseFor(queues, name, tenant) ?? queues.overrideOf(queueKey(from.owner, name))) !== undefined,
   );
 }
 
@@ -91,10 +99,14 @@ function findMoves(queues: QueueTable, declarer: Tenant, previous: DeclaredQueue
   });
 
   // Any tenant may have paused its own jobs in a shared queue.
-  const tenants = new Set(
-    declarer === null ? [null, ...Array.from(queues.pauses.keys(), (key) => tenantOf(key))] : [declarer],
-  );
+  const pausedKeys = [...queues.pauses.keys(), ...queues.groupPauses.byQueue.keys()];
+  const tenants = new Set(declarer === null ? [null, ...pausedKeys.map((key) => tenantOf(key))] : [declarer]);
   return [...tenants].flatMap((tenant) => moved.map((task) => moveOf(task, tenant)));
+}
+
+function carryPause(queues: QueueTable, key: string, group: string | undefined, pause: QueuePause): void {
+  const current = queues.pauseOf(key, group);
+  if (current === undefined || outlasts(pause, current)) queues.setPause(key, group, pause);
 }
 
 /** Gives a queue each of the override's limits that doesn't raise its own. Returns whether that was all of them. */
@@ -106,7 +118,10 @@ function carryOverride(queues: QueueTable, override: QueueOverride, { owner, nam
     withOverride(queues.declaredBy(owner)?.limitsOf(name) ?? noLimits, current),
   );
   const isLowest = (at: number): boolean => override.limits[at] === lowest[at];
-  const isCarried = (at: number): boolean => (at < 3 ? isLowest(at) : isLowest(3) && isLowest(4));
+  const isCarried = (at: number): boolean => {
+    const position = ratePositionOf(at);
+    return position === undefined ? isLowest(at) : isLowest(position) && isLowest(position + 1);
+  };
 
   const limits = mapLimits((at) => (isCarried(at) ? lowest[at] : (current?.limits[at] ?? 0)));
   if (limits.some((limit, at) => limit !== (current?.limits[at] ?? 0)))

@@ -3,6 +3,7 @@
 import { utf8Length } from "../../primitives/bytes.ts";
 import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
 import { optionError } from "../options/option-parser.ts";
+import type { Tenant } from "./ids.ts";
 
 /** The longest group name, in UTF-8 bytes. */
 export const maxGroupBytes = 200;
@@ -19,4 +20,19 @@ export function parseGroup(value: unknown, label = "group"): string {
     `Expected ${label} to be ${expected}, got ${describe(value)}`,
     'For example, group: "customer:4711"',
   );
+}
+
+/** Identifies a group within a queue. */
+export interface GroupAddress {
+  readonly tenant: Tenant;
+  /** Undefined for a tenant's ungrouped jobs. */
+  readonly group: string | undefined;
+  /** `pauseAll` doesn't apply to notifications. */
+  readonly isNotification: boolean;
+}
+
+/** Returns what a group's attempts count under. Equal names in two tenants are different groups, and notifications are a group of their own. */
+export function groupKeyOf({ tenant, group = "", isNotification }: GroupAddress): string {
+  if (isNotification) return `${tenant ?? ""}\0\0`;
+  return tenant === null ? group : `${tenant}\0${group}`;
 }

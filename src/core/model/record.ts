@@ -455,7 +455,7 @@ export type RunSkippedOverlap = readonly [
 /**
  * A worker starts an attempt under a lease. This record's number is the fencing token. `worker` 0 is the runtime itself, and `run` 0 is the
  * run created by the previous record. `rateWindowMs` is how long the start counts toward the rate of the queue with `queueKey`, or 0 if it
- * doesn't.
+ * doesn't. `groupWindowMs` is the same for its `groupRate`.
  */
 export type RunClaimed = readonly [
   kind: typeof Kind.RUN_CLAIMED,
@@ -465,6 +465,7 @@ export type RunClaimed = readonly [
   rateWindowMs?: number,
   waitedFor?: number,
   queueKey?: string,
+  groupWindowMs?: number,
 ];
 /** A worker or the runtime returns an attempt that it never executed. It doesn't count, and the run goes back to waiting or retrying. */
 export type RunReleased = readonly [kind: typeof Kind.RUN_RELEASED, run: number, token: number];
@@ -527,29 +528,31 @@ export type QueuesDeclared = readonly [
   tenant: string,
   queues: readonly QueueDeclaration[],
 ];
-/** Stops a queue from starting attempts, or replaces the details of its pause. `queue` is a `queueKey`, and `by` may be empty. */
+/** Pauses a queue or one of its groups, or replaces the details of that pause. `queue` is a `queueKey`, and `by` may be empty. */
 export type QueuePaused = readonly [
   kind: typeof Kind.QUEUE_PAUSED,
   queue: string,
   untilMs: number,
   reason: string,
   by: string,
+  group?: string,
 ];
-/** Like `AllResumed`, for a queue. */
-export type QueueResumed = readonly [kind: typeof Kind.QUEUE_RESUMED, queue: string, untilMs: number];
-/** Overrides a queue's limits. For each one, -1 keeps the current override, and 0 removes it. */
+/** Like `AllResumed`, for a queue or one of its groups. */
+export type QueueResumed = readonly [kind: typeof Kind.QUEUE_RESUMED, queue: string, untilMs: number, group?: string];
+/** Overrides a queue's limits. For each one, -1 keeps the current override, and 0 or a missing field removes it. */
 export type QueueUpdated = readonly [
   kind: typeof Kind.QUEUE_UPDATED,
   queue: string,
   by: string,
   ...limits: QueueLimits,
 ];
-/** An attempt that was claimed at `claimedAtMs` has only just started, so it counts toward its queue's rate from now. See `RunClaimed`. */
+/** An attempt that was claimed at `claimedAtMs` has only just started, so it counts from now: toward `groupKey`'s rate, or else its queue's. */
 export type RateStartDelayed = readonly [
   kind: typeof Kind.RATE_START_DELAYED,
   queueKey: string,
   rateWindowMs: number,
   claimedAtMs: number,
+  groupKey?: string,
 ];
 /** Replaces the notification rules declared by `source`. */
 export type RulesDeclared = readonly [kind: typeof Kind.RULES_DECLARED, source: string, rules: readonly NotifyRule[]];
@@ -763,4 +766,10 @@ export function countOf(record: RunMissed | RunSkippedOverlap): number {
 /** Returns the timer's first due time, or -1 for an update that keeps the current one. */
 export function nextAtMsOf(record: TimerCreated | TimerUpdated): number {
   return record[4];
+}
+
+/** Returns the group that a record pauses or resumes, or undefined if it's for a whole queue. */
+export function pausedGroupOf(record: RecordsOf<"QUEUE_">): string | undefined {
+  if (record[0] === Kind.QUEUE_UPDATED) return undefined;
+  return record[0] === Kind.QUEUE_PAUSED ? record[5] : record[3];
 }

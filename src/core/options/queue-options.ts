@@ -25,6 +25,8 @@ export interface QueueLimitOptions {
   readonly groupConcurrency?: number | undefined;
   /** A rate limit across all processes and workers. `"10/1m"` allows at most 10 starts in any one-minute window, including retries. */
   readonly rate?: string | undefined;
+  /** Like `rate`, but for each `group`. A group that has reached it doesn't delay the others. */
+  readonly groupRate?: string | undefined;
 }
 
 /** The options for `kron.queue`: its limits, and defaults for its tasks. */
@@ -34,7 +36,10 @@ export interface QueueOptions extends QueueLimitOptions, Pick<AttemptOptions, "r
 export type QueueChanges = { readonly [Name in keyof QueueLimitOptions]?: QueueLimitOptions[Name] | null };
 
 /** The names of a queue's limits, in the order of `QueueLimits`. */
-export const queueLimitNames = ["concurrency", "globalConcurrency", "groupConcurrency", "rate"] as const;
+export const queueLimitNames = ["concurrency", "globalConcurrency", "groupConcurrency", "rate", "groupRate"] as const;
+
+/** The option that each field of `QueueLimits` comes from. */
+const fieldOptions = [...queueLimitNames.slice(0, 3), "rate", "rate", "groupRate", "groupRate"];
 
 const limitNames: ReadonlySet<string> = new Set(queueLimitNames);
 const optionNames: ReadonlySet<string> = new Set([...queueLimitNames, "retry", "timeout", "onDead"]);
@@ -48,8 +53,11 @@ export function parseQueueName(value: unknown, label = "the queue name"): string
 export function parseQueueLimits(options: RawOptions): QueueLimits {
   const countOf = (name: string): number =>
     options[name] === undefined ? 0 : parseInteger(options[name], name, 1, maxQueueLimit);
-  const rate = options.rate === undefined ? ([0, 0] as const) : parseRate(options.rate);
-  return [countOf("concurrency"), countOf("globalConcurrency"), countOf("groupConcurrency"), ...rate];
+  const rateOf = (name: string) => (options[name] === undefined ? [0, 0] : parseRate(options[name], name));
+
+  const counts = ["concurrency", "globalConcurrency", "groupConcurrency"].map(countOf);
+  const fields = [...counts, ...rateOf("rate"), ...rateOf("groupRate")];
+  return mapLimits((at) => fields[at]);
 }
 
 /** Parses `QueueChanges` into the fields of a `QUEUE_UPDATED` record. Throws as `parseQueueLimits` does. */
@@ -59,17 +67,18 @@ export function parseQueueChanges(changes: unknown): QueueLimits {
     throw optionError("limits", `Nothing to update: set at least one of ${queueLimitNames.join(", ")}`);
   }
   const limits = parseQueueLimits(Object.fromEntries(queueLimitNames.map((name) => [name, raw[name] ?? undefined])));
-  return mapLimits((at) => (raw[queueLimitNames[at === 4 ? 3 : at]] === undefined ? -1 : limits[at]));
+  return mapLimits((at) => (raw[fieldOptions[at] as string] === undefined ? -1 : limits[at]));
 }
 
 /** The inverse of `parseQueueLimits`. */
 export function formatQueueLimits(limits: QueueLimits): QueueLimitOptions {
-  const [concurrency, globalConcurrency, groupConcurrency, count, withinMs] = limits;
+  const [concurrency, globalConcurrency, groupConcurrency, count, withinMs, groupCount = 0, groupWithinMs = 0] = limits;
   return {
     ...(concurrency > 0 && { concurrency }),
     ...(globalConcurrency > 0 && { globalConcurrency }),
     ...(groupConcurrency > 0 && { groupConcurrency }),
     ...(count > 0 && { rate: formatRate(count, withinMs) }),
+    ...(groupCount > 0 && { groupRate: formatRate(groupCount, groupWithinMs) }),
   };
 }
 
@@ -78,17 +87,17 @@ export function formatRate(count: number, withinMs: number): string {
   return `${count}/${formatDuration(withinMs).replaceAll(" ", "")}`;
 }
 
-function parseRate(rate: unknown): readonly [count: number, withinMs: number] {
+function parseRate(rate: unknown, name: string): readonly [count: number, withinMs: number] {
   const [, count, within] = (typeof rate === "string" && /^\s*(\d{1,9})\s*\/(.+)$/.exec(rate)) || [];
   // Reject "10/60", since hardly anyone would mean 60 ms.
   if (count === undefined || within === undefined || /^[\s\d]+$/.test(within)) {
-    throw optionError("rate", `Expected rate to be a string such as "10/1m", got ${describe(rate)}`);
+    throw optionError(name, `Expected ${name} to be a string such as "10/1m", got ${describe(rate)}`);
   }
   // A bare unit means one of that unit, as in "10/m".
   const span = /^\s*(?:ms|[smhdw])\s*$/.test(within) ? `1${within.trim()}` : within;
   return [
-    parseInteger(Number(count), "the count in rate", 1, maxQueueLimit),
-    parseDuration(span, "rate", { minMs: 1 }),
+    parseInteger(Number(count), `the count in ${name}`, 1, maxQueueLimit),
+    parseDuration(span, name, { minMs: 1 }),
   ];
 }
 

@@ -20,14 +20,28 @@ export const maxQueueLimit = 10_000;
 /** The most queues that one process can declare. */
 export const maxQueues = 1_000;
 
-/** A queue's limits, where 0 means none. At most `rateCount` attempts may start in any `rateWithinMs` window. */
+/** At most `count` starts in any `withinMs` window. */
+export interface Rate {
+  readonly count: number;
+  readonly withinMs: number;
+}
+
+/** A queue's limits, where 0 means none. Each `Rate` takes two fields. Those of `groupRate` are left out if there's none, as in format 1. */
 export type QueueLimits = readonly [
   concurrency: number,
   globalConcurrency: number,
   groupConcurrency: number,
   rateCount: number,
   rateWithinMs: number,
+  groupRateCount?: number,
+  groupRateWithinMs?: number,
 ];
+
+/** Returns the position in `QueueLimits` of the count of the rate that a field is part of, or undefined if it isn't part of one. */
+export function ratePositionOf(at: number): 3 | 5 | undefined {
+  if (at < 3) return undefined;
+  return at < 5 ? 3 : 5;
+}
 
 /** The limits of a queue that has none. */
 export const noLimits: QueueLimits = [0, 0, 0, 0, 0];
@@ -62,13 +76,16 @@ export interface QueueControls {
 /** A queue, as it applies to one tenant's jobs. */
 export interface Queue {
   readonly name: string;
+  /** See `Placement.names`. */
+  readonly names: readonly string[];
   /** What attempts and starts are counted under. It includes the tenant if the queue belongs to one. Linked queues share a key. */
   readonly key: string;
   /** The concurrency limit across all processes, or 0 for no limit. The limit per process depends on the process. */
   readonly globalConcurrency: number;
   /** The concurrency limit per group across all processes, or 0 for no limit. */
   readonly groupConcurrency: number;
-  readonly rate: { readonly count: number; readonly withinMs: number } | undefined;
+  readonly rate: Rate | undefined;
+  readonly groupRate: Rate | undefined;
   readonly pause: QueuePause | undefined;
   /** True while the task's jobs wait for the log to bring a pause, override, or rate window over from its previous queue. */
   readonly isMoving?: boolean;
@@ -168,17 +185,27 @@ export function placeTask(controls: QueueControls, declaredBy: DeclaredBy, task:
 
 /** Returns the queue that a tenant's jobs for `task` wait in. */
 export function resolveQueue(controls: QueueControls, declaredBy: DeclaredBy, task: string, tenant: Tenant): Queue {
-  const { owner, name, key } = placeTask(controls, declaredBy, task, tenant);
-  const [, globalConcurrency, groupConcurrency, count, withinMs] = linkedLimits(
-    controls,
-    declaredBy,
-    owner,
-    name,
-    (each) => declaredBy(owner)?.limitsOf(each),
-  );
+  const { owner, name, names, key } = placeTask(controls, declaredBy, task, tenant);
+  const limits = linkedLimits(controls, declaredBy, owner, name, (each) => declaredBy(owner)?.limitsOf(each));
 
-  const rate = count === 0 ? undefined : { count, withinMs };
-  return { name, key, globalConcurrency, groupConcurrency, rate, pause: pauseFor(controls, name, tenant) };
+  const [, globalConcurrency, groupConcurrency] = limits;
+  const rates = { rate: rateAt(limits, 3), groupRate: rateAt(limits, 5) };
+  return { name, names, key, globalConcurrency, groupConcurrency, ...rates, pause: pauseFor(controls, name, tenant) };
+}
+
+function rateAt(limits: QueueLimits, at: 3 | 5): Rate | undefined {
+  const [count = 0, withinMs = 0] = limits.slice(at);
+  return count === 0 ? undefined : { count, withinMs };
+}
+
+/** Whether a queue has a `rate` or a `groupRate`. */
+export function isRateLimited({ rate, groupRate }: Queue): boolean {
+  return rate !== undefined || groupRate !== undefined;
+}
+
+/** Whether two rates have the same count and window, or are both absent. */
+export function isSameRate(a: Rate | undefined, b: Rate | undefined): boolean {
+  return a?.count === b?.count && a?.withinMs === b?.withinMs;
 }
 
 /** Returns the strictest limits among a queue and those linked to it, after applying each one's override to `limitsOf` it. */
@@ -219,13 +246,14 @@ export function pauseSeenBy(controls: QueueControls, name: string, tenant: Tenan
 /** Formats a pause, as in `queue "media" is paused until resumed: outage`. `formatTime` formats the end time. */
 export function formatQueuePause(
   name: string,
-  { untilMs, reason }: QueuePause,
+  { untilMs, reason, group }: QueuePause & { readonly group?: string | undefined },
   formatTime: (ms: number) => string = formatInstant,
   tenant: Tenant = null,
 ): string {
   const scope = tenant === null ? "" : ` for tenant "${tenant}"`;
   const end = untilMs === undefined ? "resumed" : formatTime(untilMs);
-  return `queue "${name}" is paused${scope} until ${end}${reason === undefined ? "" : `: ${reason}`}`;
+  const subject = group === undefined ? "" : `group "${group}" in `;
+  return `${subject}queue "${name}" is paused${scope} until ${end}${reason === undefined ? "" : `: ${reason}`}`;
 }
 
 /** Combines a tenant and a queue's name, like a timer ID. */
@@ -239,8 +267,10 @@ export function withOverride(declared: QueueLimits, override: QueueOverride | un
 }
 
 /** Builds limits from a function of each one's position. */
-export function mapLimits(limitAt: (at: 0 | 1 | 2 | 3 | 4) => number): QueueLimits {
-  return [limitAt(0), limitAt(1), limitAt(2), limitAt(3), limitAt(4)];
+export function mapLimits(limitAt: (at: number) => number | undefined): QueueLimits {
+  const get = (at: number): number => limitAt(at) ?? 0;
+  const limits = [get(0), get(1), get(2), get(3), get(4)] as const;
+  return get(5) === 0 ? limits : [...limits, get(5), get(6)];
 }
 
 /** Returns a warning to log if the queues' `concurrency` limits add up to more than the process's. */
@@ -256,15 +286,27 @@ export function checkQueueConcurrency(
 
 /** Returns the lower of each limit. If the rates are equally slow, it returns the one in `a`. */
 export function strictest(a: QueueLimits, b: QueueLimits): QueueLimits {
-  const [perMsA, perMsB] = [a, b].map(({ 3: count, 4: withinMs }) => count / withinMs || Number.POSITIVE_INFINITY);
-  const slower = (perMsB as number) < (perMsA as number) ? b : a;
-  return mapLimits((at) => (at >= 3 ? slower[at] : Math.min(a[at] || b[at], b[at] || a[at])));
+  return mapLimits((at) => (allowanceAt(b, at) < allowanceAt(a, at) ? b : a)[at]);
+}
+
+/** Returns how much the limit that a field is part of allows: a number of attempts, or of starts per millisecond. */
+function allowanceAt(limits: QueueLimits, at: number): number {
+  const position = ratePositionOf(at);
+  const rate = position && rateAt(limits, position);
+  return (rate === undefined ? limits[at] : rate.count / rate.withinMs) || Number.POSITIVE_INFINITY;
 }
 
 /** Whether a value from disk or from another process is a valid `QueueDeclaration`. */
 export function isQueueDeclaration(value: unknown): value is QueueDeclaration {
-  if (!Array.isArray(value) || value.length !== 2 + noLimits.length) return false;
+  if (!Array.isArray(value)) return false;
   const [name, tasks, ...limits] = value as unknown[];
+  if (limits.length !== noLimits.length && limits.length !== noLimits.length + 2) return false;
+
   const isName = (text: unknown): boolean => typeof text === "string" && text.isWellFormed();
   return isName(name) && Array.isArray(tasks) && tasks.every(isName) && limits.every(isNonNegativeInteger);
+}
+
+/** Returns the overridden limits after the changes in a `QUEUE_UPDATED` record. */
+export function changeLimits(override: QueueOverride | undefined, changes: QueueLimits): QueueLimits {
+  return mapLimits((at) => ((changes[at] ?? 0) < 0 ? override?.limits[at] : changes[at]));
 }

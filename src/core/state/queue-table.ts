@@ -10,12 +10,16 @@ import {
   type QueueOverride,
   type QueuePause,
 } from "../policy/queue.ts";
+import { GroupPauses } from "./group-pauses.ts";
+import { type GroupStartList, GroupStarts } from "./group-starts.ts";
 
 /** The table's contents, for snapshots and the digest. */
 export type QueueLists = readonly [
   declarations: readonly (readonly [tenant: Tenant, declarations: readonly QueueDeclaration[]])[],
   pauses: readonly (readonly [key: string, ...Parameters<typeof queuePauseOf>])[],
   overrides: readonly (readonly [key: string, limits: QueueOverride["limits"], atMs: number, by: string])[],
+  groupPauses?: readonly (readonly [key: string, group: string, ...Parameters<typeof queuePauseOf>])[],
+  groupStarts?: readonly GroupStartList[],
 ];
 
 /** Only `apply` modifies this. Pauses and overrides are keyed by `queueKey`. */
@@ -24,6 +28,8 @@ export class QueueTable implements QueueControls {
   readonly declarations = new Map<Tenant, readonly QueueDeclaration[]>();
   readonly pauses = new Map<string, QueuePause>();
   readonly overrides = new Map<string, QueueOverride>();
+  readonly groupPauses = new GroupPauses();
+  readonly groupStarts = new GroupStarts();
   readonly #indexed = new WeakMap<readonly QueueDeclaration[], DeclaredQueues>();
 
   /** Returns the name of a task's queue according to the log, which gives the same answer during a replay. */
@@ -39,8 +45,14 @@ export class QueueTable implements QueueControls {
     return this.#indexed.get(declarations);
   };
 
-  pauseOf(key: string): QueuePause | undefined {
-    return this.pauses.get(key);
+  /** Returns the pause of a whole queue or, with `group`, of that group alone. */
+  pauseOf(key: string, group?: string): QueuePause | undefined {
+    return group === undefined ? this.pauses.get(key) : this.groupPauses.of(key).get(group);
+  }
+
+  setPause(key: string, group: string | undefined, pause: QueuePause): void {
+    if (group === undefined) this.pauses.set(key, pause);
+    else this.groupPauses.set(key, group, pause);
   }
 
   overrideOf(key: string): QueueOverride | undefined {
@@ -49,29 +61,35 @@ export class QueueTable implements QueueControls {
 
   /** Returns undefined if the table is empty. */
   lists(): QueueLists | undefined {
-    if (this.declarations.size + this.pauses.size + this.overrides.size === 0) return undefined;
-    return [
+    const lists = [
       [...this.declarations],
-      Array.from(this.pauses, ([key, { sinceMs, untilMs = 0, reason = "", by = "" }]) => [
-        key,
-        sinceMs,
-        untilMs,
-        reason,
-        by,
-      ]),
-      Array.from(this.overrides, ([key, { limits, atMs, by = "" }]) => [key, limits, atMs, by]),
-    ];
+      Array.from(this.pauses, ([key, pause]) => [key, ...pauseFieldsOf(pause)] as const),
+      Array.from(this.overrides, ([key, { limits, atMs, by = "" }]) => [key, limits, atMs, by] as const),
+    ] as const;
+    const groupLists = [
+      Array.from(this.groupPauses, ([key, group, pause]) => [key, group, ...pauseFieldsOf(pause)] as const),
+      this.groupStarts.lists(),
+    ] as const;
+
+    if (groupLists.some((list) => list.length > 0)) return [...lists, ...groupLists];
+    return lists.some((list) => list.length > 0) ? lists : undefined;
   }
 
   /** Restores the result of `lists`. */
-  restore([declarations, pauses, overrides]: QueueLists): void {
+  restore([declarations, pauses, overrides, groupPauses = [], groupStarts = []]: QueueLists): void {
     for (const [tenant, queues] of declarations) this.declarations.set(tenant, queues);
     for (const [key, ...fields] of pauses) this.pauses.set(key, queuePauseOf(...fields));
     for (const [key, limits, atMs, by] of overrides) this.overrides.set(key, { limits, atMs, by: by || undefined });
+    for (const [key, group, ...fields] of groupPauses) this.groupPauses.set(key, group, queuePauseOf(...fields));
+    this.groupStarts.restore(groupStarts);
   }
 }
 
 /** Builds a pause from its logged fields, where "" and 0 mean none. */
 export function queuePauseOf(sinceMs: number, untilMs: number, reason: string, by: string): QueuePause {
   return { sinceMs, ...(untilMs !== 0 && { untilMs }), ...(reason !== "" && { reason }), ...(by !== "" && { by }) };
+}
+
+function pauseFieldsOf({ sinceMs, untilMs = 0, reason = "", by = "" }: QueuePause): Parameters<typeof queuePauseOf> {
+  return [sinceMs, untilMs, reason, by];
 }

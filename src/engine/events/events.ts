@@ -13,6 +13,7 @@ import {
   kindName,
   type LoggedError,
   type LogRecord,
+  pausedGroupOf,
   type RecordOf,
   type RecordsOf,
   startsAttempt,
@@ -146,6 +147,8 @@ export interface QueueEvent {
   readonly type: TypesOf<"queue">;
   readonly queue: string;
   readonly tenant?: string;
+  /** Set if only this group was paused or resumed. */
+  readonly group?: string;
   readonly atMs: number;
   /** The pause's end time. This and `reason` are set for `QUEUE_PAUSED`, if the pause has them. */
   readonly untilMs?: number;
@@ -402,7 +405,14 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
 function queueEvent({ queues }: State, atMs: number, record: RecordsOf<"QUEUE_">): QueueEvent {
   const [kind, key] = record;
   const { tenant, name } = splitScopedId(key);
-  const event = { type: kindName(kind), queue: name, ...(tenant !== null && { tenant }), atMs };
+  const group = pausedGroupOf(record);
+  const event = {
+    type: kindName(kind),
+    queue: name,
+    ...(tenant !== null && { tenant }),
+    ...(group && { group }),
+    atMs,
+  };
   if (record[0] === Kind.QUEUE_RESUMED) return event;
   if (record[0] === Kind.QUEUE_PAUSED) {
     const [, , untilMs, reason, by] = record;

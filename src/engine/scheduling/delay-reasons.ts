@@ -2,6 +2,7 @@
 
 import { parseRunId } from "../../core/model/run.ts";
 import { formatRate } from "../../core/options/queue-options.ts";
+import type { QueuePause } from "../../core/policy/queue.ts";
 import { formatPause, type Pause } from "../../core/state/pauses.ts";
 import type { State } from "../../core/state/state.ts";
 import { formatInstant } from "../../core/time/instant.ts";
@@ -21,11 +22,7 @@ interface Gates {
 export function describeDelay(gates: Gates, pauseAll: Pause | undefined, lane: Lane | undefined): string | undefined {
   const reasons = pauseAll === undefined ? [] : [formatPause(pauseAll)];
   if (lane !== undefined) {
-    const { groupState: group } = lane;
-    reasons.push(...queueDelays(gates, group.queue, lane));
-    const name = lane.group ?? lane.tenant ?? "(default)";
-    if (isGroupFull(group))
-      reasons.push(`group ${name}: ${group.runningCount} of ${group.queue.config.groupConcurrency}`);
+    reasons.push(...queueDelays(gates, lane.groupState.queue, lane), ...groupDelays(gates, lane));
 
     const workers = gates.tasks.workersFor(lane);
     if (workers.length > 0 && workers.every((worker) => gates.slots.suspects.blocks(lane, worker)))
@@ -47,10 +44,7 @@ function queueDelays(gates: Gates, queue: QueueState, address: LaneAddress): str
   const { name, pause } = tasks.queueOf(address.route, address.tenant);
   const workers = tasks.workersFor(address);
   const reasons: string[] = [];
-  if (pause !== undefined) {
-    const end = pause.untilMs === undefined ? "resumed" : formatInstant(pause.untilMs);
-    reasons.push(`queue ${quote(name)} is paused until ${end}${pause.reason === undefined ? "" : `: ${pause.reason}`}`);
-  }
+  if (pause !== undefined) reasons.push(describePause(`queue ${quote(name)}`, pause));
   if (workers.length === 0 && isTaskRoute(address.route))
     reasons.push(`no process handles task ${quote(address.route)}`);
   if (slots.isClosed("globalConcurrency", queue, 0))
@@ -59,6 +53,24 @@ function queueDelays(gates: Gates, queue: QueueState, address: LaneAddress): str
     reasons.push(`rate ${formatRate(rate.count, rate.withinMs)}`);
   const closed = closedProcessGates(gates, queue, address);
   return [...reasons, ...closed.map((gate) => gateTexts[gate] ?? gate)];
+}
+
+function groupDelays({ tasks, lanes }: Gates, lane: Lane): string[] {
+  const { groupState: group } = lane;
+  const { groupConcurrency, groupRate } = group.queue.config;
+  const subject = `group ${lane.group ?? lane.tenant ?? "(default)"}`;
+  const pause = tasks.groupPauseOf(lane);
+
+  const reasons = pause === undefined ? [] : [describePause(subject, pause)];
+  if (isGroupFull(group)) reasons.push(`${subject}: ${group.runningCount} of ${groupConcurrency}`);
+  if (groupRate !== undefined && lanes.isThrottled(group))
+    reasons.push(`groupRate ${formatRate(groupRate.count, groupRate.withinMs)}`);
+  return reasons;
+}
+
+function describePause(subject: string, { untilMs, reason }: QueuePause): string {
+  const end = untilMs === undefined ? "resumed" : formatInstant(untilMs);
+  return `${subject} is paused until ${end}${reason === undefined ? "" : `: ${reason}`}`;
 }
 
 const gateTexts: Partial<Record<Gate, string>> = {

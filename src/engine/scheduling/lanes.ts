@@ -10,18 +10,20 @@
  *         ▼                           ▼
  *     QueueState ◀─────────────── GroupState
  *
- * A lane is **closed** while it's paused or its group is full. It then leaves the heaps, so its jobs delay nobody. The gates that close
- * a whole queue, or depend on the executor, are in `slots.ts`.
+ * A lane is **closed** while it's paused or its group is paused, full, or at its rate. It then leaves the heaps, so its jobs delay nobody.
+ * The gates that close a whole queue, or depend on the executor, are in `slots.ts`.
  *
  * Everything here is derived from the state, and rebuilt by each new leader.
  */
 
+import { groupKeyOf } from "../../core/model/group.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import type { Run } from "../../core/model/run.ts";
 import type { PairingHeap } from "../../core/plan/pairing-heaps.ts";
-import type { Queue } from "../../core/policy/queue.ts";
+import { isSameRate, type Queue } from "../../core/policy/queue.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { Heap, type HeapItem } from "../../primitives/heap.ts";
+import type { GroupRates } from "./group-rates.ts";
 import { type Job, JobTable } from "./job-table.ts";
 import { type Executor, isHeld, type LaneAddress, type TaskRouter, type TenantScope } from "./task-router.ts";
 
@@ -100,6 +102,7 @@ const noLanes: readonly Lane[] = [];
 /** The due jobs of all queues. */
 export class Lanes {
   readonly #router: TaskRouter;
+  readonly #rates: GroupRates;
   #jobs = new JobTable<Lane>();
   readonly #routes = new Map<string, RouteIndex>();
   readonly #queues = new Map<string, QueueState>();
@@ -107,8 +110,9 @@ export class Lanes {
   /** How many more `TenantLanes` may be created before the empty ones are swept. */
   #sweepCountdown = minSweepCount;
 
-  constructor(router: TaskRouter) {
+  constructor(router: TaskRouter, rates: GroupRates) {
     this.#router = router;
+    this.#rates = rates;
   }
 
   get size(): number {
@@ -220,7 +224,7 @@ export class Lanes {
     return this.#tenantLanesFor(address).parent.queue;
   }
 
-  /** Whether the gates of this address's lane are open, even if it has no jobs. */
+  /** Whether the gates of this address's lane are open, even if it has no jobs. It ignores `groupRate`. */
   isOpenAt(address: LaneAddress): boolean {
     const tenant = this.#tenantLanesFor(address);
     const group = tenant.parent.queue.groups.get(groupKeyOf(address));
@@ -246,6 +250,30 @@ export class Lanes {
     group.queue.runningCount -= 1;
     if (wasFull) for (const lane of group.lanes) this.#reposition(lane);
     dropIfIdle(group);
+  }
+
+  /** Whether a group has used up its queue's `groupRate`. */
+  isThrottled({ queue, key }: GroupState): boolean {
+    return this.#rates.isClosed(queue.config, key);
+  }
+
+  /** Call when a group's rate opens or closes. */
+  onRateChanged(queueKey: string, groupKey: string, nowMs: number): void {
+    const group = this.#queues.get(queueKey)?.groups.get(groupKey);
+    if (group === undefined || group.lanes.length === 0) return;
+
+    group.queue.limitedAtMs = nowMs;
+    for (const lane of group.lanes) this.#reposition(lane);
+  }
+
+  /** Call when a group with this name is paused or resumed, in any queue or tenant. */
+  onPauseChanged(group: string): void {
+    for (const { byTenant } of this.#routes.values()) {
+      for (const [tenant, { parent }] of byTenant) {
+        const groupState = parent.queue.groups.get(groupKeyOf({ tenant, group, isNotification: false }));
+        for (const lane of groupState?.lanes ?? noLanes) this.#reposition(lane);
+      }
+    }
   }
 
   /** Rereads every queue's settings, moves the jobs whose queue or inherited priority has changed, and sweeps what's empty. */
@@ -276,7 +304,11 @@ export class Lanes {
       byQueue.splice(0, byQueue.length, ...kept);
       if (kept.size === 0) this.#routes.delete(route);
     }
-    for (const queue of changed) this.#recheckGates(queue);
+    for (const queue of inUse) {
+      // A task that has moved may have brought along its groups' starts and pauses.
+      const hasGroupGates = queue.config.groupRate !== undefined || this.#router.hasGroupPauses;
+      if (hasGroupGates || changed.has(queue)) this.#recheckGates(queue);
+    }
     for (const [key, queue] of this.#queues) {
       if (!inUse.has(queue) && queue.groups.size === 0) this.#queues.delete(key);
       // Recounting the running attempts brings their tenants back, which must not trigger another sweep.
@@ -287,7 +319,9 @@ export class Lanes {
 
   /** Returns whether the new settings may open or close lanes. */
   #configure(queue: QueueState, config: Queue): boolean {
-    const hasChanged = config.groupConcurrency !== queue.config.groupConcurrency;
+    const hasChanged =
+      config.groupConcurrency !== queue.config.groupConcurrency ||
+      !isSameRate(config.groupRate, queue.config.groupRate);
     queue.config = config;
     return hasChanged;
   }
@@ -353,8 +387,8 @@ export class Lanes {
 
   /** Moves a lane to its place in the heaps, or takes it out if it's closed. */
   #reposition(lane: Lane): void {
-    const { parent: tenant } = lane;
-    if (lane.root !== 0 && !isGroupFull(lane.groupState) && !this.#isPaused(tenant, lane)) {
+    const { parent: tenant, groupState: group } = lane;
+    if (lane.root !== 0 && !isGroupFull(group) && !this.isThrottled(group) && !this.#isPaused(tenant, lane)) {
       lane.priority = this.#jobs.priorityAt(lane.root);
       tenant.open.set(lane);
     } else tenant.open.delete(lane);
@@ -362,7 +396,10 @@ export class Lanes {
     else tenant.parent.open.set(tenant);
   }
 
-  #isPaused({ isPaused }: TenantLanes, { route, tenant, isNotification }: LaneAddress): boolean {
+  #isPaused({ isPaused }: TenantLanes, address: LaneAddress): boolean {
+    if (this.#router.groupPauseOf(address) !== undefined) return true;
+
+    const { route, tenant, isNotification } = address;
     // Notifications ignore `pauseAll`, but not a pause of their own queue.
     return isPaused && (!isNotification || isHeld(this.#router.queueOf(route, tenant)));
   }
@@ -427,12 +464,6 @@ export class Lanes {
 /** Whether the group has reached its queue's `groupConcurrency`. */
 export function isGroupFull({ queue, runningCount }: GroupState): boolean {
   return queue.config.groupConcurrency !== 0 && runningCount >= queue.config.groupConcurrency;
-}
-
-/** Equal names in two tenants are different groups, and notifications are a group of their own. */
-function groupKeyOf({ tenant, group = "", isNotification }: LaneAddress): string {
-  if (isNotification) return `${tenant ?? ""}\0\0`;
-  return tenant === null ? group : `${tenant}\0${group}`;
 }
 
 function dropIfIdle(group: GroupState): void {

@@ -21,11 +21,12 @@ import type { Logger } from "../../ports.ts";
 import type { PayloadRejections } from "../execution/payload-rejections.ts";
 import type { BlockedReason } from "../views.ts";
 import { closedProcessGates, describeDelay } from "./delay-reasons.ts";
+import { GroupRates } from "./group-rates.ts";
 import { type Lane, Lanes } from "./lanes.ts";
 import { type OccurrenceDeps, Occurrences } from "./occurrences.ts";
 import type { OrphanDeadlines } from "./orphan-deadlines.ts";
 import type { PrefetchBuffer } from "./prefetch.ts";
-import { Slots, type SlotsDeps } from "./slots.ts";
+import { type Slot, Slots, type SlotsDeps } from "./slots.ts";
 import { maxStepsPerPump, Starter } from "./starter.ts";
 import { isTaskRoute, TaskRouter, type TaskRouterDeps } from "./task-router.ts";
 import { Timeline } from "./timeline.ts";
@@ -34,7 +35,7 @@ import { WaitReasons } from "./wait-reasons.ts";
 const memoryDelay = "retrying jobs are using all of the available memory";
 
 /** The dependencies of `Scheduler`. */
-export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<SlotsDeps, "router"> {
+export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<SlotsDeps, "router" | "groupRates"> {
   readonly prefetch: PrefetchBuffer;
   readonly rejections: PayloadRejections;
   readonly orphanDeadlines: OrphanDeadlines;
@@ -65,6 +66,7 @@ export class Scheduler implements SchedulerParts {
   readonly starter: Starter;
   readonly #deps: SchedulerDeps;
   readonly #state: State;
+  readonly #groupRates: GroupRates;
   #isOpen = false;
   #gateOpensAtMs = Number.POSITIVE_INFINITY;
   /** Whether an `ALL_RESUMED` record is in flight. */
@@ -74,8 +76,11 @@ export class Scheduler implements SchedulerParts {
     this.#deps = deps;
     this.#state = deps.state;
     this.tasks = new TaskRouter(deps);
-    this.lanes = new Lanes(this.tasks);
-    this.slots = new Slots({ ...deps, router: this.tasks }, this.lanes);
+    this.#groupRates = new GroupRates(deps.state.queues.groupStarts, deps.clock, (queueKey, groupKey) =>
+      this.lanes.onRateChanged(queueKey, groupKey, deps.clock.nowMs()),
+    );
+    this.lanes = new Lanes(this.tasks, this.#groupRates);
+    this.slots = new Slots({ ...deps, router: this.tasks, groupRates: this.#groupRates }, this.lanes);
     this.waitReasons = new WaitReasons(this.#state, this.tasks);
     this.occurrences = new Occurrences(deps);
     this.timeline = new Timeline(deps, this);
@@ -106,6 +111,7 @@ export class Scheduler implements SchedulerParts {
     if (this.#nextResumeAtMs() <= nowMs) this.#resume();
     const monotonicMs = this.#deps.clock.monotonicMs();
     this.slots.suspects.expire(monotonicMs);
+    this.#groupRates.advance(monotonicMs);
     for (let steps = 0; this.timeline.nextDueMs <= nowMs; steps++) {
       // Nothing starts until the timeline has caught up, because the most urgent job may be the last one on it.
       if (steps === maxStepsPerPump) return;
@@ -174,6 +180,9 @@ export class Scheduler implements SchedulerParts {
         if (outcome?.kind === "accepted") this.#onPauseChanged(tenant);
         break;
       }
+      case Kind.RUN_RELEASED:
+        if (outcome?.kind === "run") this.slots.of(outcome)?.notifyUnbuffered(false);
+        break;
       case Kind.WORKER_REGISTERED:
       case Kind.WORKER_LOST:
         this.slots.invalidate();
@@ -186,6 +195,15 @@ export class Scheduler implements SchedulerParts {
   onQueuesChanged(): void {
     this.slots.invalidate();
     this.#deps.prefetch.recallAll();
+  }
+
+  /** Call when a group with this name is paused or resumed. Handlers may do that often, so it doesn't disturb the other groups. */
+  onGroupPauseChanged(group: string): void {
+    this.lanes.onPauseChanged(group);
+
+    const isPaused = ({ address }: Slot): boolean =>
+      address.group === group && this.tasks.groupPauseOf(address) !== undefined;
+    this.#deps.prefetch.recall([...this.slots.values()].filter(isPaused));
   }
 
   /** Closes a tenant's lanes when its pause starts, and reopens them when it ends. An empty `tenant` means all work. */
@@ -229,7 +247,7 @@ export class Scheduler implements SchedulerParts {
 
   /** Returns the monotonic time at which a rate limit or a probation next lets a job start, or Infinity if none is waiting for that. */
   nextGateOpensAtMs(): number {
-    return this.#canStart() ? this.#gateOpensAtMs : Number.POSITIVE_INFINITY;
+    return this.#canStart() ? Math.min(this.#gateOpensAtMs, this.#groupRates.nextCheckMs) : Number.POSITIVE_INFINITY;
   }
 
   /** Describes every closed gate between the timer's due work and its processes. Undefined if there's none, or no such work. */

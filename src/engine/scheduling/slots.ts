@@ -17,6 +17,7 @@ import { ChurnMap, ChurnSet, SortedIntMap } from "../../primitives/churn-map.ts"
 import type { BackPressure } from "../commands/back-pressure.ts";
 import type { Apps } from "../execution/apps.ts";
 import { CrashSuspects } from "./crash-suspects.ts";
+import type { GroupRates } from "./group-rates.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
 import { maxPrefetchDepth, type PrefetchBuffer } from "./prefetch.ts";
 import { type ConfirmStart, RateWindow, unconfirmedMs } from "./rate-window.ts";
@@ -88,6 +89,8 @@ export class Slot {
   isRecalled = false;
   /** Set if the start counts toward a rate, and its time isn't known yet. */
   confirmStart: ConfirmStart | undefined;
+  /** Called once when a prefetched job leaves its buffer, with whether it may have started. */
+  onUnbuffered: ((hasStarted: boolean) => void) | undefined;
 
   constructor(address: LaneAddress, timerIndex: number, worker: number, payloadBytes = 0) {
     this.payloadBytes = payloadBytes;
@@ -113,6 +116,13 @@ export class Slot {
     this.count(-1);
     this.isPrefetched = isPrefetched;
     this.count(1);
+    if (!isPrefetched) this.notifyUnbuffered(true);
+  }
+
+  notifyUnbuffered(hasStarted: boolean): void {
+    const listener = this.onUnbuffered;
+    this.onUnbuffered = undefined;
+    listener?.(hasStarted);
   }
 
   markRecalled(): void {
@@ -159,6 +169,7 @@ export interface SlotsDeps {
   readonly apps: Apps;
   readonly backPressure: BackPressure;
   readonly router: TaskRouter;
+  readonly groupRates: GroupRates;
   /** The size of this process's shared pool, which the apps it has spawned use too. */
   readonly concurrency: number;
   /** Whether queues with a `concurrency` count toward that pool as well. */
@@ -181,6 +192,8 @@ export class Slots {
   readonly #proposedByTimer = wordColumn();
   #localProposedCount = 0;
   #isStale = false;
+  /** Whether any start has counted toward a rate. */
+  #hasRates = false;
   /** By queue, then by worker number. */
   #pools = new Map<QueueState, Map<number, Pools>>();
   readonly #sharedByApp = new Map<number, Pool>();
@@ -263,11 +276,21 @@ export class Slots {
   /** Takes a slot for a start that's being proposed, until `settle`. */
   reserve(record: LogRecord, address: LaneAddress, timerIndex: number, worker: number, payloadBytes: number): Slot {
     const slot = new Slot(address, timerIndex, worker, payloadBytes);
-    const { key, rate } = this.#place(slot, true).config;
-    if (rate !== undefined) slot.confirmStart = this.#rateWindowOf(key).reserve(rate, this.#deps.clock.monotonicMs());
+    slot.confirmStart = this.#reserveRates(this.#place(slot, true));
     this.#proposed.set(record, slot);
     this.#countProposed(slot, 1);
     return slot;
+  }
+
+  /** Counts a start toward its queue's rate and its group's, as in `RateWindow.reserve`. Returns undefined if there's neither. */
+  #reserveRates({ queue: { config }, key }: GroupState, loggedAtMs?: number): ConfirmStart | undefined {
+    const { clock, groupRates } = this.#deps;
+    const inQueue = config.rate && this.#rateWindowOf(config.key).reserve(config.rate, clock.monotonicMs(), loggedAtMs);
+    const inGroup = groupRates.reserve(config, key, loggedAtMs);
+    if (inQueue === undefined && inGroup === undefined) return undefined;
+
+    this.#hasRates = true;
+    return inQueue && inGroup ? confirmBoth(inQueue, inGroup) : (inQueue ?? inGroup);
   }
 
   /** Passes a record's slot on to the run that it started, or frees it if there's none. Returns undefined if the record has no slot. */
@@ -289,7 +312,7 @@ export class Slots {
 
   /** For a run whose start has just committed and counts toward a rate, returns the function to call once it really starts. */
   takeUnconfirmed(run: Run): ConfirmStart | undefined {
-    const slot = this.#rateWindows.size === 0 ? undefined : this.of(run);
+    const slot = this.#hasRates ? this.of(run) : undefined;
     const confirm = slot?.confirmStart;
     if (slot !== undefined) slot.confirmStart = undefined;
     return confirm;
@@ -298,19 +321,19 @@ export class Slots {
   /** Like `takeUnconfirmed`, for an attempt that the previous leader sent to an app so recently that it may not have started yet. */
   inheritUnconfirmed(run: Run): ConfirmStart | undefined {
     const { clock, apps } = this.#deps;
-    const queue = this.of(run)?.group?.queue.config;
+    const group = this.of(run)?.group;
     const ageMs = Math.max(0, clock.nowMs() - run.startedAtMs);
-    if (queue?.rate === undefined || ageMs >= unconfirmedMs || apps.executorOf(run) === undefined) return undefined;
+    if (group === undefined || ageMs >= unconfirmedMs || apps.executorOf(run) === undefined) return undefined;
 
-    const window = this.#rateWindowOf(queue.key);
-    window.remove(clock.monotonicMs() - ageMs);
-    return window.reserve(queue.rate, clock.monotonicMs());
+    return this.#reserveRates(group, clock.monotonicMs() - ageMs);
   }
 
   /** Call for every run that changes, and for every run at startup. */
   reconcile(run: Run): void {
     let slot = this.of(run);
     if (run.state !== "running") {
+      // An app may have started a job without telling us.
+      slot?.notifyUnbuffered(slot.worker !== 0);
       this.free(slot);
       if (slot !== undefined) this.#byRunId.delete(run.id);
       if (slot?.awaitedId !== undefined) this.#awaiting.delete(slot);
@@ -383,7 +406,7 @@ export class Slots {
   }
 
   /** Counts a slot in its group and pools, instead of the ones that it was in before. */
-  #place(slot: Slot, isNew: boolean): QueueState {
+  #place(slot: Slot, isNew: boolean): GroupState {
     const group = this.#lanes.enter(slot.address, isNew);
     this.free(slot);
     const { own, shared } = this.poolsOf(group.queue, slot.worker);
@@ -391,7 +414,7 @@ export class Slots {
     slot.own = own;
     slot.shared = shared;
     slot.count(1);
-    return group.queue;
+    return group;
   }
 
   #createPools(queue: QueueState, worker: number, own: Pool): Pools {
@@ -440,4 +463,11 @@ export class Slots {
     const { state, clock } = this.#deps;
     return state.queueStarts.of(key).map((atMs) => clock.monotonicMs() - Math.max(0, clock.nowMs() - atMs));
   }
+}
+
+function confirmBoth(first: ConfirmStart, second: ConfirmStart): ConfirmStart {
+  return (atMs) => {
+    first(atMs);
+    second(atMs);
+  };
 }

@@ -28,7 +28,9 @@ export function startedRecord(run: number, attempt: number, isPrefetched: boolea
 
 /** Builds the record that starts an attempt of a task, or any attempt in another process. */
 export function claimRecord(run: number, attempt: number, worker: number, waitedFor: number, queue: Queue): RunClaimed {
-  const { rate, key } = queue;
+  const { rate, groupRate, key } = queue;
+  if (groupRate !== undefined)
+    return [Kind.RUN_CLAIMED, run, attempt, worker, rate?.withinMs ?? 0, waitedFor, key, groupRate.withinMs];
   if (rate !== undefined) return [Kind.RUN_CLAIMED, run, attempt, worker, rate.withinMs, waitedFor, key];
   if (waitedFor !== 0) return [Kind.RUN_CLAIMED, run, attempt, worker, 0, waitedFor];
   return [Kind.RUN_CLAIMED, run, attempt, worker];

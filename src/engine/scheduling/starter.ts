@@ -6,6 +6,7 @@ import { tenantOf } from "../../core/model/ids.ts";
 import { type LogRecord, payloadBytesOf, previousTimer, type TimerCreated } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { oldestToRunMs } from "../../core/plan/misfire.ts";
+import { isRateLimited } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import { assert } from "../../primitives/assert.ts";
 import { Balancer, type Candidate, freeCountOf } from "./balancer.ts";
@@ -24,6 +25,8 @@ export const maxStepsPerPump = 500;
 const bytesPerStep = 8 * 1024;
 /** The approximate size of a `TIMER_OPTIONS_INHERITED` record. */
 const updateBytes = 256;
+/** After a restart, a prefetched job counts toward its `groupRate` even if it never ran, which would be costly with a longer window. */
+const maxPrefetchWindowMs = 60_000;
 
 /** Starts the work in the lanes, for one leader's term. */
 export class Starter {
@@ -213,7 +216,8 @@ export class Starter {
   }
 
   #canPrefetchFirst(lane: Lane): boolean {
-    if (lane.isNotification || lane.groupState.queue.config.rate !== undefined) return false;
+    const { rate, groupRate } = lane.groupState.queue.config;
+    if (lane.isNotification || rate !== undefined || (groupRate?.withinMs ?? 0) > maxPrefetchWindowMs) return false;
 
     const { timerIndex, run } = this.#parts.lanes.peek(lane);
     if (this.#deps.rejections.of(run) !== undefined || this.#parts.slots.suspects.has(run)) return false;
@@ -241,7 +245,7 @@ export class Starter {
     const { config } = lane.groupState.queue;
     const waitedFor = this.#parts.waitReasons.take(timerIndex, due.scheduledAtMs, false, lane, isPrefetched);
     let record: LogRecord;
-    if (config.rate === undefined) record = dueRecord(due, isTaskRoute(lane.route) ? 2 : 1, executor.worker, waitedFor);
+    if (!isRateLimited(config)) record = dueRecord(due, isTaskRoute(lane.route) ? 2 : 1, executor.worker, waitedFor);
     else {
       // Only `RUN_CLAIMED` counts toward a rate limit. Run 0 is the run that the preceding record creates.
       this.#deps.logWriter.propose(dueRecord(due, 0, 0, 0));
@@ -305,7 +309,7 @@ export class Starter {
     if (isOnTime && isFirst && target.kind === "task" && this.#state.timers.indexOf(id) === undefined) {
       const address = { route: target.task, tenant: tenantOf(id), group: group || undefined, isNotification: false };
       const candidate = this.#candidateAt(address);
-      const hasRate = this.#parts.lanes.queueAt(address).config.rate !== undefined;
+      const hasRate = isRateLimited(this.#parts.lanes.queueAt(address).config);
       if (candidate !== undefined && !hasRate && this.next(candidate.executor) === undefined) {
         const { worker } = candidate.executor;
         const due = { timer: previousTimer, scheduledAtMs: dueMs, nextAtMs: 0, missedCount: 0 };

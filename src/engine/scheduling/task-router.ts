@@ -6,8 +6,9 @@
  */
 
 import { bypassesConcurrencyLimit } from "../../core/model/definition.ts";
+import type { GroupAddress } from "../../core/model/group.ts";
 import type { Tenant } from "../../core/model/ids.ts";
-import type { Queue } from "../../core/policy/queue.ts";
+import type { Queue, QueuePause } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";
 import type { TaskDefaults } from "../commands/task-defaults.ts";
@@ -23,9 +24,11 @@ export const slotlessRoute = "\0slotless";
 const unnamedQueue: Queue = {
   key: localRoute,
   name: "",
+  names: [],
   globalConcurrency: 0,
   groupConcurrency: 0,
   rate: undefined,
+  groupRate: undefined,
   pause: undefined,
 };
 const slotlessQueue: Queue = { ...unnamedQueue, key: slotlessRoute };
@@ -41,13 +44,8 @@ export function isHeld({ pause, isMoving }: Queue): boolean {
 }
 
 /** Identifies a lane. */
-export interface LaneAddress {
+export interface LaneAddress extends GroupAddress {
   readonly route: string;
-  readonly tenant: Tenant;
-  /** Undefined for a tenant's ungrouped jobs. */
-  readonly group: string | undefined;
-  /** `pauseAll` doesn't apply to notifications. */
-  readonly isNotification: boolean;
 }
 
 /** Which tenants an executor serves: all (undefined), only timers with no tenant (null), or one. */
@@ -137,6 +135,21 @@ export class TaskRouter {
   /** Whether the queue's own pause or `pauseAll` applies to a tenant's jobs. */
   isPaused(queue: Queue, tenant: Tenant): boolean {
     return isHeld(queue) || this.#state.pauses.of(tenant) !== undefined;
+  }
+
+  /** Whether any queue has a paused group. */
+  get hasGroupPauses(): boolean {
+    return !this.#state.queues.groupPauses.isEmpty;
+  }
+
+  /** Returns the pause of an address's group, if it has one. */
+  groupPauseOf({ route, tenant, group }: LaneAddress): QueuePause | undefined {
+    if (group === undefined || !this.hasGroupPauses) return undefined;
+    return this.#state.queues.groupPauses.find(this.queueOf(route, tenant).names, tenant, group);
+  }
+
+  isInPausedGroup(timerIndex: number): boolean {
+    return this.hasGroupPauses && this.groupPauseOf(this.addressOf(timerIndex)) !== undefined;
   }
 
   /** Returns the timer's task, or undefined for any other target. */

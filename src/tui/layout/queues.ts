@@ -138,6 +138,16 @@ export function queueRows(model: Model, columns: number, height: number): Row[] 
   return [...top, ...jobRows(model, pane, columns, height - top.length)];
 }
 
+function pausedGroupRows({ pausedGroups = [], pausedGroupCount }: QueueView): Row[] {
+  if (pausedGroupCount === undefined) return [];
+  return [
+    row(
+      [`  ${pluralize(pausedGroupCount, "group")} paused: `, "warn"],
+      pausedGroups.map(({ group }) => group).join(", "),
+    ),
+  ];
+}
+
 function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
   const queue = selectedQueue(model);
   if (queue === undefined) return [heading(pane.name ?? "All jobs", columns)];
@@ -152,6 +162,7 @@ function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
     ...(queue.pause === undefined || issue?.kind === "paused"
       ? []
       : [row([`  ${describePause(queue.pause, timesOf(model))}`, "warn"])]),
+    ...pausedGroupRows(queue),
     row(
       ["  limits ", "dim"],
       limits || "none",

@@ -524,7 +524,7 @@ function pauseEntry(text: string): PaletteEntry | undefined {
 function queueEntry(text: string): PaletteEntry | undefined {
   const commands = [
     ["pause queue", "for: until: reason:", confirmPause],
-    ["limit queue", "concurrency: global: group: rate:", confirmLimits],
+    ["limit queue", "concurrency: global: group: rate: grouprate:", confirmLimits],
   ] as const;
   const [name, keys, confirm] = commands.find(([candidate]) => text.startsWith(`${candidate} `)) ?? [];
   if (name === undefined) return undefined;

@@ -165,6 +165,7 @@ const limitKeys = {
   global: "globalConcurrency",
   group: "groupConcurrency",
   rate: "rate",
+  grouprate: "groupRate",
 } as const;
 
 /** Opens the palette prefilled with the queue's current overrides, or with a blank `concurrency:` if it has none. */

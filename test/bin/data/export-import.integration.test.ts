@@ -512,7 +512,8 @@ test("queue pauses, overridden limits, and a timer's run count survive a round t
       kind: "queue",
       name: "media",
       pause: { untilMs: null, reason: "outage", by: "ada" },
-      override: { limits: { rate: "5/1m" }, by: "bob" },
+      pausedGroups: [{ group: "acme", reason: "unpaid", by: "ada" }],
+      override: { limits: { rate: "5/1m", groupRate: "1/1s" }, by: "bob" },
     },
   ];
   const expired = { kind: "queue", name: "mail", pause: { untilMs: 1 } };

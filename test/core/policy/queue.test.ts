@@ -13,7 +13,7 @@ test("parses limits, and formats them back", () => {
   equal(parseQueueLimits({ rate: "10/ h " }), [0, 0, 0, 10, 3_600_000]);
   const limits = { concurrency: 10_000, globalConcurrency: 2, groupConcurrency: 1, rate: "10/1m30s" };
   equal(formatQueueLimits(parseQueueLimits(limits)), limits);
-  equal(parseQueueChanges({ concurrency: 2, rate: null }), [2, -1, -1, 0, 0]);
+  equal(parseQueueChanges({ concurrency: 2, rate: null }), [2, -1, -1, 0, 0, -1, -1]);
 });
 
 test("rejects invalid limits", () => {

@@ -286,6 +286,21 @@ const entries: Entry[] = [
     [Kind.ISSUE_DOWNGRADED, "k", "hung-runs", "hung", 0, 8_000, "acme", "q", "t", "id", "running", "Hung", "Fix"],
   ],
   [9_003, [Kind.ISSUE_CLEARED, "k", "hung-runs", "hung", 0, 8_000, "acme", "q", "t", "id", "running", "Hung", "Fix"]],
+  [
+    9_900,
+    [Kind.QUEUES_DECLARED, "", [["crawl", ["fetch"], 0, 0, 0, 0, 0, 10, 60_000]]],
+    [Kind.QUEUE_UPDATED, "crawl", "ada", -1, -1, -1, -1, -1, 5, 60_000],
+    [Kind.TIMER_CREATED, "page", [[2, 60_000], [4, "fetch"], ...policies, ...unset], 9_900, 9_900, null, [], "a.test"],
+    [Kind.RUN_DUE, -1, 9_900, 69_900, 0, 0],
+    [Kind.RUN_CLAIMED, 0, 1, 0, 0, 0, "crawl", 60_000],
+  ],
+  [
+    9_990,
+    [Kind.RATE_START_DELAYED, "crawl", 60_000, 9_900, "a.test"],
+    [Kind.QUEUE_PAUSED, "crawl", 70_000, "429", "", "a.test"],
+    [Kind.QUEUE_PAUSED, "crawl", 0, "", "ada", "b.test"],
+    [Kind.QUEUE_RESUMED, "crawl", 0, "b.test"],
+  ],
 ];
 
 async function write(): Promise<SimDisk> {

@@ -1,0 +1,138 @@
+/**
+ * The starts that count toward a `groupRate`, from which a new leader picks up each group's count. A queue's starts are kept in one list,
+ * so they expire from its front, and nothing is stored for a group that's been idle for a whole window.
+ */
+
+/** One queue's starts, oldest first, as parallel arrays. See `groupKeyOf`. */
+export type GroupStartList = readonly [queueKey: string, withinMs: number, timesMs: number[], groupKeys: string[]];
+
+interface Starts {
+  withinMs: number;
+  readonly timesMs: number[];
+  readonly groupKeys: string[];
+  /** The starts before this index have expired. */
+  first: number;
+}
+
+/** Recent starts by queue key. Only `apply` modifies this. */
+export class GroupStarts {
+  readonly #byQueue = new Map<string, Starts>();
+  /** No start expires before this. */
+  #nextExpiryMs = Number.POSITIVE_INFINITY;
+  /** Increases whenever `copy` adds starts. It isn't part of the replicated state. */
+  copyCount = 0;
+
+  has(queueKey: string): boolean {
+    return this.#byQueue.has(queueKey);
+  }
+
+  /** Yields a queue's starts, oldest first. */
+  *of(queueKey: string): Generator<readonly [atMs: number, groupKey: string]> {
+    const { timesMs = [], groupKeys = [], first = 0 } = this.#byQueue.get(queueKey) ?? {};
+    for (let at = first; at < timesMs.length; at++) yield [timesMs[at] as number, groupKeys[at] as string];
+  }
+
+  /** Counts a group's starts after `afterMs`, which takes a scan. */
+  countOf(queueKey: string, groupKey: string, afterMs: number): number {
+    let count = 0;
+    for (const [atMs, key] of this.of(queueKey)) if (atMs > afterMs && key === groupKey) count += 1;
+    return count;
+  }
+
+  /** Records a start. From now on, all of the queue's starts count for `withinMs`. */
+  add(queueKey: string, groupKey: string, atMs: number, withinMs: number): void {
+    let starts = this.#byQueue.get(queueKey);
+    if (starts === undefined) {
+      starts = { withinMs, timesMs: [], groupKeys: [], first: 0 };
+      this.#byQueue.set(queueKey, starts);
+    }
+
+    // Times in the future come from a clock that was ahead.
+    const { timesMs, groupKeys, first } = starts;
+    for (let at = timesMs.length - 1; at >= first && (timesMs[at] as number) > atMs; at--) timesMs[at] = atMs;
+
+    timesMs.push(atMs);
+    groupKeys.push(groupKey);
+    starts.withinMs = withinMs;
+    this.#nextExpiryMs = Math.min(this.#nextExpiryMs, (timesMs[first] as number) + withinMs);
+  }
+
+  /** Like `add`, but replaces the group's start at `fromMs`, unless that has expired. */
+  move(queueKey: string, groupKey: string, fromMs: number, toMs: number, withinMs: number): void {
+    const { timesMs = [], groupKeys = [], first = 0 } = this.#byQueue.get(queueKey) ?? {};
+    for (let at = timesMs.length - 1; at >= first && (timesMs[at] as number) >= fromMs; at--) {
+      if (timesMs[at] !== fromMs || groupKeys[at] !== groupKey) continue;
+      timesMs.splice(at, 1);
+      groupKeys.splice(at, 1);
+      break;
+    }
+
+    this.add(queueKey, groupKey, toMs, withinMs);
+  }
+
+  /** Drops the starts that have left their window. */
+  expire(nowMs: number): void {
+    if (nowMs < this.#nextExpiryMs) return;
+
+    this.#nextExpiryMs = Number.POSITIVE_INFINITY;
+    for (const [queueKey, starts] of this.#byQueue) {
+      const { withinMs, timesMs, groupKeys } = starts;
+      while ((timesMs[starts.first] ?? Number.POSITIVE_INFINITY) + withinMs <= nowMs) starts.first += 1;
+
+      if (2 * starts.first > timesMs.length) {
+        timesMs.splice(0, starts.first);
+        groupKeys.splice(0, starts.first);
+        starts.first = 0;
+      }
+
+      const oldestMs = timesMs[starts.first];
+      if (oldestMs === undefined) this.#byQueue.delete(queueKey);
+      else this.#nextExpiryMs = Math.min(this.#nextExpiryMs, oldestMs + withinMs);
+    }
+  }
+
+  /** Like `QueueStarts.copy`. */
+  copy(pairs: readonly (readonly [fromKey: string, toKey: string])[]): void {
+    const distinct = new Map(pairs.map((pair) => [pair.join("\0"), pair]));
+    const sources = Array.from(distinct.values(), ([fromKey, toKey]) => ({
+      toKey,
+      starts: [...this.of(fromKey)],
+      withinMs: this.#byQueue.get(fromKey)?.withinMs ?? 0,
+    }));
+
+    for (const { toKey, starts, withinMs } of sources) {
+      if (starts.length === 0) continue;
+
+      const merged = [...this.of(toKey)];
+      const unmatched = new Map<string, number>();
+      for (const start of merged) unmatched.set(start.join(), (unmatched.get(start.join()) ?? 0) + 1);
+      for (const start of starts) {
+        const count = unmatched.get(start.join()) ?? 0;
+        if (count === 0) merged.push(start);
+        else unmatched.set(start.join(), count - 1);
+      }
+
+      const longestMs = Math.max(withinMs, this.#byQueue.get(toKey)?.withinMs ?? 0);
+      this.#byQueue.delete(toKey);
+      for (const [atMs, groupKey] of merged.sort(([a], [b]) => a - b)) this.add(toKey, groupKey, atMs, longestMs);
+      this.copyCount += 1;
+    }
+  }
+
+  /** Returns a copy of the contents, for snapshots and the digest. */
+  lists(): GroupStartList[] {
+    return Array.from(this.#byQueue, ([queueKey, { withinMs, timesMs, groupKeys, first }]) => [
+      queueKey,
+      withinMs,
+      timesMs.slice(first),
+      groupKeys.slice(first),
+    ]);
+  }
+
+  /** Restores the result of `lists`. */
+  restore(lists: readonly GroupStartList[]): void {
+    for (const [queueKey, withinMs, timesMs, groupKeys] of lists)
+      this.#byQueue.set(queueKey, { withinMs, timesMs, groupKeys, first: 0 });
+    this.#nextExpiryMs = 0;
+  }
+}

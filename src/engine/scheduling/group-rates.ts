@@ -1,0 +1,151 @@
+/**
+ * The `groupRate` gate. Each group with a recent start has a `RateWindow`, and one heap says when each window next reopens or can be
+ * dropped, so a waiting group takes no CPU and an idle one no memory. All times are monotonic.
+ */
+
+import { isSameRate, type Queue, type Rate } from "../../core/policy/queue.ts";
+import type { GroupStarts } from "../../core/state/group-starts.ts";
+import type { Clock } from "../../ports.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
+import { Heap } from "../../primitives/heap.ts";
+import { type ConfirmStart, RateWindow } from "./rate-window.ts";
+
+/** Expired windows are dropped together at multiples of this, rather than each causing a wake-up. */
+const sweepIntervalMs = 1_000;
+/** How many windows `advance` checks before it yields to the event loop. */
+const maxChecksPerAdvance = 2_000;
+
+interface RatedQueue {
+  readonly key: string;
+  readonly windows: ChurnMap<string, GroupWindow>;
+  rate: Rate;
+  /** `GroupStarts.copyCount` when its starts were last loaded. */
+  copyCount: number;
+}
+
+class GroupWindow extends RateWindow {
+  readonly queue: RatedQueue;
+  readonly groupKey: string;
+  isClosed = false;
+  /** When it reopens if it's closed, and otherwise when it may have expired. */
+  checkAtMs = 0;
+  position = -1;
+
+  constructor(queue: RatedQueue, groupKey: string) {
+    super([]);
+    this.queue = queue;
+    this.groupKey = groupKey;
+  }
+}
+
+/** Every group's rate window, for one leader's term. */
+export class GroupRates {
+  readonly #logged: GroupStarts;
+  readonly #clock: Clock;
+  readonly #onChanged: (queueKey: string, groupKey: string) => void;
+  readonly #queues = new Map<string, RatedQueue>();
+  readonly #checks = new Heap<GroupWindow>((a, b) => a.checkAtMs < b.checkAtMs);
+
+  /** Calls `onChanged` when a gate opens or closes, unless that's because its queue has changed. */
+  constructor(logged: GroupStarts, clock: Clock, onChanged: (queueKey: string, groupKey: string) => void) {
+    this.#logged = logged;
+    this.#clock = clock;
+    this.#onChanged = onChanged;
+  }
+
+  /** When `advance` next has work, or Infinity. */
+  get nextCheckMs(): number {
+    return this.#checks.first?.checkAtMs ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** Whether a group has used up its queue's `groupRate`. */
+  isClosed({ key, groupRate }: Queue, groupKey: string): boolean {
+    return groupRate !== undefined && this.#queueOf(key, groupRate).windows.get(groupKey)?.isClosed === true;
+  }
+
+  /** Like `RateWindow.reserve`. Returns undefined if the queue has no `groupRate`. */
+  reserve(
+    { key, groupRate }: Pick<Queue, "key" | "groupRate">,
+    groupKey: string,
+    loggedAtMs?: number,
+  ): ConfirmStart | undefined {
+    if (groupRate === undefined) return undefined;
+
+    const queue = this.#queueOf(key, groupRate);
+    const window = this.#windowOf(queue, groupKey);
+    const nowMs = this.#clock.monotonicMs();
+    const confirm = window.reserve(groupRate, nowMs, loggedAtMs);
+    this.#check(window, nowMs);
+
+    return (atMs) => {
+      // The window has been dropped if the start stayed unconfirmed for long enough.
+      if (window.position === -1) return this.reserve({ key, groupRate: queue.rate }, groupKey)?.(atMs);
+
+      confirm(atMs);
+      this.#check(window, atMs ?? this.#clock.monotonicMs());
+    };
+  }
+
+  /** Reopens and drops the windows whose time has come. */
+  advance(nowMs: number): void {
+    for (let count = 0; count < maxChecksPerAdvance && this.nextCheckMs <= nowMs; count++)
+      this.#check(this.#checks.first as GroupWindow, nowMs);
+  }
+
+  #check(window: GroupWindow, nowMs: number): void {
+    const wasClosed = window.isClosed;
+    this.#update(window, nowMs);
+    if (window.isClosed !== wasClosed) this.#onChanged(window.queue.key, window.groupKey);
+  }
+
+  #update(window: GroupWindow, nowMs: number): void {
+    const { rate, windows } = window.queue;
+    const opensAtMs = window.opensAtMs(rate);
+    const expiresAtMs = window.expiresAtMs(rate);
+    window.isClosed = opensAtMs > nowMs;
+
+    if (expiresAtMs <= nowMs) {
+      windows.delete(window.groupKey);
+      this.#checks.delete(window);
+    } else if (window.isClosed || window.position === -1 || window.checkAtMs <= nowMs) {
+      window.checkAtMs = window.isClosed ? opensAtMs : Math.ceil(expiresAtMs / sweepIntervalMs) * sweepIntervalMs;
+      this.#checks.set(window);
+    }
+  }
+
+  #windowOf(queue: RatedQueue, groupKey: string): GroupWindow {
+    let window = queue.windows.get(groupKey);
+    if (window === undefined) {
+      window = new GroupWindow(queue, groupKey);
+      queue.windows.set(groupKey, window);
+    }
+    return window;
+  }
+
+  /** Returns a queue's windows, after bringing them up to date with its rate and the log. */
+  #queueOf(key: string, rate: Rate): RatedQueue {
+    const queue = this.#queues.get(key) ?? { key, rate, windows: new ChurnMap<string, GroupWindow>(), copyCount: -1 };
+    const isLoaded = queue.copyCount === this.#logged.copyCount;
+    if (isLoaded && isSameRate(queue.rate, rate)) return queue;
+
+    const nowMs = this.#clock.monotonicMs();
+    this.#queues.set(key, queue);
+    queue.rate = rate;
+    if (!isLoaded) this.#load(queue, nowMs);
+    for (const window of queue.windows.values()) this.#update(window, nowMs);
+    return queue;
+  }
+
+  /** Picks up the starts of earlier leaders, and those that tasks have brought along from other queues. */
+  #load(queue: RatedQueue, nowMs: number): void {
+    const wallMs = this.#clock.nowMs();
+    const startsByGroup = new Map<string, number[]>();
+    for (const [atMs, groupKey] of this.#logged.of(queue.key)) {
+      if (!startsByGroup.has(groupKey)) startsByGroup.set(groupKey, []);
+      startsByGroup.get(groupKey)?.push(nowMs - Math.max(0, wallMs - atMs));
+    }
+
+    for (const [groupKey, startsMs] of startsByGroup) this.#windowOf(queue, groupKey).reload(startsMs, nowMs);
+    queue.copyCount = this.#logged.copyCount;
+  }
+}
