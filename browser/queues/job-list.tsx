@@ -202,7 +202,7 @@ function JobTable(props: {
   const showsTasks = rows.some(({ task }) => task !== page.queue);
   const showsQueues = page.queue === undefined && rows.some(({ task, queue }) => task !== queue);
   const hasGroups = rows.some(({ group }) => group !== undefined);
-  const showsAttempts = page.state !== "waiting" && page.state !== "scheduled" && page.state !== "paused";
+  const showsAttempts = !["waiting", "scheduled", "blocked", "paused"].includes(page.state);
   return (
     <table class="job-table">
       <thead>

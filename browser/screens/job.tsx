@@ -10,10 +10,13 @@ import {
   describeJobResult,
   estimateWaitMs,
   explainJob,
+  failedRootOf,
   isStalled,
   type JobAction,
   jobActions,
   jobStateText,
+  listRelatedJobs,
+  type RelatedJobList,
 } from "../../src/api/dashboard/job-text.ts";
 import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
@@ -60,7 +63,7 @@ export const stateIcons: Readonly<Record<JobState, IconName>> = {
   running: "running",
   retrying: "retrying",
   scheduled: "scheduled",
-  blocked: "waiting",
+  blocked: "scheduled",
   paused: "paused",
   dead: "failed",
   dismissed: "dismissed",
@@ -113,7 +116,10 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
     setResult(message);
   };
 
-  const attempts = view === undefined ? [] : listAttempts(view, times.nowMs);
+  const rootId = earlier === undefined ? failedRootOf(job, history[0]) : undefined;
+  const related = listRelatedJobs(details);
+  const hasNeverStarted = view !== undefined && "outcome" in view && view.attempts === 0;
+  const attempts = view === undefined || hasNeverStarted ? [] : listAttempts(view, times.nowMs);
   const earlierRuns = history.filter((entry) => entry !== current);
   // Before a job is due, the limits say nothing about when it will start.
   const hasConditions = state === "waiting" || isStalled(conditions);
@@ -159,7 +165,12 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
           {waitMs !== undefined && <WaitingTime sinceMs={job.atMs} untilMs={times.nowMs + waitMs} />}
           {waitMs === undefined && attempts.length > 1 && <Attempts attempts={attempts} isDead={isDead(view)} />}
           {hasConditions && <Conditions details={details} />}
-          {view !== undefined && (
+          {rootId !== undefined && (
+            <p class="box">
+              {job.error?.message}. <a href={jobHref(rootId)}>View the root cause</a>
+            </p>
+          )}
+          {view !== undefined && rootId === undefined && (
             <Errors
               failures={view.failures}
               hasRecovered={attempts.at(-1)?.outcome === "SUCCEEDED"}
@@ -168,11 +179,16 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
               {earlier === undefined && <SameErrorLink job={job} />}
             </Errors>
           )}
+          {related.map((list) => (
+            <RelatedJobs key={list.title} {...list} />
+          ))}
           {explanation !== undefined && <RelatedEvents details={explanation} />}
           {view !== undefined && <RunOutput view={view} output={[]} />}
           {view !== undefined && attempts.length > 0 && <AttemptList job={job} view={view} attempts={attempts} />}
           {earlierRuns.length > 0 && <EarlierRuns id={id} entries={earlierRuns} />}
-          {!hasConditions && attempts.length + earlierRuns.length === 0 && <p class="soft">No attempts.</p>}
+          {!hasConditions && attempts.length + earlierRuns.length + related.length === 0 && (
+            <p class="soft">No attempts.</p>
+          )}
         </div>
         <div>
           <Details details={details} />
@@ -190,7 +206,13 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
           )}
           {!hasTenant && (
             <ShellCommand
-              args={["kron", "job", commands[state] ?? "status", id, ...(state === "running" ? ["--abort"] : [])]}
+              args={[
+                "kron",
+                "job",
+                commands[state] ?? "status",
+                rootId ?? id,
+                ...(state === "running" ? ["--abort"] : []),
+              ]}
             />
           )}
         </div>
@@ -310,6 +332,25 @@ function Conditions({ details: { job, conditions } }: { readonly details: JobDet
             </li>
           );
         })}
+      </ul>
+    </Section>
+  );
+}
+
+function RelatedJobs({ title, note, jobs, footer }: RelatedJobList): VNode {
+  return (
+    <Section name={title} note={note}>
+      <ul class="lines">
+        {jobs.map(({ id, state }) => (
+          <li key={id}>
+            <Icon name={stateIcons[state]} />
+            <a class="rest truncate" href={jobHref(id)}>
+              {shortId(id)}
+            </a>
+            <span class="end soft">{state}</span>
+          </li>
+        ))}
+        {footer !== undefined && <li class="soft">{footer}</li>}
       </ul>
     </Section>
   );

@@ -79,6 +79,11 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
     <>
       <Title name="Queues" description={description}>
         <div class="filters">
+          {totals.blocked > 0 && (
+            <a class="link soft" href={href("jobs", { state: "blocked" })}>
+              {formatCount(totals.blocked)} blocked
+            </a>
+          )}
           <a class="link soft" href={href("jobs")}>
             All jobs
           </a>

@@ -290,6 +290,11 @@ export function RunOutput({
           <Code wraps>{output.join("\n")}</Code>
         </Section>
       )}
+      {view.cursor !== undefined && (
+        <Section name="Cursor">
+          <Code wraps>{formatJson(view.cursor)}</Code>
+        </Section>
+      )}
       {entry?.result !== undefined && (
         <Section name="Result">
           <Code wraps>{formatJson(entry.result)}</Code>

@@ -557,6 +557,33 @@ test("files", "a job has the same state in Search, in lists, and on its page", a
   }
 });
 
+test("files", "a failed pipeline leads to its root cause and cursor, and one retry repairs it", async (app, queue) => {
+  const { kron } = app;
+  const scan = kron.task("scan", { retry: false }, async ({ cursor, saveCursor }) => {
+    await saveCursor({ lastId: 4711n });
+    if (cursor === undefined) throw new Error("connection reset");
+  });
+  const done = await app.addJob(queue, "completed");
+  const root = await scan.enqueue(null, { id: "scan:1", after: "1h" });
+  const merge = await kron.enqueue(queue, { behavior: "succeed" }, { id: "merge:1", dependsOn: [root, done] });
+  const publish = await kron.enqueue(queue, { behavior: "succeed" }, { id: "publish:1", dependsOn: [merge] });
+
+  await app.open(`job/${merge.id}`);
+  await rig.page.getByText("1 of 2 completed", { exact: true }).waitFor();
+  await rig.assertUsable();
+
+  await kron.promote(root.id);
+  await publish.finished();
+  await rig.link(publish.id).click();
+  await rig.link(merge.id).waitFor();
+  await rig.link("View the root cause").click();
+  await rig.waitForText("lastId");
+
+  await rig.button("Retry…").click();
+  await rig.confirm("Retry job");
+  await app.waitForState(publish.id, "completed");
+});
+
 test("files", "a link to a job without a task leads to the Timer screen", async (app) => {
   await app.kron.schedule("reminder", { after: "1d" }, () => undefined);
   await app.open("job/reminder");

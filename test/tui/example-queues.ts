@@ -213,7 +213,7 @@ export const mediaDetails: QueueDetails = {
 };
 
 /** Responds to the open job's query. */
-export function jobResponse(job: JobRow): TuiEvent {
+export function jobResponse(job: JobRow, overrides: Partial<JobInfo> = {}): TuiEvent {
   const isDead = job.state === "dead";
   const failure = (attempt: number) => ({
     attempt,
@@ -250,5 +250,5 @@ export function jobResponse(job: JobRow): TuiEvent {
       : [],
     scanMs: 0,
   };
-  return { kind: "job", query: job.id, response };
+  return { kind: "job", query: job.id, response: { ...response, ...overrides } };
 }

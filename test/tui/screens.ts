@@ -86,6 +86,20 @@ export const screens: Readonly<Record<string, ModelFactory>> = {
   "queue-limits": (columns, rows) => after(waitingJobs(columns, rows), ...keys("e", "8", "enter")),
   "job-waiting": (columns, rows) =>
     after(waitingJobs(columns, rows), ...keys("down", "enter"), jobResponse(jobAt(1, "waiting"))),
+  "job-blocked": (columns, rows) => {
+    const progress = { on: "completed", total: 40, done: 37 } as const;
+    const delayedBy = "dependencies: 37 of 40 completed";
+    const states = ["running", "running", "retrying"] as const;
+    const jobs = Array.from({ length: 40 }, (_, at) => ({
+      id: `upload:${40 - at}`,
+      state: states[at] ?? ("completed" as const),
+    }));
+    const response = jobResponse(
+      { ...jobAt(1, "waiting"), state: "blocked", delayedBy, dependencies: progress },
+      { dependencies: { total: 40, jobs }, dependents: { total: 1, jobs: [{ id: "publish:7", state: "blocked" }] } },
+    );
+    return after(waitingJobs(columns, rows), ...keys("down", "enter"), response);
+  },
   "job-dead": (columns, rows) => after(deadJobs(columns, rows), ...keys("enter"), jobResponse(jobAt(0, "dead"))),
   timers: timersLive,
   "timers-filter": (columns, rows) => {

@@ -38,17 +38,20 @@ export async function fetchJobs(
 
 /** Returns the labeled lines in a job's Details section. */
 export function jobDetailRows(
-  { job, timer, idempotencyKey, history, snoozeCount }: JobDetails,
+  { job, timer, run, conditions, idempotencyKey, history, snoozeCount }: JobDetails,
   zone: DisplayZone,
 ): (readonly [name: string, value: string])[] {
   const json = (value: unknown): string | false =>
     value !== undefined && value !== null && truncateText(formatJson(value), maxValueLength);
   const placement = [job.queue && `queue ${job.queue}`, job.group && `group ${job.group}`, `priority ${job.priority}`];
+  // A pending job's history is from before it was retried or replaced.
+  const current = run ?? (conditions.length === 0 ? history[0] : undefined);
   const facts = {
     task: `${job.task} (${placement.filter(Boolean).join(", ")})`,
     payload: json(timer.payload),
     result: job.state === "completed" && json(history[0]?.result),
     progress: json(job.progress),
+    cursor: json(current?.cursor),
     attempts: `${job.attempt} of ${job.maxAttempts}${snoozeCount === 0 ? "" : `, snoozes: ${snoozeCount}`}`,
     enqueued: formatLocalTime(job.createdAtMs, zone),
     tags: timer.tags.join(", "),

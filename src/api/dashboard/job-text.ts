@@ -5,7 +5,7 @@
 
 import { summarizeMessage } from "../../core/model/error-fingerprint.ts";
 import { formatDependencyProgress } from "../../core/views/dependency-progress.ts";
-import type { SearchItem, TimerRow } from "../../core/views/views.ts";
+import type { HistoryEntry, SearchItem, TimerRow } from "../../core/views/views.ts";
 import { formatCount } from "../../text/format.ts";
 import {
   bidiIsolate,
@@ -17,7 +17,7 @@ import {
   sentences,
   shortId,
 } from "../../text/prose.ts";
-import type { JobDetails, JobRow, JobState, StartCondition } from "../contract/job-views.ts";
+import type { JobDetails, JobRow, JobState, RelatedJobs, StartCondition } from "../contract/job-views.ts";
 import type { JobSummary } from "./responses.ts";
 
 /** Whether a row of the timer table is shown on the job page, rather than as a timer and its runs. */
@@ -240,12 +240,52 @@ export function explainJob({ job, conditions, history }: JobDetails, times: Time
     case "missed":
       return `Missed ${times.at(atMs)}, because it couldn't start in time. It won't run unless you retry it.`;
     default: {
+      const rootId = failedRootOf(job, history[0]);
+      if (rootId !== undefined) {
+        const advice = job.state === "dead" && "If you retry that job, this one waits for it again.";
+        return sentences(`It didn't run, because job ${bidiIsolate(rootId)} didn't complete.`, advice);
+      }
+
       const count = history[0]?.attempts ?? attempt;
       const failed = count > 1 ? `Failed after ${count} attempts, most recently` : "Failed";
       const cause = job.error?.details?.noRetry === true && "with an error that isn't retried";
       return sentences(sentence(`${failed} ${times.at(atMs)}`, cause), "It won't run again unless you retry it.");
     }
   }
+}
+
+/** If a job died because of a dependency, returns the ID of the job where the failure began. */
+export function failedRootOf({ state, attempt }: JobRow, last: HistoryEntry | undefined): string | undefined {
+  const error = last?.failures.at(-1)?.error;
+  // A handler can throw this error too, by awaiting another job's result.
+  const hasDiedUnstarted = (state === "dead" || state === "dismissed") && attempt === 0;
+  return hasDiedUnstarted && error?.code === "KRON_DEPENDENCY_FAILED" ? String(error.details?.rootId) : undefined;
+}
+
+/** A titled list of a job's dependencies or dependents. */
+export interface RelatedJobList {
+  readonly title: string;
+  readonly note: string;
+  readonly jobs: RelatedJobs["jobs"];
+  /** Says how many jobs were left out, if any. */
+  readonly footer: string | undefined;
+}
+
+const maxRelatedJobs = 10;
+
+/** Returns what a job is waiting for, and what's waiting for it. Empty lists are left out. */
+export function listRelatedJobs({ job, dependencies, dependents }: JobDetails): RelatedJobList[] {
+  const list = (title: string, { total, jobs }: RelatedJobs, note = pluralize(total, "job")): RelatedJobList => {
+    // Completed jobs come last, and are the only ones that aren't worth scrolling past.
+    const shown = jobs.filter(({ state }, index) => index < maxRelatedJobs || state !== "completed");
+    const footer = total > shown.length ? `and ${formatCount(total - shown.length)} more` : undefined;
+    return { title, note, jobs: shown, footer };
+  };
+
+  return [
+    dependencies && list("Depends on", dependencies, job.dependencies && formatDependencyProgress(job.dependencies)),
+    dependents && list("Needed by", dependents),
+  ].filter((related) => related !== undefined);
 }
 
 function explainWait(job: JobRow, conditions: readonly StartCondition[], times: Times, waitMs?: number): string {

@@ -66,7 +66,7 @@ export function filterQueues(queues: readonly QueueView[], filter: string): Queu
   });
 }
 
-type Counts = Pick<QueueView, "waiting" | "running" | "retrying" | "scheduled" | "dead">;
+type Counts = Pick<QueueView, "waiting" | "running" | "retrying" | "scheduled" | "blocked" | "dead">;
 
 /** Adds up the queues' jobs by state. */
 export function sumCounts(queues: readonly QueueView[]): Counts {
@@ -76,13 +76,14 @@ export function sumCounts(queues: readonly QueueView[]): Counts {
     running: sum("running"),
     retrying: sum("retrying"),
     scheduled: sum("scheduled"),
+    blocked: sum("blocked"),
     dead: sum("dead"),
   };
 }
 
 /** Returns the state to show first: the one with the issue, or else the first that has work. */
 export function defaultJobState(counts: Counts, issue: HealthIssue | undefined): JobState {
-  const states = ["dead", "waiting", "running", "retrying", "scheduled"] as const;
+  const states = ["dead", "waiting", "running", "retrying", "blocked", "scheduled"] as const;
   return issue?.filter?.state ?? states.find((state) => counts[state] > 0) ?? "completed";
 }
 

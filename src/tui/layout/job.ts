@@ -1,7 +1,14 @@
 /** Renders one job: what it's doing, why it hasn't started, and its error, attempts, and log. */
 
 import type { JobDetails } from "../../api/contract/job-views.ts";
-import { describeCondition, estimateWaitMs, explainJob } from "../../api/dashboard/job-text.ts";
+import {
+  describeCondition,
+  estimateWaitMs,
+  explainJob,
+  isStalled,
+  listRelatedJobs,
+  type RelatedJobList,
+} from "../../api/dashboard/job-text.ts";
 import { summarizeMessage } from "../../core/model/error-fingerprint.ts";
 import { wrapText } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
@@ -47,21 +54,33 @@ export function jobLines(model: Model, columns: number): Row[] {
     heading(id, columns, [job.state, toneOf(job.state)]),
     ...wrapRows(explainJob(data, times, waitMs), columns, "strong"),
     row(),
-    ...section("Why it hasn't started", conditionRows),
+    // Until its dependencies are done, the limits say nothing about when it will start.
+    ...section("Why it hasn't started", job.state === "blocked" && !isStalled(conditions) ? [] : conditionRows),
     ...section(
       "Error",
       errorLines.flatMap((line, at) => wrapRows(line, columns, at === 0 ? "bad" : "dim")),
     ),
     ...section("Details", fieldRows),
+    ...listRelatedJobs(data).flatMap((list) => relatedJobRows(list, columns)),
     ...section("Failed attempts", attemptRows(model, data)),
     ...section("Log", logRows(model, data, columns)),
+  ];
+}
+
+function relatedJobRows({ title, note, jobs, footer }: RelatedJobList, columns: number): Row[] {
+  return [
+    heading(title, columns, [note, "dim"]),
+    ...jobs.map(({ id, state }) => row([`  ${cell(state, labelWidth)}`, toneOf(state)], id)),
+    ...(footer === undefined ? [] : [row([`  ${footer}`, "dim"])]),
   ];
 }
 
 /** Oldest first, across all of the job's runs. */
 function attemptRows({ zone }: Model, { run, history }: JobDetails): Row[] {
   const failures = [...history.toReversed(), ...(run === undefined ? [] : [run])].flatMap(({ failures }) => failures);
-  return failures.map(({ attempt, outcome, endedAtMs, durationMs, error }) =>
+  // A job that dies because of a dependency has an error, but no attempt.
+  const attempts = failures.filter(({ attempt }) => attempt > 0);
+  return attempts.map(({ attempt, outcome, endedAtMs, durationMs, error }) =>
     row(
       [`  ${dayTime(endedAtMs, zone)}  ${cell(`#${attempt}`, 4)}`, "dim"],
       [cell(outcome.toLowerCase().replace("_", " "), 10), toneOf(outcome)],

@@ -55,7 +55,7 @@ export function queuesRows(model: Model, columns: number, height: number): Row[]
 export function queueTable(model: Model, queues: readonly QueueView[], viewport: Viewport): Row[] {
   const health = currentHealth(model);
   const recentOf = ({ name }: QueueView) => activityOf(model, name)?.recent;
-  const count = (state: "waiting" | "retrying" | "scheduled" | "dead", tone: Tone): Column<QueueView> => ({
+  const count = (state: "waiting" | "retrying" | "scheduled" | "blocked" | "dead", tone: Tone): Column<QueueView> => ({
     title: state.toUpperCase(),
     align: "right",
     value: (queue) => [formatCount(queue[state]), queue[state] === 0 ? "dim" : tone],
@@ -76,6 +76,7 @@ export function queueTable(model: Model, queues: readonly QueueView[], viewport:
     },
     count("retrying", "warn"),
     { ...count("scheduled", "plain"), minColumns: 100 },
+    ...(queues.some(({ blocked }) => blocked > 0) ? [{ ...count("blocked", "plain"), minColumns: 110 }] : []),
     count("dead", "bad"),
     {
       title: "LATENCY",
