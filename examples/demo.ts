@@ -13,7 +13,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { styleText } from "node:util";
 import { Kron } from "kron-scheduler";
 import { dashboard } from "kron-scheduler/ui";
-import { defineShop, placeOrders, uploadPhotos } from "./shop.ts";
+import { defineShop, placeOrders, publishCatalog, uploadPhotos } from "./shop.ts";
 import { simulateYesterday } from "./yesterday.ts";
 
 if (!existsSync(process.env.KRON_HOME || ".kron")) {
@@ -29,6 +29,7 @@ await kron.schedule("customers", { every: "5s" }, async ({ scheduledAtMs }) => {
   const number = 20_000 + (Math.floor(scheduledAtMs / 5_000) % 1_000_000);
   await placeOrders(kron, [number]);
   if (number % 4 === 0) await uploadPhotos(kron, "wonka", 1);
+  await publishCatalog(kron, Math.floor(number / 18)); // A new edition every 90 seconds. Repeats are deduplicated.
   return `placed order ${number}`;
 });
 
@@ -49,6 +50,7 @@ console.log(`
   ${paint("bold", "Kron")} is running in process ${process.pid}. Dashboard: ${paint("cyan", `http://127.0.0.1:${(server.address() as AddressInfo).port}/`)}
 
   Try this: find out why some invoices are dead
+            open a blocked job in the catalog queue, and see what it's waiting for
             ${paint("cyan", "`npx kron tui`")} in another terminal
             ${paint("cyan", `\`kill -9 ${process.pid}\``)}, then ${paint("cyan", "`npm start`")}. Nothing is lost.
 `);

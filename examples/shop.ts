@@ -41,6 +41,19 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
     return { file: `invoice-${payload.number}.pdf` };
   });
 
+  // Cursors: after a crash or Ctrl-C, an export resumes from its last page. See `publishCatalog` for the rest of the pipeline.
+  kron.queue("catalog", { concurrency: 2 });
+  kron.task<{ pageCount: number }>("export-products", { queue: "catalog" }, async (context) => {
+    const { payload, cursor = { page: 1 }, saveCursor, progress, signal } = context;
+    for (let { page } = cursor as { page: number }; page <= payload.pageCount; page++) {
+      await work(1_000, signal);
+      await saveCursor({ page: page + 1 });
+      progress(page / payload.pageCount);
+    }
+  });
+  kron.task("build-catalog", { queue: "catalog" }, ({ signal }) => work(4_000, signal));
+  kron.task("publish-catalog", { queue: "catalog" }, () => "published a new catalog");
+
   await kron.schedule("price-sync", { cron: "*/20 * * * *" }, ({ signal }) => work(4_000, signal));
   await kron.schedule("search-index", { cron: "10 */6 * * *", timezone }, ({ signal }) => work(900_000, signal));
   await kron.schedule("backup", { cron: "30 1 * * *", timezone, expect: { within: "2h" } }, ({ signal }) =>
@@ -79,6 +92,19 @@ export async function uploadPhotos(kron: Kron, seller: string, count: number): P
   await kron.enqueueMany(
     times(count, (n) => ({ task: "thumbnail", payload: { file: `${seller}/${n}.jpg` }, group: seller, priority })),
   );
+}
+
+/** Enqueues a pipeline: export each seller's products, build the catalog once they're all done, and then publish it. */
+export async function publishCatalog(kron: Kron, edition: number): Promise<void> {
+  const parts = sellers.map((seller, index) => ({
+    task: "export-products",
+    id: `export:${edition}:${seller}`,
+    payload: { pageCount: 10 + 5 * index },
+  }));
+  const build = { task: "build-catalog", id: `build:${edition}`, dependsOn: parts };
+  const publish = { task: "publish-catalog", id: `publish:${edition}`, dependsOn: [build] };
+
+  await kron.enqueueMany([...parts, build, publish]);
 }
 
 /** Returns `count` values, calling `create` with 1 through `count`. */
