@@ -34,6 +34,8 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.TIMER_RESUMED, 1],
   [Kind.TIMER_CANCELLED, 1],
   [Kind.TIMER_PROMOTED, 1],
+  [Kind.TIMER_BLOCKED, "a", 0, ["b"]],
+  [Kind.RUN_DEPENDENCY_FAILED, 1],
   [Kind.TIMER_DISMISSED, 1, "ada"],
   [Kind.TIMER_REMOVED, "a"],
   [Kind.TIMER_DECLARED, 1, 5],

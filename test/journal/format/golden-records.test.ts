@@ -55,6 +55,8 @@ const bounded = [[1, 1_000], [0], ...policies, ...unset, [null, null, null, null
 const oneShot = [[3], [0], ...policies, ...unset];
 const scheduledJob = [[3], [4, "mail"], ...policies, ...unset, [null, null, null, null, null, null, null, 1]];
 
+const dependent = ["released", "finished", 0, [["job", 3, 1]]] as const;
+
 const entries: Entry[] = [
   [1_000, [Kind.RUNTIME_STARTED, "boot"], [Kind.CLOCK_STEPPED, -5]],
   [1_001, [Kind.TIMER_CREATED, "callback", [every, [0], ...policies, ...unset], 1_000, 2_000, { a: 1 }]],
@@ -277,7 +279,29 @@ const entries: Entry[] = [
   [8_002, [Kind.RUN_LOST, 1_121, 1_121, 5, 8_002, 0, error, null, 1, 1]],
   [
     8_003,
-    [Kind.TIMER_RESTORED, "ended", oneShot, 12, null, [], error, 3_300, 5, 5, 0, 0, 0, 0, 0, 1, 5, 0, "", Buffer.of(7)],
+    [
+      Kind.TIMER_RESTORED,
+      "ended",
+      oneShot,
+      12,
+      null,
+      [],
+      error,
+      3_300,
+      5,
+      5,
+      0,
+      0,
+      0,
+      0,
+      0,
+      1,
+      5,
+      0,
+      "",
+      dependent,
+      Buffer.of(7),
+    ],
   ],
   [9_000, [Kind.ISSUE_OPENED, "k", "hung-runs", "hung", 0, 8_000, "acme", "q", "t", "id", "running", "Hung", "Fix"]],
   [9_001, [Kind.ISSUE_ESCALATED, "k", "hung-runs", "hung", 1, 8_000, "acme", "q", "t", "id", "running", "Hung", "Fix"]],
@@ -301,6 +325,12 @@ const entries: Entry[] = [
     [Kind.QUEUE_PAUSED, "crawl", 0, "", "ada", "b.test"],
     [Kind.QUEUE_RESUMED, "crawl", 0, "b.test"],
   ],
+  [
+    9_991,
+    [Kind.TIMER_CREATED, "dependent", oneShot, 9_991, 9_991, null],
+    [Kind.TIMER_BLOCKED, "dependent", 0, ["ended"]],
+  ],
+  [9_992, [Kind.RUN_DEPENDENCY_FAILED, 23]],
 ];
 
 async function write(): Promise<SimDisk> {
