@@ -163,7 +163,8 @@ function statusLines(context: CommandContext, job: JobView): LabeledValue[] {
   const time = (ms?: number) =>
     ms === undefined ? undefined : formatFullTime(ms, displayZone(context), context.nowMs());
   const json = (value: unknown) => (value === undefined ? undefined : truncateText(formatJson(value), maxValueLength));
-  const note = job.isCancelling ? "cancelling" : job.delayedBy && `delayed: ${job.delayedBy}`;
+  const delay = job.state === "blocked" ? job.delayedBy : job.delayedBy && `delayed: ${job.delayedBy}`;
+  const note = job.isCancelling ? "cancelling" : delay;
 
   const lines: readonly (readonly [label: string, text: string | null | undefined])[] = [
     ["job:", job.id],

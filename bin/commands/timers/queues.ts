@@ -35,6 +35,7 @@ const columns: readonly Column[] = [
   { heading: "WAITING", align: "right" },
   { heading: "RUNNING", align: "right" },
   { heading: "SCHEDULED", align: "right", priority: 2 },
+  { heading: "BLOCKED", align: "right", priority: 2 },
   { heading: "RETRYING", align: "right", priority: 1 },
   { heading: "DEAD", align: "right" },
   { heading: "OLDEST", align: "right", priority: 3 },
@@ -169,12 +170,12 @@ function currentUser(): string {
 }
 
 function rowOf(queue: QueueView): Cell[] {
-  const { name, isPaused, waiting, running, scheduled, retrying, dead, oldestWaitingMs } = queue;
+  const { name, isPaused, waiting, running, scheduled, blocked, retrying, dead, oldestWaitingMs } = queue;
   const pausedGroups = queue.pausedGroupCount && `${pluralize(queue.pausedGroupCount, "group")} paused`;
   return [
     name,
     isPaused ? ["paused", "warn"] : pausedGroups || "active",
-    ...[waiting, running, scheduled, retrying, dead].map(String),
+    ...[waiting, running, scheduled, blocked, retrying, dead].map(String),
     waiting === 0 ? "-" : formatDuration(Math.ceil(oldestWaitingMs / 1_000) * 1_000),
     formatLimits(queue) || "-",
   ];

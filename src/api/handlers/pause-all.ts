@@ -191,7 +191,7 @@ async function computeEffect(engine: Engine, asOfMs: number, isWanted: (tenant: 
 /** Applies the misfire policy to a timer's due times up to `asOfMs`. Returns undefined if there are none. */
 function forecastMisfires({ data, recurrences }: Engine, timerIndex: number, asOfMs: number): PausedTimer | undefined {
   const firstMs = data.timers.nextAtMs.get(timerIndex);
-  if (firstMs === 0) return undefined;
+  if (firstMs === 0 || data.dependencies.isBlocked(timerIndex)) return undefined;
   const untilMs = asOfMs - jitterOf(data, timerIndex, firstMs);
   if (firstMs > untilMs) return undefined;
   let recurrence: Recurrence;

@@ -39,7 +39,9 @@ export class RunSample {
     let longestMs = this.recent?.longestMs;
     const deaths: AttemptRecord[] = [];
     for await (const { rows } of history.read({ ...this.#filter, above: this.rowCount, below: rowCount + 1 })) {
-      for (const row of rows.slice(0, thresholds.maxSample - runs.length)) {
+      // A job that died because of a dependency says nothing about its own task.
+      const attempted = rows.filter(({ attempts }) => attempts > 0);
+      for (const row of attempted.slice(0, thresholds.maxSample - runs.length)) {
         runs.push(toRecentRun(row));
         if (row.outcome === "SUCCEEDED") longestMs = Math.max(longestMs ?? 0, Math.ceil(row.durationUs / 1_000));
         const failure = row.outcome === "DEAD" && deaths.length < maxDeaths ? row.detail?.failures?.at(-1) : undefined;

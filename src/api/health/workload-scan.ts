@@ -68,6 +68,11 @@ export class WorkloadScan {
   }
 
   visit(timerIndex: number): void {
+    // Whatever is wrong with such a job is reported for the job that it depends on.
+    const { dependencies, timers } = this.#state;
+    const isHeldUp = dependencies.isBlocked(timerIndex) || dependencies.hasFailed(timerIndex);
+    if (isHeldUp && timers.liveRuns.get(timerIndex) === 0) return;
+
     if (!this.#visitNewJob(timerIndex)) this.#visitFully(timerIndex);
   }
 

@@ -6,7 +6,7 @@ import type { QueryContext } from "../handlers/reads.ts";
 import { listQueues } from "../queues/queue-handlers.ts";
 
 const maxQueueSeries = 1_000;
-const countedStates = ["waiting", "scheduled", "running", "retrying", "dead"] as const;
+const countedStates = ["waiting", "scheduled", "blocked", "running", "retrying", "dead"] as const;
 
 /** Collects the metrics of the first 1,000 queues by name. With a `tenant`, they only cover its jobs. */
 export async function queueMetrics(context: QueryContext, tenant: string | undefined): Promise<Metric[]> {

@@ -230,7 +230,8 @@ export async function tenantStats(
   await scanTimers(runtime.engine.data, (timerIndex) => {
     if (timers.tenantOf(timerIndex) !== tenant) return;
     const nextAtMs = timers.nextAtMs.get(timerIndex);
-    const isDue = timers.status.get(timerIndex) === Status.ACTIVE && nextAtMs !== 0 && nextAtMs <= nowMs;
+    const isActive = timers.status.get(timerIndex) === Status.ACTIVE && !data.dependencies.isBlocked(timerIndex);
+    const isDue = isActive && nextAtMs !== 0 && nextAtMs <= nowMs;
     counts.timers += 1;
     counts.running += timers.runningRuns.get(timerIndex);
     counts.waiting += timers.waitingRuns.get(timerIndex) + (isDue && timers.liveRuns.get(timerIndex) === 0 ? 1 : 0);
