@@ -63,6 +63,7 @@ export type {
   ResolvedIssue,
   StallCause,
 } from "./core/health/health.ts";
+export type { DependencyResult } from "./core/model/dependency-result.ts";
 export type { StandardSchema } from "./core/model/payload-schema.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
 export type { DependencyCondition, DependsOn, JobReference } from "./core/options/depends-on.ts";

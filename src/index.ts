@@ -160,4 +160,5 @@ export type {
 } from "./api/contract/job-handle.ts";
 export type { JobList, JobState, JobView } from "./api/contract/job-views.ts";
 export type { AttemptInfo, RunSubject } from "./core/model/attempt-info.ts";
+export type { DependencyResult } from "./core/model/dependency-result.ts";
 export { kron as default };

@@ -4,7 +4,7 @@
  */
 
 import { EventEmitter } from "node:events";
-import { scopeOf } from "./api/contract/call-order.ts";
+import { dependencyKeysOf, scopeOf } from "./api/contract/call-order.ts";
 import type {
   DefinedCallback,
   DefinedTimerOptions,
@@ -229,7 +229,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     } catch (error) {
       throw withCallerStack(error, Kron);
     }
-    this.#tasks = new Tasks(settings, this.#recurrences);
+    this.#tasks = new Tasks(settings, this.#recurrences, ({ runId, fencingToken }, offset) =>
+      this.#lifecycle.call((runtime) => runtime.execute("run.dependencies", { runId, fencingToken, offset }), null),
+    );
     this.#outbox = this.#createOutbox(settings);
     this.#stopLoggingFailures = new FailureLog(settings.logger).follow(this.#events);
     this.#warnings = new ScheduleWarnings(settings);
@@ -486,7 +488,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
         producer && prepared
           ? producer.enqueue(prepared, areIdsNew)
           : this.#lifecycle.requireRuntime().enqueue(jobs, areIdsNew);
-      return this.#lifecycle.admitJobs(scope, enqueue, this.#tasks.checkAll(jobs, call)).then(onEnqueued);
+      const validation = this.#tasks.checkAll(jobs, call);
+      if (jobs.some(({ dependsOn }) => dependsOn !== undefined)) {
+        const keys = [...new Set([...scope.keys, ...jobs.flatMap(dependencyKeysOf)])];
+        return this.#lifecycle.admitDependents({ keys, tenant }, enqueue, validation).then(onEnqueued);
+      }
+      return this.#lifecycle.admitJobs(scope, enqueue, validation).then(onEnqueued);
     } catch (error) {
       return Promise.reject(error);
     }

@@ -5,7 +5,7 @@ import { fork } from "node:child_process";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { kronAsync } from "./bin/kron-process.ts";
-import { module, resumable } from "./runners/module/task-handlers.ts";
+import { collect, module, resumable } from "./runners/module/task-handlers.ts";
 import { until } from "./support/deadline.ts";
 import { type Deployment, deploy, type Mode, modes, skipReasonOf } from "./support/modes.ts";
 import { codeOf, freshDirectory } from "./support/runtimes.ts";
@@ -26,6 +26,34 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
       (await kron.search("tag:bed:north")).items.map(({ timerId }) => timerId),
       ["echo-1"],
     );
+  },
+
+  async "dependents read their dependencies' results, in a handler or a module"({ kron }) {
+    const tenant = kron.tenant("studio");
+    const result = { at: new Date(0), file: Buffer.of(1) };
+    kron.task("join", collect);
+    kron.task("join-isolated", { module, export: "collect" });
+    const [, ...joins] = await Promise.all([
+      tenant.enqueue("part", null, { id: "part-1" }),
+      tenant.enqueue("join", null, { dependsOn: ["part-1"] }),
+      tenant.enqueue("join-isolated", null, { dependsOn: ["part-1"] }),
+    ]);
+    assert.equal(await tenant.jobs.count({ state: "blocked" }), 2);
+    assert.equal(await codeOf(() => kron.enqueue("join", null, { dependsOn: ["part-1"] })), "KRON_DEPENDENCY_INVALID");
+
+    kron.task("part", () => result);
+    for (const join of joins) assert.deepEqual(await join.result(), [{ id: "part-1", state: "completed", result }]);
+  },
+
+  async "one retry repairs a chain of dependents"({ kron, cliFlags }) {
+    kron.task("link", { retry: false }, ({ jobId, isManual }) => assert.ok(jobId !== "link-1" || isManual));
+    const head = await kron.enqueue("link", null, { id: "link-1" });
+    await kronAsync(["enqueue", "link", "--id", "link-2", "--depends-on", head.id, ...cliFlags]);
+    const tail = await kron.enqueue("link", null, { dependsOn: ["link-2"] });
+    assert.equal((await tail.finished()).error?.code, "KRON_DEPENDENCY_FAILED");
+
+    await kron.retry(head.id);
+    assert.equal((await tail.finished()).state, "completed");
   },
 
   async "a callback timer can be triggered, paused and cancelled"({ kron }) {

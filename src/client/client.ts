@@ -1,6 +1,6 @@
 /** The public `Client`, which manages a server's timers, runs and workers over HTTP. */
 
-import { scopeOf, withValidationTimeout } from "../api/contract/call-order.ts";
+import { dependencyKeysOf, scopeOf, withValidationTimeout } from "../api/contract/call-order.ts";
 import type {
   DefinedTimerOptions,
   EnqueueArguments,
@@ -265,7 +265,7 @@ export class Client implements Disposable {
       task: options.task,
     }));
 
-    const scope = { keys: sent.map(({ id }) => id) };
+    const scope = { keys: sent.flatMap((job) => [job.id, ...dependencyKeysOf(job)]) };
     const validation = validatePayloads(
       sent,
       sent.map((_, index) => schemaOfJob(call, index)),

@@ -244,6 +244,16 @@ export class HttpWorkerTransport implements WorkerTransport {
     return this.#calls.call("run.cursor", request, this.#timeouts);
   }
 
+  /** Rejects with `KRON_UNREACHABLE` if it's worth trying again. */
+  async readDependencies(request: RouteInput<"run.dependencies">): Promise<RouteOutput<"run.dependencies">> {
+    try {
+      return await this.#calls.call("run.dependencies", request, this.#timeouts);
+    } catch (cause) {
+      if (!isTransientError(cause)) throw cause;
+      throw new KronError("KRON_UNREACHABLE", "Cannot read the job's dependencies from the server", { cause });
+    }
+  }
+
   async claim(request: WorkRequest, signal: AbortSignal): Promise<readonly Claim[]> {
     const { waitMs } = request;
     const response = await this.#calls.link.request({

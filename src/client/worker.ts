@@ -39,6 +39,7 @@ import type { AttemptHandle, AttemptResult, AttemptSpan, Clock, Logger } from ".
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { executeCallback, withSchema } from "../runners/callback.ts";
 import { type Callback, CallbackContext, type ContextSpec, type OutputSink } from "../runners/callback-context.ts";
+import type { DependencyReader } from "../runners/dependencies.ts";
 import { type Middleware, parseMiddleware, withMiddleware } from "../runners/middleware.ts";
 import { defaultThreads } from "../runners/module/module-protocol.ts";
 import { TaskModules } from "../runners/module/task-modules.ts";
@@ -315,6 +316,11 @@ export class Worker implements AsyncDisposable {
     const warning = checkQueueConcurrency(this.#queues.declarations, this.#concurrency);
     if (warning !== undefined) this.#logger.warn(...warning);
     const transport = new HttpWorkerTransport(new ServerCalls(this.#connection, this.#clock));
+    const readDependencies: DependencyReader = async ({ runId, fencingToken }, offset) => {
+      if (this.#isStopped) throw stoppedError();
+      return transport.readDependencies({ runId, fencingToken, offset });
+    };
+
     this.#worker = new TaskWorker({
       queues: this.#queues.declarations,
       tags: this.#tags,
@@ -327,12 +333,12 @@ export class Worker implements AsyncDisposable {
       clock: this.#clock,
       random: systemRandom(),
       logger: this.#logger,
-      execute: (claim, done) => this.#execute(claim, done),
+      execute: (claim, done) => this.#execute(claim, readDependencies, done),
     });
     return this.#worker;
   }
 
-  #execute(claim: Claim, done: (result: AttemptResult) => void): AttemptHandle {
+  #execute(claim: Claim, readDependencies: DependencyReader, done: (result: AttemptResult) => void): AttemptHandle {
     const timerId = lookupId(claim.tenantId ?? null, claim.timerId) ?? claim.timerId;
     const spec: ContextSpec = {
       timerId,
@@ -356,6 +362,7 @@ export class Worker implements AsyncDisposable {
       fencingToken: claim.fencingToken,
     };
     const context = new CallbackContext(spec, this.#clock, this.#output);
+    CallbackContext.setDependencyReader(context, readDependencies);
     const { task, traceparent } = claim;
     const span = startAttemptSpan({
       ...spec,

@@ -4,6 +4,7 @@ import { inspect } from "node:util";
 import { isInterruption } from "../core/model/abort-reasons.ts";
 import type { AttemptInfo } from "../core/model/attempt-info.ts";
 import { encodeCursor } from "../core/model/cursor.ts";
+import type { DependencyPage, DependencyResult } from "../core/model/dependency-result.ts";
 import { splitScopedId, tenantOf } from "../core/model/ids.ts";
 import { wellFormed } from "../core/model/logged-error.ts";
 import { toStoredProgress } from "../core/model/run-details.ts";
@@ -14,6 +15,7 @@ import { describe, truncateText } from "../primitives/describe.ts";
 import { isKronError } from "../primitives/errors.ts";
 import { runInRootContext } from "../system/async-context.ts";
 import { CursorSaver } from "./cursor-saver.ts";
+import { type DependencyReader, readDependencies } from "./dependencies.ts";
 
 /** The argument passed to a handler. You can destructure it (`({ signal, progress }) => …`) or spread it (`{ ...context, database }`). */
 export interface RunContext<Payload = unknown> extends AttemptInfo<Payload> {
@@ -63,6 +65,13 @@ export interface RunContext<Payload = unknown> extends AttemptInfo<Payload> {
    * `signal.reason` if it has been aborted.
    */
   readonly saveCursor: (cursor: unknown) => Promise<void>;
+  /**
+   * Loads the state and result of each job in `dependsOn`, in that order and without duplicates. The list is empty if there are none. If
+   * there's no leader, it waits for one. See [Job dependencies](docs/guide/dependencies.md).
+   *
+   * @throws `KRON_RUN_NOT_FOUND` if the attempt has ended, or `signal.reason` if it's aborted while there's no leader.
+   */
+  readonly dependencies: <Result = unknown>() => Promise<readonly DependencyResult<Result>[]>;
 }
 
 /** A run's logger. Its lines are stored with the run, except for `debug` lines. */
@@ -121,6 +130,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
   #payload: unknown = unread;
   #cursor: unknown = unread;
   #cursorSaver: CursorSaver | undefined;
+  #dependencyReader: DependencyReader | undefined;
   #delegatedResult: AttemptResult | undefined;
   #waits: Set<Wait> | undefined;
 
@@ -270,6 +280,22 @@ export class CallbackContext implements RunContext, AttemptHandle {
     signal.throwIfAborted();
   }
 
+  get dependencies(): RunContext["dependencies"] {
+    const readPage = (offset: number) => CallbackContext.readDependencyPage(this, offset);
+    return (() => readDependencies(readPage, () => this.#abortReason)) as RunContext["dependencies"];
+  }
+
+  /** Tells a context how to reach the engine. Without a reader, it has no dependencies. */
+  static setDependencyReader(runContext: RunContext, reader: DependencyReader): void {
+    (runContext as CallbackContext)[unwrapped].#dependencyReader = reader;
+  }
+
+  /** Reads one page of a context's dependencies. */
+  static async readDependencyPage(runContext: RunContext, offset: number): Promise<DependencyPage> {
+    const context = (runContext as CallbackContext)[unwrapped];
+    return context.#dependencyReader?.(context.#spec, offset) ?? { items: [] };
+  }
+
   /**
    * Reports the attempt as waiting until `result` settles, naming its oldest wait. Rejects if a shutdown interrupts the attempt first. It's
    * static to keep it off the context that handlers see.
@@ -353,7 +379,7 @@ export class CallbackContext implements RunContext, AttemptHandle {
 
   /** Returns only the data properties, for JSON loggers. */
   toJSON(): object {
-    const { signal, log, progress, saveCursor, ...data } = this[inspectSymbol]();
+    const { signal, log, progress, saveCursor, dependencies, ...data } = this[inspectSymbol]();
     return data;
   }
 

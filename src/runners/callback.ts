@@ -13,6 +13,7 @@ import { isKronError, KronError } from "../primitives/errors.ts";
 import { runInRootContext } from "../system/async-context.ts";
 import { isThenable } from "../system/waiting.ts";
 import { asRunContext, type Callback, CallbackContext, type OutputSink } from "./callback-context.ts";
+import type { DependencyReader } from "./dependencies.ts";
 
 /**
  * Holds callbacks by timer index and task handlers by name. When an index is reused for another timer, its old callback no longer applies.
@@ -171,6 +172,14 @@ export function withSchema(schema: StandardSchema | undefined, task: string, cal
     return Promise.resolve(parsed).then(call, (error: unknown) => {
       throw asNonRetriable(error);
     });
+  };
+}
+
+/** Wraps a task's `callback` so that its context reads dependencies with `reader`. */
+export function withDependencies(reader: DependencyReader, callback: Callback): Callback {
+  return (context) => {
+    CallbackContext.setDependencyReader(context, reader);
+    return callback(context);
   };
 }
 

@@ -200,6 +200,23 @@ export class Lifecycle {
     return this.#admission.run(this.producer ? { ...scope, pipeline: undefined } : scope, change, ready);
   }
 
+  /** Like `admitJobs`, for jobs with `dependsOn`. A dependency may still be in the outbox, and a call that's made twice can't be pipelined. */
+  admitDependents<Result>(
+    scope: Scope,
+    enqueue: () => Promise<Result>,
+    validation?: Promise<unknown>,
+  ): Promise<Result> {
+    const { outbox } = this.#deps;
+    if (outbox === undefined) return this.admitJobs({ ...scope, pipeline: timerPipeline }, enqueue, validation);
+
+    const flushAndRetry = async (error: unknown): Promise<Result> => {
+      if (!isKronError(error, "KRON_DEPENDENCY_INVALID")) throw error;
+      await outbox.flush();
+      return enqueue();
+    };
+    return this.admitJobs(scope, () => enqueue().catch(flushAndRetry), validation);
+  }
+
   /** Makes later changes to this timer wait until the ones in flight have settled. */
   closePipeline(id: string): void {
     this.#admission.closePipeline([id]);

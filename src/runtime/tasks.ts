@@ -31,8 +31,9 @@ import { parseJobRegistration } from "../engine/commands/jobs.ts";
 import { type Registration, taskOf } from "../engine/commands/registration.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
-import { withSchema } from "../runners/callback.ts";
+import { withDependencies, withSchema } from "../runners/callback.ts";
 import type { Callback } from "../runners/callback-context.ts";
+import type { DependencyReader } from "../runners/dependencies.ts";
 import { withMiddleware } from "../runners/middleware.ts";
 import { TaskModules } from "../runners/module/task-modules.ts";
 import type { Received } from "../runners/received.ts";
@@ -128,8 +129,10 @@ export class Tasks {
   readonly #modules: TaskModules;
   readonly #settings: TasksSettings;
   readonly #recurrences: Recurrences;
+  readonly #readDependencies: DependencyReader;
 
-  constructor(settings: TasksSettings, recurrences: Recurrences) {
+  constructor(settings: TasksSettings, recurrences: Recurrences, readDependencies: DependencyReader) {
+    this.#readDependencies = readDependencies;
     this.#settings = settings;
     this.#modules = new TaskModules(settings);
     this.#recurrences = recurrences;
@@ -229,7 +232,8 @@ export class Tasks {
     const { options: defaults, callback: withRetry } = extractRetryWhen(withDefaults, handler);
     // Validate them as timer options now, so that errors point at this call.
     const { definition } = parseScheduleOptions("task", { ...defaults, task, after: 0 }, () => undefined);
-    const entry = { ...settings, defaults, callback: withSchema(settings.schema, task, withRetry) };
+    const validating = withSchema(settings.schema, task, withRetry);
+    const entry = { ...settings, defaults, callback: withDependencies(this.#readDependencies, validating) };
 
     const previous = this.#stopped.get(task);
     const vacated = previous && this.queues.removeTask(task, previous.placement);

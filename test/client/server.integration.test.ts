@@ -68,6 +68,46 @@ test("a job resumes from its cursor after a failure and a worker's shutdown", as
   deepStrictEqual(await job.result(), expected);
 });
 
+test("a worker reads a job's dependencies in a handler or a process, even across a restart", async () => {
+  const worker = createWorker();
+  worker.task("part", () => sentValue);
+  worker.task("join-isolated", { module, export: "collect", isolate: "process" });
+  worker.task("join", async ({ dependencies }) => {
+    await rig.stop();
+    const [results] = await Promise.all([dependencies(), rig.start()]);
+    return results;
+  });
+  void worker.run();
+
+  const expected = [{ id: "part", state: "completed", result: receivedValue }];
+  const [part, isolated] = await Promise.all([
+    client.enqueue("part", null, { id: "part" }),
+    client.enqueue("join-isolated", null, { dependsOn: ["part"] }),
+  ]);
+  deepStrictEqual(await isolated.result(), expected);
+
+  const job = await client.enqueue("join", null, { retry: false, dependsOn: { jobs: [part], on: "finished" } });
+  deepStrictEqual(await job.result(), expected);
+  await rejects(client.enqueue("join", null, { dependsOn: ["unknown"] }), { code: "KRON_DEPENDENCY_INVALID" });
+});
+
+test("only the current attempt can read its dependencies over HTTP", async () => {
+  const post = (path: string, body: object) => {
+    const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };
+    return fetch(`http://${rig.address}${path}`, { method: "POST", headers, body: JSON.stringify(body) });
+  };
+  assert.is((await post("/v1/jobs", { jobs: [{ task: "foreign-join", depends_on: ["unknown"] }] })).status, 400);
+  await post("/v1/jobs", { jobs: [{ task: "foreign-join", depends_on: [] }] });
+  const claim = await post("/v1/workers/poll", { worker_id: "foreign", tasks: ["foreign-join"] });
+  const { run_id: runId, fencing_token: token } = (await claim.json()) as Record<string, unknown>;
+
+  const path = `/v1/runs/${runId}/dependencies`;
+  assert.equal(await (await post(path, { fencing_token: token })).json(), { items: [] });
+  assert.is((await post(path, { fencing_token: 0 })).status, 404);
+  assert.is((await post(`${path}?tenant_id=other`, { fencing_token: token })).status, 404);
+  await post(`/v1/runs/${runId}/succeed`, { worker_id: "foreign", fencing_token: token });
+});
+
 test("a client coalesces, promotes and removes a job, and workers snooze it", async () => {
   const post = async (path: string, body: object) => {
     const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };

@@ -76,6 +76,47 @@ const listTables = async (database: PgPool): Promise<string[]> => {
 const untilEmpty = (schema: string): Promise<unknown> =>
   until(async () => (await pool.query(`select 1 from ${schema}.outbox`)).rows.length === 0, "an empty outbox");
 
+test("a job can depend on jobs from its own transaction, or from one that just committed", async () => {
+  const schema = newSchema();
+  const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
+
+  await inTransaction("commit", async (tx) => {
+    const first = await kron.within(tx).enqueue("note", "first", { after: 50 });
+    await kron.within(tx).enqueue("note", "never", { dependsOn: ["unknown"] });
+    await kron.within(tx).enqueue("note", "second", { id: "second", after: 0, dependsOn: [first] });
+  });
+  await (await kron.enqueue("note", "third", { dependsOn: ["second"] })).result();
+
+  equal(payloads, ["first", "second", "third"]);
+  const rejected = `select 1 from ${schema}.outbox where error is not null`;
+  await until(async () => (await pool.query(rejected)).rows.length === 1, "the unknown dependency is rejected");
+  await kron.shutdown();
+});
+
+test("a job waits for a dependency whose row is locked by a suspended reader", async () => {
+  const schema = newSchema();
+  const options = { outbox: { url: server.url, schema } };
+  await (await start(options)).kron.shutdown();
+  await createKron(options)
+    .within(pool)
+    .enqueueMany([
+      { task: "note", id: "first", payload: "first" },
+      { task: "note", payload: "second", dependsOn: ["first"] },
+      { task: "note", payload: "unrelated" },
+    ]);
+
+  const suspended = await pool.connect();
+  await suspended.query(`begin; select 1 from ${schema}.outbox order by id limit 1 for update`);
+  const { kron, payloads } = await start(options);
+  await until(() => payloads.length === 1, "the locked row is skipped");
+  await suspended.query("rollback");
+  suspended.release();
+
+  await until(() => payloads.length === 3, "the other jobs have run");
+  equal(payloads, ["unrelated", "first", "second"]);
+  await kron.shutdown();
+});
+
 test("jobs wait in the table, in order, while the backlog is full", async () => {
   const schema = newSchema();
   const { kron, payloads } = await start({ outbox: { url: server.url, schema }, maxBacklog: 1_500 });

@@ -131,7 +131,7 @@ function exposeOperation(name: MethodName, allowChanges: boolean, targets: reado
   const isDryRun = kind === "change" && !allowChanges;
   // Compaction, leadership transfer and node removal don't need the admin role. They're the changes without `requiresLeader`.
   const isAdministrative = role === "admin" || (kind === "change" && !requiresLeader);
-  if (isAdministrative || excludedOperations.includes(name)) return undefined;
+  if (isAdministrative || role === "worker" || excludedOperations.includes(name)) return undefined;
   if (isDryRun && !("dryRun" in json.properties)) return undefined;
   const hidden = [...reservedFields, ...(isDryRun ? ["dryRun", "requestId"] : [])];
   const properties = Object.fromEntries(

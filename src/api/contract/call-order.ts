@@ -1,6 +1,7 @@
 /** What `Kron` and `Client` tell their `AdmissionQueue` about a call. */
 
 import { lookupId, tenantOf } from "../../core/model/ids.ts";
+import type { Registration } from "../../engine/commands/registration.ts";
 import type { Scope } from "../../primitives/admission-queue.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
@@ -23,6 +24,11 @@ export function scopeOf(input: object): Scope {
 
   const keys = ids?.flatMap((name) => lookupId(tenant || null, name) ?? []);
   return { keys, queue, tenant: tenant === "" ? null : tenant };
+}
+
+/** Returns the scoped IDs that a job depends on. Its `enqueue` must not overtake the calls that create or change those. */
+export function dependencyKeysOf({ id, dependsOn }: Pick<Registration, "id" | "dependsOn">): readonly string[] {
+  return dependsOn?.jobs.flatMap((name) => lookupId(tenantOf(id), name) ?? []) ?? [];
 }
 
 /** Rejects with `KRON_PAYLOAD_INVALID` if an async schema hangs, because later calls may be waiting behind its call. */

@@ -1,5 +1,6 @@
 /** HTTP request and response schemas for jobs. */
 
+import type { DependencyPage } from "../../core/model/dependency-result.ts";
 import { type JobList, type JobView, jobStates } from "./job-views.ts";
 import { operations } from "./operations.ts";
 import {
@@ -48,6 +49,15 @@ export const jobView = object({
   finishedAtMs: optional(instant()),
 } satisfies Record<keyof JobView, unknown>) as Schema<unknown> as Schema<JobView>;
 
+const dependencyResult = object({
+  index: integer("Its position in `depends_on`"),
+  id: string(),
+  state: oneOf(["completed", "dead", "cancelled", "missed"]),
+  result: optional(anything()),
+  resultOmittedReason: optional(string()),
+  error: optional(errorInfo),
+});
+
 /** The job entries of `routeSchemas` in `routes.ts`. */
 export const jobRouteSchemas = {
   "job.get": { response: nullable(jobView) },
@@ -55,6 +65,14 @@ export const jobRouteSchemas = {
     id: "listJobs",
     query: without(operations["job.list"].input, "tenant", "isDeclared"),
     response: object({ items: array(jobView), cursor: optional(string("Absent on the last page")) }) as Schema<JobList>,
+  },
+  "run.dependencies": {
+    id: "listRunDependencies",
+    body: without(operations["run.dependencies"].input, "runId", "tenant"),
+    response: object({
+      items: array(dependencyResult, "In no particular order"),
+      next: optional(integer("Absent on the last page")),
+    }) as Schema<unknown> as Schema<DependencyPage>,
   },
   "job.act": { id: "changeJob" },
   "job.count": { id: "countJobs" },

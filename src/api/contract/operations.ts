@@ -6,6 +6,7 @@
  * `results.ts`.
  */
 
+import type { DependencyPage } from "../../core/model/dependency-result.ts";
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import { runOutcomes } from "../../core/model/outcome.ts";
 import { maxRequestIdLength } from "../../core/model/request-id.ts";
@@ -630,7 +631,7 @@ export const operations = {
     input: changeInput({
       jobs: array(
         openObject(),
-        "Each job has a `task`, and optionally a `payload`, an `id` and the options of `enqueue()`",
+        "Each job has a `task`, and optionally a `payload`, an `id` and the options of `enqueue()`, such as `dependsOn`, a list of job IDs",
         maxJobsPerEnqueue,
       ),
       tenant: optional(string("The tenant that the jobs belong to. Defaults to none")),
@@ -883,6 +884,20 @@ export const operations = {
     input: object({ runId, tenant }),
     output: typed<RunView | null>("the run, or null"),
     http: "GET /v1/runs/:run_id",
+  },
+  "run.dependencies": {
+    ...read,
+    role: "worker",
+    worksOffline: false,
+    summary: "Get a page of the states and results of a running job's dependencies",
+    input: object({
+      runId,
+      fencingToken: integer("The attempt's fencing token"),
+      offset: optional(integer("The previous page's `next` value", 0)),
+      tenant,
+    }),
+    output: typed<DependencyPage>("`{ items: [{ index, id, state, result, error }], next }`"),
+    http: "POST /v1/runs/:run_id/dependencies",
   },
   "run.cancel": {
     ...change,

@@ -95,6 +95,7 @@ export const handlers = {
   "queue.update": async (context, input) => (await loadQueues()).updateQueue(context, input),
   search: async (context, input, signal) => (await loadSearch()).search(context, input, signal),
   "run.status": getRun,
+  "run.dependencies": async (context, input) => (await loadDependencyResults()).listDependencyResults(context, input),
   "run.cancel": (context, input) => changeTenantRun(context, input, (runs) => runs.cancel(input.runId, context.call)),
   "run.retry": (context, input) => changeTenantRun(context, input, (runs) => runs.retryRun(input.runId, context.call)),
   "run.wait": waitForRunResult,
@@ -167,6 +168,7 @@ export function executeOnce<Context extends QueryContext>(
 
 const loadJobs = lazily(() => import("../jobs/list-jobs.ts"));
 const loadChangeJobs = lazily(() => import("../jobs/change-jobs.ts"));
+const loadDependencyResults = lazily(() => import("../jobs/dependency-results.ts"));
 const loadQueues = lazily(() => import("../queues/queue-handlers.ts"));
 const loadSearch = lazily(() => import("./search.ts"));
 const loadHealth = lazily(() => import("../health/health-monitor.ts"));

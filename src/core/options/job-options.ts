@@ -112,7 +112,7 @@ const workerTaskNames: ReadonlySet<string> = new Set([
   ...moduleNames,
 ]);
 const taskNames: ReadonlySet<string> = new Set([...workerTaskNames, ...inheritedPolicies.map(({ name }) => name)]);
-const jobNames: ReadonlySet<string> = new Set(["task", "id", "dependsOn", ...Object.keys(jobOptions)]);
+const jobNames: ReadonlySet<string> = new Set(["task", "id", ...Object.keys(jobOptions)]);
 /** For a single job, the task and payload are separate arguments. */
 const optionNames: ReadonlySet<string> = new Set([...jobNames].filter((name) => name !== "task" && name !== "payload"));
 const delayHint = 'To delay a job, pass after: "2d" or at: "2027-01-01T09:00Z"';

@@ -210,6 +210,8 @@ export const lazyInheritBits = lazilyInheritedNames.reduce((bits, name) => bits 
 /** The values of a job's `unique` option. */
 export const uniqueModes = ["ever", "waiting"] as const;
 
+const jobIds = { kind: "list", label: "id" } as const;
+
 /** The options that `enqueue` accepts, besides `task` and `id`. */
 export const jobOptions: OptionSpecs = {
   unique: {
@@ -218,6 +220,24 @@ export const jobOptions: OptionSpecs = {
   },
   after: scheduleOptions.after,
   at: scheduleOptions.at,
+  dependsOn: {
+    type: {
+      kind: "either",
+      short: jobIds,
+      full: {
+        kind: "object",
+        properties: {
+          jobs: { type: jobIds, flag: "--depends-on", help: "wait for this job to complete" },
+          on: {
+            type: oneOf("state", ["completed", "finished"]),
+            flag: "--depends-on-state",
+            help: 'with "finished", run even if a dependency fails (default: completed)',
+          },
+        },
+      },
+    },
+    help: "the IDs of the jobs that must complete first",
+  },
   ...Object.fromEntries(
     policies
       .filter(({ inheritBit, isJobOption }) => inheritBit !== undefined || isJobOption)

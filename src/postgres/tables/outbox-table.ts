@@ -22,6 +22,8 @@ export interface OutboxJob {
   readonly text: string | undefined;
   /** How long ago the row was written, according to the database's clock. */
   readonly ageMs: number;
+  /** False if earlier rows may have been skipped, because another reader has locked them. */
+  readonly isInOrder: boolean;
 }
 
 /** What happened to a job. With `later`, it stays in the table for another pass. */
@@ -136,6 +138,7 @@ async function drainBatches(
         key: `${Math.round(Number(createdAt))}-${String(id)}`,
         text: text === null ? undefined : String(text),
         ageMs: Math.max(0, Math.floor(Number(now) - Number(createdAt))),
+        isInOrder: takesTurns,
       }));
       const results = await consume(jobs);
       const acceptedIds = rows.filter((_, at) => results[at] === "taken").map(({ id }) => id);

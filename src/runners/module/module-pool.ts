@@ -220,7 +220,7 @@ export class ModulePool implements ExecutionPool {
 
   #onMessage(message: ThreadMessage, submission: Submission): void {
     if (message.kind === "output") this.#forwardOutput(message);
-    else if (message.kind === "save-cursor") this.#listener(message);
+    else if (message.kind === "call") this.#listener(message);
     else if (message.kind === "loading") submission.state = "loading";
     else if (message.kind === "started") {
       submission.state = "executing";

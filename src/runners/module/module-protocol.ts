@@ -34,7 +34,7 @@ export interface ExecutionPool {
 }
 
 /** A message to a pool. `terminate` kills the execution's thread. */
-export type PoolRequest = Execution | Abort | CursorSaved | { readonly kind: "terminate"; readonly id: number };
+export type PoolRequest = Execution | Abort | Reply | { readonly kind: "terminate"; readonly id: number };
 
 /** A request to run one attempt of a module. */
 export interface Execution {
@@ -60,17 +60,25 @@ export interface Abort {
   readonly reason: LoggedError;
 }
 
-/** Asks the runner to save an attempt's cursor. */
-export interface SaveCursor {
-  readonly kind: "save-cursor";
+/** Something that a handler needs from the engine. */
+export type EngineRequest =
+  | { readonly method: "saveCursor"; readonly cursor: EncodedValue }
+  | { readonly method: "readDependencies"; readonly offset: number };
+
+/** Asks the runner to make a request for an attempt. `callId` is unique within the execution. */
+export interface Call {
+  readonly kind: "call";
   readonly id: number;
-  readonly cursor: EncodedValue;
+  readonly callId: number;
+  readonly request: EngineRequest;
 }
 
-/** The response to `SaveCursor`. */
-export interface CursorSaved {
-  readonly kind: "cursor-saved";
+/** The response to a `Call`. */
+export interface Reply {
+  readonly kind: "reply";
   readonly id: number;
+  readonly callId: number;
+  readonly value?: EncodedValue | undefined;
   readonly error?: LoggedError;
 }
 
@@ -78,7 +86,7 @@ export interface CursorSaved {
 export type PoolMessage =
   | { readonly kind: "started"; readonly id: number; readonly atMs: number }
   | { readonly kind: "result"; readonly id: number; readonly result: ExecutionResult }
-  | SaveCursor
+  | Call
   | Output;
 
 /** How an execution finished. */
@@ -115,7 +123,7 @@ export type ThreadMessage =
   | { readonly kind: "loading" }
   | { readonly kind: "started"; readonly atMs: number }
   | { readonly kind: "result"; readonly result: ExecutionResult; readonly isReusable: boolean }
-  | SaveCursor
+  | Call
   | ThreadOutput;
 
 /** The error for a module that can't be used. The hint is repeated in the message, because the history doesn't store hints. */

@@ -8,7 +8,7 @@
 import type { ModuleTarget } from "../../core/model/definition.ts";
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import type { Termination } from "../../core/model/outcome.ts";
-import type { EncodedValue } from "../../core/values/encoded-value.ts";
+import { type EncodedValue, encodeTrusted } from "../../core/values/encoded-value.ts";
 import type {
   AttemptHandle,
   AttemptResult,
@@ -21,8 +21,9 @@ import type {
 import { KronError } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
 import type { ContextSpec, OutputSink } from "../callback-context.ts";
+import type { DependencyReader } from "../dependencies.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
-import type { Execution, ExecutionPool, ExecutionResult, PoolMessage, SaveCursor } from "./module-protocol.ts";
+import type { Call, EngineRequest, Execution, ExecutionPool, ExecutionResult, PoolMessage } from "./module-protocol.ts";
 
 /** Dependencies for `ModuleRunner`. */
 export interface RunnerDeps {
@@ -30,6 +31,8 @@ export interface RunnerDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly output: OutputSink;
+  /** Only a task's jobs can have dependencies. */
+  readonly readDependencies?: DependencyReader;
   /** The base for relative module paths. */
   readonly baseDir: string;
   /** How many attempts run concurrently. At least 1. */
@@ -153,18 +156,26 @@ export class ModuleRunner implements TargetRunner {
     const { spec } = execution.attempt;
     if (message.kind === "started") this.#onStarted(execution, message.atMs);
     else if (message.kind === "result") this.#onResult(execution, message.result);
-    else if (message.kind === "save-cursor") void this.#saveCursor(spec, message);
+    else if (message.kind === "call") void this.#reply(spec, message);
     else if (message.kind === "line") output.line(spec, message.level, message.text, message.fields, message.atMs);
     else output.progress(spec, message.progress, message.atMs);
   }
 
-  async #saveCursor(spec: ModuleSpec, { id, cursor }: SaveCursor): Promise<void> {
+  async #reply(spec: ModuleSpec, { id, callId, request }: Call): Promise<void> {
     try {
-      await this.#deps.output.saveCursor?.(spec, cursor);
-      this.#pool.send({ kind: "cursor-saved", id });
+      this.#pool.send({ kind: "reply", id, callId, value: await this.#serve(spec, request) });
     } catch (error) {
-      this.#pool.send({ kind: "cursor-saved", id, error: toLoggedError(error) });
+      this.#pool.send({ kind: "reply", id, callId, error: toLoggedError(error) });
     }
+  }
+
+  async #serve(spec: ModuleSpec, request: EngineRequest): Promise<EncodedValue | undefined> {
+    const { output, readDependencies } = this.#deps;
+    if (request.method === "readDependencies")
+      return encodeTrusted((await readDependencies?.(spec, request.offset)) ?? { items: [] });
+
+    await output.saveCursor?.(spec, request.cursor);
+    return undefined;
   }
 
   #fileOf(target: ModuleTarget): ModuleFile {

@@ -12,9 +12,10 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { type MessagePort, parentPort, receiveMessageOnPort } from "node:worker_threads";
 import { staleCursorError } from "../../core/model/cursor.ts";
+import type { DependencyPage } from "../../core/model/dependency-result.ts";
 import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import { encodeResult } from "../../core/model/payload.ts";
-import type { EncodedValue } from "../../core/values/encoded-value.ts";
+import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
 import { RunLogWriter } from "../../logs/run-log-writer.ts";
 import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -33,11 +34,12 @@ import {
 } from "../callback-context.ts";
 import {
   type Abort,
-  type CursorSaved,
+  type EngineRequest,
   type Execution,
   type ExecutionResult,
   loadFailure,
   type Output,
+  type Reply,
   type ThreadMessage,
   unusableModuleError,
 } from "./module-protocol.ts";
@@ -78,8 +80,8 @@ export async function run(next: Assignment): Promise<void> {
   const { execution, port } = next;
   assignment = next;
   isAborted = false;
-  port.on("message", (message: Abort | CursorSaved) =>
-    message.kind === "abort" ? onAbort(message) : onCursorSaved(message),
+  port.on("message", (message: Abort | Reply) =>
+    message.kind === "abort" ? onAbort(message) : current?.onReply(message),
   );
   const result = await loadAndExecute(next);
   const isReusable = canRun(execution);
@@ -149,12 +151,6 @@ function onAbort({ id, reason }: Abort): void {
   current?.context.abort(fromLoggedError(reason));
 }
 
-function onCursorSaved({ id, error }: CursorSaved): void {
-  if (id !== assignment?.execution.id) return;
-  if (error === undefined) current?.cursorSaved?.resolve();
-  else current?.cursorSaved?.reject(fromLoggedError(error));
-}
-
 /** An attempt's context and output. */
 class ThreadAttempt implements OutputSink {
   readonly context: CallbackContext;
@@ -162,12 +158,14 @@ class ThreadAttempt implements OutputSink {
   writer: RunLogWriter | undefined;
   /** Set as soon as the function has returned or thrown. */
   result: ExecutionResult | undefined;
-  cursorSaved: Deferred | undefined;
+  readonly #calls = new Map<number, Deferred<Reply["value"]>>();
+  #callCount = 0;
   readonly #id: number;
   readonly #file: Execution["outputFile"];
 
   constructor({ id, spec, outputFile }: Execution) {
     this.context = new CallbackContext(spec, clock, this);
+    CallbackContext.setDependencyReader(this.context, (_, offset) => this.#readDependencies(offset));
     this.#id = id;
     this.#file = outputFile;
   }
@@ -185,9 +183,28 @@ class ThreadAttempt implements OutputSink {
   async saveCursor(_: ContextSpec, cursor: EncodedValue): Promise<void> {
     if (this !== current) throw staleCursorError();
 
-    this.cursorSaved = deferred();
-    post({ kind: "save-cursor", id: this.#id, cursor });
-    await this.cursorSaved.promise;
+    await this.#call({ method: "saveCursor", cursor });
+  }
+
+  async #readDependencies(offset: number): Promise<DependencyPage> {
+    if (this !== current)
+      throw new KronError("KRON_RUN_NOT_FOUND", "Cannot read dependencies after the attempt has ended");
+
+    return decodeValue(await this.#call({ method: "readDependencies", offset })) as DependencyPage;
+  }
+
+  #call(request: EngineRequest): Promise<Reply["value"]> {
+    const callId = ++this.#callCount;
+    const reply = deferred<Reply["value"]>();
+    this.#calls.set(callId, reply);
+    post({ kind: "call", id: this.#id, callId, request });
+    return reply.promise.finally(() => this.#calls.delete(callId));
+  }
+
+  onReply({ id, callId, value, error }: Reply): void {
+    const reply = id === this.#id ? this.#calls.get(callId) : undefined;
+    if (error === undefined) reply?.resolve(value);
+    else reply?.reject(fromLoggedError(error));
   }
 
   /**

@@ -96,6 +96,8 @@ export class TaskModules {
       clock: systemClock(),
       threads: maxThreads,
       outputOf: () => undefined,
+      readDependencies: (spec, offset) =>
+        CallbackContext.readDependencyPage(this.#contexts.get(spec) as RunContext, offset),
       output: {
         toDate,
         line: (spec, level, message, fields) => this.#contexts.get(spec)?.log[level](message, fields),

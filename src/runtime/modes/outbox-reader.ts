@@ -9,6 +9,7 @@
  * request or callback, and can only modify that task's one-time timers. A rejected row doesn't block the others.
  */
 
+import { dependencyKeysOf } from "../../api/contract/call-order.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import { jobIdPrefix, requireIdIfUnique } from "../../core/options/job-options.ts";
 import { isPlainObject, optionError, type RawOptions } from "../../core/options/option-parser.ts";
@@ -58,6 +59,7 @@ const reportIntervalMs = 10_000;
 export const databaseTimeoutMs = 2_000;
 /** Errors caused by the job itself, so a retry would fail too. */
 const permanentErrorCodes: ReadonlySet<KronErrorCode> = new Set([
+  "KRON_DEPENDENCY_INVALID",
   "KRON_FORBIDDEN",
   "KRON_ID_INVALID",
   "KRON_ID_TAKEN",
@@ -241,8 +243,8 @@ export class OutboxReader {
     // and cause an extra run.
     const last = new Map(rows.map((row) => [oneShotKey(row), row]));
     const isReplaced = (row: Row): boolean => oneShotKey(row) !== undefined && last.get(oneShotKey(row)) !== row;
-    // Propose them all in one event loop iteration, so that they share a write. A row only waits for an earlier one with the same ID,
-    // which it must not overtake if that one doesn't fit in the backlog.
+    // Propose them all in one event loop iteration, so that they share a write. A row only waits for earlier ones with its own ID or
+    // a dependency's, which it must not overtake if they don't fit in the backlog.
     return this.#deps.call((runtime) => {
       const latestById = new Map<string, Promise<OutboxResult>>();
       const results = rows.map((row, index) => {
@@ -251,8 +253,9 @@ export class OutboxReader {
         const consume = () => this.#consumeRow(runtime, row, jobs[index] as OutboxJob);
         if ("error" in row) return consume();
 
-        const earlier = latestById.get(row.timer.id);
-        const result = earlier?.then((previous) => (previous === "later" ? previous : consume())) ?? consume();
+        const earlier = [row.timer.id, ...dependencyKeysOf(row.timer)].flatMap((id) => latestById.get(id) ?? []);
+        const consumeInTurn = async () => ((await Promise.all(earlier)).includes("later") ? "later" : consume());
+        const result = earlier.length === 0 ? consume() : consumeInTurn();
         latestById.set(row.timer.id, result);
         return result;
       });
@@ -289,7 +292,7 @@ export class OutboxReader {
     }
   }
 
-  async #consumeRow(runtime: OutboxCalls, row: Row, { key, text }: OutboxJob): Promise<OutboxResult> {
+  async #consumeRow(runtime: OutboxCalls, row: Row, { key, text, isInOrder }: OutboxJob): Promise<OutboxResult> {
     const reject = (error: unknown): OutboxResult => {
       const rejection = messageOf(error);
       const details = { job: text?.slice(0, 200), reason: rejection };
@@ -306,6 +309,7 @@ export class OutboxReader {
         : runtime.schedule({ ...timer, isOutboxRow: true }, undefined, requestId));
       return "taken";
     } catch (error) {
+      if (isKronError(error, "KRON_DEPENDENCY_INVALID") && !isInOrder) return "later";
       if (isKronError(error) && (permanentErrorCodes.has(error.code) || exceedsMaxBacklog(error))) return reject(error);
       this.#failure ??= error;
       return "later";

@@ -19,6 +19,8 @@ export function report({ payload, task, queue, tenant, attempt, snoozeCount, log
 
 export const echo = ({ payload }: RunContext): unknown => payload;
 
+export const collect = ({ dependencies }: RunContext): Promise<unknown> => dependencies();
+
 export const unstorable = (): string => "x".repeat(2 ** 20);
 
 /** Creates the file named by the payload, if any, and never yields. */

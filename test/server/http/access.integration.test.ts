@@ -23,6 +23,7 @@ const exceptions: Readonly<Record<string, Role | "server" | "anyone">> = {
   failRun: "worker",
   snoozeRun: "worker",
   runProgress: "worker",
+  listRunDependencies: "worker",
   saveRunCursor: "worker",
   joinCluster: "server",
   leaveCluster: "server",
