@@ -53,6 +53,12 @@ const enqueue = call("enqueue");
 const plain = { id: "plain:1" };
 /** Proves that attempts with a token above 1 were assigned after this point. */
 const marker = [...call("enqueue", plain.id), ...attempt(1, plain), final(1, plain.id)];
+const dependent = { id: "dependent:1" };
+const dependentRun = [
+  ...send([{ ...request("enqueue", dependent.id), dependsOn: { jobs: [id], on: "completed" } }]),
+  ...attempt(3, dependent),
+  final(3, dependent.id),
+];
 
 const faults: Record<string, readonly (Fact | Fact[])[]> = {
   "unexpected error": [call("enqueue", id, { code: "KRON_INTERNAL" })],
@@ -63,6 +69,9 @@ const faults: Record<string, readonly (Fact | Fact[])[]> = {
   "rejected enqueue took effect": [call("enqueue", id, { code: "KRON_UNREACHABLE" }), final(2)],
   "not linearizable": [call("enqueue", "future:1", { action: "unchanged" }), final(0, "future:1")],
   "attempts overlapped": [enqueue, start(2), attempt(3), final(3)],
+  "started before a dependency": [enqueue, dependentRun, attempt(4), final(4)],
+  "ran after a failed dependency": [enqueue, final(2, id, "dead"), dependentRun],
+  "wrong dependency results": [enqueue, final(2), dependentRun, { kind: "dependencies", ...dependent, results: [1] }],
   stuck: [enqueue, final(2, id, "waiting")],
   "dead too soon": [enqueue, attempt(2, {}, "failed"), final(2, id, "dead")],
   "cancelled by nobody": [enqueue, final(2, id, "cancelled")],

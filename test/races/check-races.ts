@@ -1,5 +1,6 @@
 /** Checks the racing workload's ledger against docs/guarantees.md and docs/guide/lifecycle.md. It shares no code with Kron. */
 
+import { isDeepStrictEqual } from "node:util";
 import { findViolation, type Step } from "../cluster/linearizability.ts";
 import { type FinalJob, type JobKind, type Line, limits, type Reply, type Request } from "./ledger.ts";
 import { type Attempt, groupBy, precedes, type RaceCall, Timeline } from "./timeline.ts";
@@ -9,6 +10,7 @@ interface Job {
   readonly calls: readonly RaceCall[];
   readonly attempts: readonly Attempt[];
   readonly final: FinalJob | undefined;
+  readonly dependencies: readonly (FinalJob | undefined)[];
 }
 
 /** How far Kron's clock may be from the ledger's. With PostgreSQL, it's an estimate of the database's. */
@@ -36,6 +38,7 @@ export function checkRaces(lines: readonly Line[]): {
       calls,
       attempts: attemptsById.get(id) ?? [],
       final: finals.get(id),
+      dependencies: calls[0]?.dependsOn?.jobs.map((dependency) => finals.get(dependency)) ?? [],
     };
     if ([...calls, ...job.attempts].some((span) => timeline.mayBeRolledBack(span))) continue;
     for (const rule of new Set(checkJob(job, timeline))) problems.push(`${rule}: ${id}`);
@@ -79,15 +82,34 @@ function* checkJob(job: Job, timeline: Timeline): Generator<string> {
   yield* checkRuns(job, final, timeline);
   yield* checkCallEffects(job);
   yield* checkCursors(job);
+  if (kind === "dependent") yield* checkDependencies(job, final, timeline);
   if (kind === "plain") yield* checkScript(job, timeline);
   if (findExcess(attempts, 1, timeline).length > 0) yield "attempts overlapped";
 }
 
-function* checkFinalState({ calls, attempts }: Job, { state, history }: FinalJob): Generator<string> {
+function* checkDependencies(job: Job, { id }: FinalJob, timeline: Timeline): Generator<string> {
+  const { attempts, dependencies } = job;
+  const upstream = timeline.attempts.filter((attempt) => dependencies.some((final) => final?.id === attempt.id));
+  if (upstream.some((attempt) => timeline.mayBeRolledBack(attempt))) return;
+
+  if (attempts.length > 0 && hasFailedDependency(job)) yield "ran after a failed dependency";
+  if (attempts.some(({ token }) => upstream.some((other) => other.token > token))) yield "started before a dependency";
+
+  const expected = dependencies.map((final) => final?.history[0]?.result ?? null);
+  const reads = timeline.linesOf("dependencies").filter((line) => line.id === id);
+  if (reads.some(({ results }) => !isDeepStrictEqual(results, expected))) yield "wrong dependency results";
+}
+
+function hasFailedDependency({ calls, dependencies }: Job): boolean {
+  return calls[0]?.dependsOn?.on === "completed" && dependencies.some((final) => final?.state === "dead");
+}
+
+function* checkFinalState(job: Job, { state, history }: FinalJob): Generator<string> {
+  const { calls, attempts } = job;
   if (!finalStates.includes(state)) return yield "stuck";
 
   const failureCount = attempts.filter(({ outcome }) => outcome === "failed").length;
-  if (state === "dead" && failureCount < limits.maxAttempts) yield "dead too soon";
+  if (state === "dead" && failureCount < limits.maxAttempts && !hasFailedDependency(job)) yield "dead too soon";
   if (state === "cancelled" && possibleCalls(calls, "cancel").length === 0) yield "cancelled by nobody";
   if (history[0]?.outcome !== (state === "completed" ? "SUCCEEDED" : state.toUpperCase()))
     yield "state and history disagree";

@@ -27,6 +27,8 @@ export type JobKind =
   | "contested"
   /** Every app enqueues it with `unique: "waiting"`. */
   | "unique"
+  /** Enqueued once, with `dependsOn`, and left alone. */
+  | "dependent"
   /** Never due, so only calls change it. */
   | "future"
   /** One app enqueues and cancels it, without waiting in between. */
@@ -50,6 +52,7 @@ export interface Request {
   readonly id: string;
   readonly script?: Script;
   readonly delayMs?: number;
+  readonly dependsOn?: { readonly jobs: readonly string[]; readonly on: "completed" | "finished" };
 }
 
 /** The parts of a result that are checked, or the error's code. */
@@ -98,6 +101,8 @@ export type Fact =
   | ({ readonly kind: "start" } & Start)
   | { readonly kind: "saved"; readonly token: number }
   | { readonly kind: "end"; readonly token: number; readonly outcome: Outcome }
+  /** The results that a handler read from its dependencies, with null for those that have none. */
+  | { readonly kind: "dependencies"; readonly id: string; readonly results: readonly unknown[] }
   | ({ readonly kind: "final" } & FinalJob)
   | { readonly kind: "counts"; readonly queue: QueueName; readonly dead: number; readonly unfinished: number }
   /** The load has stopped, and the rate limit is about to be lifted. */

@@ -117,8 +117,8 @@ export class Racer {
   #counts() {
     return Promise.all(
       activeQueues.map(async (queue) => {
-        const { scheduled, waiting, running, retrying, dead } = await this.#tenant.queue(queue).counts();
-        return { queue, dead, unfinished: scheduled + waiting + running + retrying };
+        const { blocked, scheduled, waiting, running, retrying, dead } = await this.#tenant.queue(queue).counts();
+        return { queue, dead, unfinished: blocked + scheduled + waiting + running + retrying };
       }),
     );
   }
@@ -138,6 +138,7 @@ export class Racer {
     const { version, workMs, failureCount, snoozeCount } = context.payload as Script;
     const cursor = context.cursor as number | undefined;
     this.#ledger.record({ kind: "start", id, queue, group, runId, token, key, version, cursor });
+    if (id.startsWith("dependent:")) await this.#readDependencies(context);
     if (workMs > 0) await sleep(workMs);
 
     let outcome: Outcome = context.attempt <= failureCount ? "failed" : "succeeded";
@@ -162,6 +163,11 @@ export class Racer {
     }
   }
 
+  async #readDependencies({ jobId: id, dependencies }: RunContext): Promise<void> {
+    const results = (await dependencies()).map(({ result }) => result ?? null);
+    this.#ledger.record({ kind: "dependencies", id, results });
+  }
+
   #act(): void {
     const random = this.#random;
     const common = [
@@ -174,6 +180,7 @@ export class Racer {
     ];
     const rare = [
       () => this.#enqueueBatch(random.pick(["local", "local", ...activeQueues])),
+      () => this.#enqueuePipeline(),
       () => this.#withdraw(`withdrawn:${this.#nextName()}`),
       () => this.#changeQueue(random.pick(["pause", "resume"])),
       () => this.#changeGroup(random.pick(["pause", "resume"])),
@@ -223,6 +230,24 @@ export class Racer {
       payload: this.#randomScript(task),
     }));
     const requests = jobs.map(({ id, payload }): Request => ({ operation: "enqueue", id, script: payload }));
+    this.#call(requests, async () => (await this.#tenant.enqueueMany(jobs))[0]);
+  }
+
+  /** Enqueues two plain jobs and three more, each of which depends on some of the earlier ones. */
+  #enqueuePipeline(): void {
+    const random = this.#random;
+    const requests: Request[] = [];
+    for (const kind of ["plain", "plain", "dependent", "dependent", "dependent"]) {
+      const jobs = requests.filter(() => random.chance(0.7)).map(({ id }) => id);
+      requests.push({
+        operation: "enqueue",
+        id: `${kind}:${this.#nextName()}`,
+        script: this.#randomScript("unlimited"),
+        ...(kind === "dependent" && { dependsOn: { jobs, on: random.pick(["completed", "finished"] as const) } }),
+      });
+    }
+
+    const jobs = requests.map(({ id, script, dependsOn }) => ({ task: "unlimited", id, payload: script, dependsOn }));
     this.#call(requests, async () => (await this.#tenant.enqueueMany(jobs))[0]);
   }
 
