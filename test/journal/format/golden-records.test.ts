@@ -315,7 +315,7 @@ const entries: Entry[] = [
     [Kind.QUEUES_DECLARED, "", [["crawl", ["fetch"], 0, 0, 0, 0, 0, 10, 60_000]]],
     [Kind.QUEUE_UPDATED, "crawl", "ada", -1, -1, -1, -1, -1, 5, 60_000],
     [Kind.TIMER_CREATED, "page", [[2, 60_000], [4, "fetch"], ...policies, ...unset], 9_900, 9_900, null, [], "a.test"],
-    [Kind.RUN_DUE, -1, 9_900, 69_900, 0, 0],
+    [Kind.RUN_DUE, -1, 9_900, 0, 0, 0],
     [Kind.RUN_CLAIMED, 0, 1, 0, 0, 0, "crawl", 60_000],
   ],
   [
