@@ -24,11 +24,13 @@ import { writeReport } from "./report/report.ts";
 import { describeMachine, loadResults, type Results, type RowResult, saveResults } from "./report/results.ts";
 import type { Sample, Workload } from "./workload.ts";
 import { workload as backlog } from "./workloads/backlog.ts";
+import { workload as dependencies } from "./workloads/dependencies.ts";
 import { workload as deploy } from "./workloads/deploy.ts";
 import { workload as drain } from "./workloads/drain.ts";
 import { workload as enqueue } from "./workloads/enqueue.ts";
 import { workload as failover } from "./workloads/failover.ts";
 import { workload as fleet } from "./workloads/fleet.ts";
+import { workload as flows } from "./workloads/flows.ts";
 import { workload as health } from "./workloads/health.ts";
 import { workload as idleCluster } from "./workloads/idle-cluster.ts";
 import { workload as jobs } from "./workloads/jobs.ts";
@@ -41,6 +43,7 @@ import { workload as queues } from "./workloads/queues.ts";
 import { workload as replicas } from "./workloads/replicas.ts";
 import { workload as scaling } from "./workloads/scaling.ts";
 import { workload as startup } from "./workloads/startup.ts";
+import { workload as waitingGroups } from "./workloads/waiting-groups.ts";
 
 const workloads = [
   enqueue,
@@ -55,6 +58,9 @@ const workloads = [
   scaling,
   fleet,
   queues,
+  waitingGroups,
+  flows,
+  dependencies,
   producer,
   pool,
   backlog,

@@ -130,8 +130,13 @@ export function preparePeer(id: string): string | Error | undefined {
 
 /** Opens an empty queue. */
 export async function openPeer(id: string, context: Context): Promise<Peer> {
-  const { load, packages } = peers[id] as PeerSpec;
-  return (await load())(context, createRequire(join(directoryOf(packages), "package.json")));
+  const { load } = peers[id] as PeerSpec;
+  return (await load())(context, loaderOf(id));
+}
+
+/** Returns a `require` for a peer's packages. */
+export function loaderOf(id: string): NodeJS.Require {
+  return createRequire(join(directoryOf(peers[id]?.packages ?? []), "package.json"));
 }
 
 function directoryOf(packages: readonly string[]): string {

@@ -35,6 +35,12 @@ export function renderGoals(results: Results | undefined): string {
   const scalingOf = (column: string, baseRow = "kron-postgres", baseColumn = "one"): number =>
     medianOf("scaling", "kron-postgres", column) / medianOf("scaling", baseRow, baseColumn);
   const fleetCost = medianOf("fleet", "40", "cpu") / medianOf("fleet", "2", "cpu");
+  const shapes = ["wide", "chain"];
+  const growth = Math.max(
+    ...shapes.map(
+      (shape) => medianOf("dependencies", `${shape}-10000`, "time") / medianOf("dependencies", `${shape}-2500`, "time"),
+    ),
+  );
   const goals: readonly Goal[] = [
     ["Draining, relative to the best of BullMQ, Graphile Worker, and pg-boss", "at least", 2.5, "×", speedup],
     ...payloadGoals(2, 1.5),
@@ -42,6 +48,16 @@ export function renderGoals(results: Results | undefined): string {
     ["Event loop delay while draining, p99, at the worst of the three payload sizes", "at most", 20, " ms", delayMs],
     ["Memory with 1 GB of waiting payloads", "at most", 200, " MB", medianOf("backlog", "gigabyte", "memory")],
     ["Draining with priorities and groups, relative to plain jobs", "at least", 70, "%", percentOf("mixed", "plain")],
+    ["Draining 10,000 rate-limited groups, relative to plain jobs", "at least", 70, "%", percentOf("paced", "plain")],
+    ["CPU while 10,000 groups wait for their rate", "at most", 1, "%", medianOf("waiting-groups", "waiting", "cpu")],
+    [
+      "Fan-in, relative to BullMQ's flows",
+      "at least",
+      2,
+      "×",
+      speedupOf("flows", "rate", ["bullmq", "bullmq-everysec"]),
+    ],
+    ["Time for four times as many dependencies, in the worse of the two shapes", "at most", 4, "×", growth],
     ["10 ms jobs in a limited queue, relative to bare timers", "at least", 90, "%", percentOf("limited", "bare")],
     [
       "CPU-bound jobs in threads, relative to bare piscina",

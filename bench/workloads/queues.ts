@@ -3,11 +3,17 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Kron, type QueueOptions } from "../../test/support/shipped.ts";
 import { type Context, timeMs, type Workload } from "../workload.ts";
 
-type JobOptions = (n: number) => { readonly id?: string; readonly priority?: number; readonly group?: string };
+type JobOptions = (n: number) => {
+  readonly id?: string;
+  readonly priority?: number;
+  readonly group?: string;
+  readonly dependsOn?: readonly string[];
+};
 
 const slots = 64;
 const plain: JobOptions = () => ({});
 const mixed: JobOptions = (n) => ({ priority: Math.floor(n / 1_000) % 10, group: `g${n % 1_000}` });
+const paced: JobOptions = (n) => ({ group: `g${n % 10_000}` });
 
 export const workload: Workload = {
   name: "queues",
@@ -17,16 +23,18 @@ export const workload: Workload = {
   rows: {
     plain: "Empty jobs",
     mixed: "Empty jobs with 10 priorities and 1,000 limited groups",
+    paced: "Empty jobs in 10,000 groups with a `groupRate`",
     limited: "10 ms jobs in a queue with its own `concurrency`",
     bare: "10 ms timers without Kron",
   },
   maxRounds: 3,
-  budgetSeconds: 40,
+  budgetSeconds: 55,
   async measure(row, context) {
-    const count = (row === "plain" || row === "mixed" ? 100_000 : 10_000) * context.scale;
+    const count = (row === "limited" || row === "bare" ? 10_000 : 100_000) * context.scale;
     if (row === "bare") return { rate: (count * 1_000) / (await timeMs(() => awaitTimers(count))) };
-    const kron = await startWithBacklog(context, count, row === "mixed" ? mixed : plain);
-    const limits: QueueOptions = { mixed: { groupConcurrency: 2 }, limited: { concurrency: slots } }[row] ?? {};
+    const kron = await startWithBacklog(context, count, { mixed, paced }[row] ?? plain);
+    const limits: QueueOptions =
+      { mixed: { groupConcurrency: 2 }, paced: { groupRate: "10/1s" }, limited: { concurrency: slots } }[row] ?? {};
     let remaining = count;
     const drain = () =>
       new Promise<void>((resolve) => {
