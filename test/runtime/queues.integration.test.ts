@@ -36,6 +36,38 @@ async function checkQueue(
   is(await codeOf(() => kron.queue("meida").pause()), "KRON_QUEUE_NOT_FOUND");
 }
 
+/** Like `checkQueue`, for the limits of single groups. There are enough jobs for some to be prefetched. */
+async function checkGroups(
+  kron: Pick<Kron, "queue" | "enqueueMany" | "jobs">,
+  started: readonly string[],
+): Promise<void> {
+  const media = kron.queue("media");
+  const groups = ["held", "x", "y"];
+  const startCounts = () => groups.map((group) => started.filter((id) => id.startsWith(`${group}:`)).length);
+  const untilStarted = (...counts: number[]) =>
+    until(
+      async () => (await media.counts()).running === 0 && startCounts().join() === counts.join(),
+      () => `Expected ${counts} starts, got ${startCounts()}`,
+    );
+
+  await media.update({ concurrency: 4, globalConcurrency: null, groupRate: "20/1m" });
+  const { queue, groupPause } = await media.pause({ group: "held", reason: "429" });
+  equal([queue.isPaused, queue.pausedGroups?.[0]?.group, groupPause?.reason], [false, "held", "429"]);
+
+  await kron.enqueueMany(
+    groups.flatMap((group) =>
+      Array.from({ length: 25 }, (_, n) => ({ task: "thumbnail", id: `${group}:${n}`, group })),
+    ),
+  );
+  await untilStarted(0, 20, 20);
+  is((await kron.jobs.get("x:24"))?.delayedBy, "groupRate 20/1m");
+
+  await media.resume({ group: "held" });
+  await untilStarted(20, 20, 20);
+  await media.update({ groupRate: null });
+  await untilStarted(25, 25, 25);
+}
+
 /** Asserts that a batch too large for an ordinary request is still atomic, and that its IDs can be file paths. */
 async function checkBatch(
   kron: Pick<Kron, "queue" | "enqueue" | "enqueueMany" | "promote" | "finished">,
@@ -80,6 +112,7 @@ test("Client and Worker", async () => {
   try {
     await until(async () => (await client.queues()).length > 0, "the worker has registered");
     await checkQueue(client, started);
+    await checkGroups(client, started);
     await checkBatch(client, 1_200, 2_400_000);
   } finally {
     await worker.shutdown();
@@ -108,6 +141,7 @@ for (const mode of modes) {
         { type: "QUEUE_UPDATED", queue: "media", limits: { globalConcurrency: 1 } },
         { type: "QUEUE_RESUMED", queue: "media" },
       ]);
+      await checkGroups(kron, started);
       await checkBatch(kron, mode === "attached" ? 10_000 : undefined);
     } finally {
       await close();

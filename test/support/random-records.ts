@@ -250,12 +250,15 @@ export class RandomRecords {
       case Kind.QUEUES_DECLARED:
         return [kind, draw.of(["", "acme"]) ?? "", draw.below(3) === 0 ? [] : [["q0", ["mail"], 1, 2, 3, 5, 100]]];
       case Kind.QUEUE_PAUSED:
+        if (draw.below(2) === 0) return [kind, `q${draw.below(2)}`, 0, "", "", `g${draw.below(2)}`];
         return [kind, `q${draw.below(2)}`, draw.below(2) * this.atMs, draw.of(["", "outage"]) ?? "", "ada"];
       case Kind.QUEUE_RESUMED:
+        if (draw.below(2) === 0) return [kind, `q${draw.below(2)}`, 0, `g${draw.below(2)}`];
         return [kind, `q${draw.below(2)}`, draw.below(2) * this.atMs];
       case Kind.QUEUE_UPDATED:
         return [kind, `q${draw.below(2)}`, draw.of(["", "ada"]) ?? "", draw.below(3) - 1, 0, -1, -1, -1];
       case Kind.RATE_START_DELAYED:
+        if (draw.below(2) === 0) return [kind, `q${draw.below(2)}`, 1 + draw.below(100_000), this.atMs, "g0"];
         return [kind, `q${draw.below(2)}`, 1 + draw.below(1_000), draw.below(1_000)];
       case Kind.CALL_RECORDED:
         return [

@@ -232,6 +232,25 @@ test("events() doesn't tell a tenant who paused a shared queue", async () => {
   api.close();
 });
 
+test("events() doesn't show a tenant the runs and groups of jobs without a tenant", async () => {
+  const { api, rig } = open();
+  const types = ["RUN_DUE", "QUEUE_PAUSED"] as const;
+  const feeds = [{ types }, { types, tenant: "acme" }].map((query) => api.events(query, () => undefined));
+  await rig.settle(schedule(api, "a", mail));
+  await rig.settle(api.call("timer.trigger", { id: "a" }));
+  await rig.settle(api.call("queue.pause", { queue: "mail", isDeclared: true, group: "globex" }));
+  assert.equal(
+    feeds.map((feed) =>
+      feed
+        .take()
+        .events.filter(({ queue }) => queue !== undefined)
+        .map(({ type }) => type),
+    ),
+    [types, []],
+  );
+  api.close();
+});
+
 test("events() stops buffering once no client has been connected for the reconnect window", async () => {
   const { rig, runtime } = new ServiceRig();
   const api = openApi(runtime);
