@@ -144,8 +144,9 @@ function viewDiagnostics(run: Run | HistoryRow, metadata: RunMetadata | undefine
   };
 }
 
-/** Returns the timer's next due time without jitter, or undefined if it has none, such as while it's paused. */
-export function nextDueMs({ timers }: State, timerIndex: number): number | undefined {
+/** Returns the timer's next due time without jitter, or undefined if it has none, such as while it's paused or blocked. */
+export function nextDueMs({ timers, dependencies }: State, timerIndex: number): number | undefined {
+  if (dependencies.isBlocked(timerIndex)) return undefined;
   return timers.status.get(timerIndex) === Status.PAUSED ? undefined : timers.nextAtMs.get(timerIndex) || undefined;
 }
 

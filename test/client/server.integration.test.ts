@@ -96,7 +96,7 @@ test("only the current attempt can read its dependencies over HTTP", async () =>
     const headers = { authorization: `Bearer ${adminToken}`, "content-type": "application/json" };
     return fetch(`http://${rig.address}${path}`, { method: "POST", headers, body: JSON.stringify(body) });
   };
-  assert.is((await post("/v1/jobs", { jobs: [{ task: "foreign-join", depends_on: ["unknown"] }] })).status, 400);
+  assert.is((await post("/v1/jobs", { jobs: [{ task: "foreign-join", depends_on: ["unknown"] }] })).status, 409);
   await post("/v1/jobs", { jobs: [{ task: "foreign-join", depends_on: [] }] });
   const claim = await post("/v1/workers/poll", { worker_id: "foreign", tasks: ["foreign-join"] });
   const { run_id: runId, fencing_token: token } = (await claim.json()) as Record<string, unknown>;

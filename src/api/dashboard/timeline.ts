@@ -306,7 +306,7 @@ function waitingSince(state: State, timerIndex: number, beforeMs: number): numbe
   const { timers } = state;
   let sinceMs = timers.nextAtMs.get(timerIndex) || beforeMs;
   const hasRun = timers.liveRuns.get(timerIndex) > 0;
-  if (!hasRun && sinceMs >= beforeMs) return undefined;
+  if (!hasRun && (sinceMs >= beforeMs || state.dependencies.isBlocked(timerIndex))) return undefined;
   if (timers.runningRuns.get(timerIndex) > 0 || timers.status.get(timerIndex) === Status.PAUSED) return undefined;
   if (hasRun) {
     const runs = state.runs.ofTimer(timerIndex);
