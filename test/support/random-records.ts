@@ -416,6 +416,8 @@ export class RandomRecords {
           return draw.of([[], [[]], [["mail"]], [["mail", "a", ""]]]);
         case "note":
           return draw.of([null, "", "note"]);
+        case "bytes":
+          return Uint8Array.of(1);
         case "dependent":
           return draw.of([null, ["blocked", "completed", 0, [["t1", 1, 0]]]]);
         case "maybe-error":
