@@ -75,7 +75,6 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
   state.appliedTerm = term;
   // An empty entry only marks a log position, such as the start of a leader's term. Its timestamp is meaningless.
   if (entry.length > 1) state.atMs = atMs;
-  state.queues.groupStarts.expire(state.atMs);
   for (let i = 1; i < entry.length; i++) {
     const record = entry[i] as LogRecord;
     if (isNumbered(record)) state.recordCount += 1;
@@ -90,6 +89,8 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
     if (record[0] === Kind.REQUEST_RECORDED) i = applyRequest(state, entry, i, applied, after);
     else if (record[0] === Kind.CALL_RECORDED) i = applyCall(state, entry, i, applied, after);
   }
+
+  if (applied.outcomes.some(({ kind }) => kind !== "rejected")) state.queues.groupStarts.expire(atMs);
   return applied;
 }
 
