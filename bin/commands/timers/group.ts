@@ -318,7 +318,7 @@ function addQueueCommands(program: KronCommand): void {
     .example("kron queue list", "See how much work each queue has")
     .handler(loadQueues, "queueList");
   add("pause <queue>", "Stop a queue from starting jobs (active runs continue)")
-    .option("--group <group>", "Pause only this group, including its future jobs")
+    .option("--group <name>", "Pause only this group, including its future jobs")
     .option("--for <duration>", "Resume automatically after this long (default: stay paused until resumed)")
     .option("--until <instant>", "Resume automatically at this time, such as 2026-11-24T08:00+01:00")
     .option("--reason <text>", "Reason to display wherever the pause is shown")
@@ -326,7 +326,7 @@ function addQueueCommands(program: KronCommand): void {
     .example("kron queue pause media --group acme", "Hold one customer's jobs")
     .handler(loadQueues, "queuePause");
   add("resume <queue>", "Resume a paused queue")
-    .option("--group <group>", "End this group's pause instead of the queue's")
+    .option("--group <name>", "End this group's pause instead of the queue's")
     .example("kron queue resume media", "Let its jobs start again")
     .handler(loadQueues, "queueResume");
   add("update <queue>", "Override a queue's limits")
