@@ -11,7 +11,7 @@ const collect = ({ dependencies }: RunContext) => dependencies();
 
 function scenario(title: string, run: (kron: TestKron) => Promise<void>): void {
   test(title, async () => {
-    const kron = await createTestKron({ logger: false });
+    const kron = await createTestKron({ logger: false, notify: [{ on: ["dead", "late"], task: "alert" }] });
     kron.task("echo", ({ payload }) => payload);
     kron.task("collect", collect);
     kron.task("states", async ({ dependencies }) => (await dependencies()).map(({ state }) => state));
@@ -136,7 +136,9 @@ scenario("a handler can extend a pipeline, as in PeerTube's transcoding", async 
   }
 });
 
-scenario("health ignores blocked jobs, and only reports the root of a failure", async (kron) => {
+scenario("health and alerts ignore blocked jobs, and only report the root of a failure", async (kron) => {
+  const alerts: unknown[] = [];
+  kron.task("alert", ({ payload }) => void alerts.push(payload));
   const root = await kron.enqueue("fail", null, { after: "1h" });
   await kron.enqueueMany(Array.from({ length: 30 }, () => ({ task: "echo", dependsOn: [root] })));
   await kron.clock.advance("59m");
@@ -150,6 +152,8 @@ scenario("health ignores blocked jobs, and only reports the root of a failure", 
     (await kron.health()).issues.map(({ task }) => task),
     ["fail"],
   );
+  assert.equal(alerts.length, 1);
+  assert.doesNotMatch(JSON.stringify(alerts), /echo/);
 });
 
 test.run();
