@@ -140,7 +140,7 @@ function EditLimitsDialog({ queue, close }: QueueProps & DialogProps): VNode {
   const changes: QueueChanges = Object.fromEntries(
     Object.entries(edits).map(([limit, text]) => [
       limit,
-      text.trim() === "" ? null : isRate(limit) ? text.trim() : Number(text),
+      text.trim() === "" ? null : isRate(limit as (typeof limitNames)[number]) ? text.trim() : Number(text),
     ]),
   );
   const overridden = { ...override?.limits, ...changes };
