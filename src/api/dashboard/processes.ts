@@ -14,7 +14,12 @@ import type { Downtime, ProcessList, ProcessRow, ProcessStart } from "./response
 
 /** What dashboard queries read: a live runtime, or offline data, which has no processes. */
 export type DashboardContext = QueryContext &
-  Partial<Pick<ServedRuntime, "dataDir" | "phase" | "startedAtMs" | "apps" | "hosts" | "taskProcesses" | "cluster">>;
+  Partial<
+    Pick<
+      ServedRuntime,
+      "dataDir" | "phase" | "startedAtMs" | "apps" | "hosts" | "taskProcesses" | "cluster" | "hasStore"
+    >
+  >;
 
 const maxListed = 200;
 /** Shorter downtime counts as an ordinary restart. */
@@ -44,7 +49,8 @@ export function processesOf(context: DashboardContext, tenant: Tenant): ProcessR
   return all.sort((a, b) => Number(b.state === "unresponsive") - Number(a.state === "unresponsive"));
 }
 
-function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskProcesses }: DashboardContext): ProcessRow[] {
+function localProcesses(context: DashboardContext): ProcessRow[] {
+  const { engine, phase, startedAtMs, apps, hosts, taskProcesses, hasStore, cluster } = context;
   const rowOf = (kind: ProcessRow["kind"], view: ProcessView): ProcessRow => ({
     kind,
     name: formatProcessName(view.process) ?? fallbackName(kind, view),
@@ -55,21 +61,32 @@ function localProcesses({ engine, phase, startedAtMs, apps, hosts, taskProcesses
     startedAtMs: view.startedAtMs ?? view.attachedAtMs,
     unresponsiveSinceMs: view.unresponsiveSinceMs,
   });
+
+  // With a store or cluster, the scheduler has its own thread, and the rest of its process attaches as an app.
+  const attached = apps?.() ?? [];
+  const ownApp = hasStore || cluster?.() ? attached.find(isThisProcess) : undefined;
+
   const state = phase?.() ?? "running";
   const self = {
     pid: process.pid,
     process: processName(),
-    tasks: taskProcesses?.()[0]?.tasks ?? [],
+    tasks: [...new Set([...(taskProcesses?.()[0]?.tasks ?? []), ...(ownApp?.tasks ?? [])])],
     state: state === "running" ? "ready" : state,
     // Prefetched jobs are running as far as the log knows, but are still waiting for a slot.
-    running: engine.localRunCount - engine.dispatcher.prefetch.size,
+    running: engine.localRunCount - engine.dispatcher.prefetch.size + (ownApp?.running ?? 0),
     startedAtMs: startedAtMs ?? null,
   };
+
   return [
-    rowOf("runtime", self),
-    ...(apps?.() ?? []).map((view) => rowOf("application", view)),
+    rowOf("runtime", { ...ownApp, ...self }),
+    ...attached.filter((view) => view !== ownApp).map((view) => rowOf("application", view)),
     ...(hosts?.() ?? []).map((view) => rowOf("host", view)),
   ];
+}
+
+function isThisProcess({ process: named }: ProcessView): boolean {
+  const { host, pid } = processName();
+  return named?.host === host && named.pid === pid;
 }
 
 /** Includes the hostname if the process is on another machine. */
