@@ -217,7 +217,11 @@ test("a token that's created on one node replaces the cluster token on all of th
   });
 });
 
+/** How much each node had logged when the leader was killed. On a busy machine, a node may have been briefly lost before. */
+const logOffsets = new Map<ServerProcess, number>();
+
 test("a command waits for a new leader", async () => {
+  for (const node of [follower, otherFollower]) logOffsets.set(node, node.process.stderr.length);
   await leader.kill();
   await follower.command("timer", "cancel", "report");
   equal(await timersAt(follower), [
@@ -228,7 +232,7 @@ test("a command waits for a new leader", async () => {
 
 test("every remaining node reports a lost node", async () => {
   for (const node of [follower, otherFollower]) {
-    await until(() => node.process.stderr.includes("NODE_LOST"), "the node is recorded as lost");
+    await until(() => node.process.stderr.includes("NODE_LOST", logOffsets.get(node)), "the node is recorded as lost");
     await retryOnElection(node, async () => {
       equal(await healthAt(node), [200, ["1", "1"], ["node-unreachable"]]);
     });

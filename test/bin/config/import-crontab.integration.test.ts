@@ -50,7 +50,7 @@ test("imports entries as timers, reports differences from cron, and is idempoten
   const { options } = JSON.parse(exported.find((line) => line.includes("pg_dump")) ?? "{}");
   assert.equal(options.command, ["/bin/bash", "-c", "pg_dump shop"]);
   assert.equal([options.payload, options.cwd, options.overlap], ["input\n", "/srv", "allow"]);
-  assert.equal([options.misfire.mode, options.retry.maxAttempts], ["skip", 1]);
+  assert.equal([options.misfire.mode, options.retry], ["skip", false]);
   assert.is(kron(["doctor", "--data-dir", fixture.dataDir]).exitCode, 0);
 });
 

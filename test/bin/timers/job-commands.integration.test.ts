@@ -65,7 +65,7 @@ test("kron status shows queues and issues while Kron is stopped", async () => {
   await createJobs();
   const { exitCode, stdout } = run("status");
   is(exitCode, ExitCode.OK);
-  match(stdout, /^QUEUE .*\ndigest .*warning/s);
+  match(stdout, /^QUEUE .*\ndigest .*critical +Kron isn't running/s);
 });
 
 test.skipRest(hasTmux() ? undefined : "tmux is not installed");
