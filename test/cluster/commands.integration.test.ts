@@ -243,8 +243,11 @@ test("the last node reports that the quorum is lost", async () => {
   await otherFollower.kill();
   await until(async () => (await get(`${follower.url}/readyz`)).status === 503, "the node isn't ready");
   equal(await healthAt(follower), [503, ["0", "2"], ["no-quorum", "node-unreachable", "node-unreachable"]]);
-  const { runtime } = (await follower.command("runtime", "status")) as { runtime: RuntimeStatus };
-  equal([runtime.state, runtime.cluster?.leaderId], ["running", null]);
+
+  // A follower remembers a silent leader until its own election timeout, which is randomized.
+  const status = async () => ((await follower.command("runtime", "status")) as { runtime: RuntimeStatus }).runtime;
+  await until(async () => (await status()).cluster?.leaderId === null, "the node gives up on its leader");
+  is((await status()).state, "running");
 });
 
 test("a node's dashboard reports that there is no leader", async () => {
