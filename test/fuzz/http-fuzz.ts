@@ -9,7 +9,7 @@ import { connect, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import { routes } from "../../src/api/contract/routes.ts";
-import { httpLimits } from "../../src/server/http/node-server.ts";
+import { httpLimits } from "../../src/server/http/http-limits.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { send } from "../server/http/http-rig.ts";

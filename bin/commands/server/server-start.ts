@@ -10,7 +10,7 @@ import { omitUndefined } from "../../../src/primitives/omit-undefined.ts";
 import { type NodeFlags, parseNodeFlags } from "../../../src/runtime/modes/node-options.ts";
 import { ServerNode } from "../../../src/runtime/modes/server-node.ts";
 import { replayInChildProcess } from "../../../src/runtime/storage/replay-events.ts";
-import type { UnavailableServer } from "../../../src/server/http/node-server.ts";
+import type { UnavailableServer } from "../../../src/server/http/unavailable-server.ts";
 import { linkedDirectory } from "../../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
 import { preloadPackageFiles } from "../../../src/system/process/package-files.ts";

@@ -13,7 +13,8 @@ import { formatAddress, type NetworkAddress, toNumberIfNumeric } from "../../cor
 import type { Logger } from "../../ports.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import { isAllowedHostName } from "../../server/http/gate.ts";
-import { createHttpServer, httpLimits } from "../../server/http/node-server.ts";
+import { httpLimits } from "../../server/http/http-limits.ts";
+import { createHttpServer } from "../../server/http/node-server.ts";
 import { systemClock } from "../../system/system.ts";
 
 /** Returns the output of `kron.metrics()`. */

@@ -21,7 +21,9 @@ import { readPrivateFile, writePrivateFile } from "../../ipc/endpoint.ts";
 import type { Random } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { tokenFileName } from "../../server/auth/token-file.ts";
-import { type CredentialFiles, httpLimits, isLoopback } from "../../server/http/node-server.ts";
+import { isLoopback } from "../../server/http/addresses.ts";
+import { httpLimits } from "../../server/http/http-limits.ts";
+import type { CredentialFiles } from "../../server/http/tls-credentials.ts";
 import { randomId } from "../../system/system.ts";
 import { clusterTokenName } from "../storage/service-files.ts";
 

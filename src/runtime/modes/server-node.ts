@@ -32,16 +32,10 @@ import { AuditWriter, ThrottledAuditLog } from "../../server/audit/audit-writer.
 import { TokenAuthenticator } from "../../server/auth/authenticator.ts";
 import { createRateLimiter } from "../../server/auth/rate-limit.ts";
 import { HttpServer } from "../../server/http/http-server.ts";
-import {
-  checkTransportSecurity,
-  currentCredentials,
-  httpLimits,
-  isLoopback,
-  readCredentials,
-  resolveHost,
-  UnavailableServer,
-  watchCredentials,
-} from "../../server/http/node-server.ts";
+import { checkTransportSecurity, isLoopback, resolveHost } from "../../server/http/addresses.ts";
+import { httpLimits } from "../../server/http/http-limits.ts";
+import { currentCredentials, readCredentials, watchCredentials } from "../../server/http/tls-credentials.ts";
+import { UnavailableServer } from "../../server/http/unavailable-server.ts";
 import { resolveListenHost } from "../../system/net/listen-host.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import { packageVersion } from "../../system/version.ts";

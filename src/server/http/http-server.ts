@@ -16,14 +16,9 @@ import { formatCount } from "../../text/format.ts";
 import type { AuditLog } from "../audit/audit-record.ts";
 import { HttpError, toHttpError, WaitingCallers } from "./call.ts";
 import { admit, type GateDeps, OpenSessions } from "./gate.ts";
-import {
-  type Credentials,
-  createHttpServer,
-  type HttpLimits,
-  httpLimits,
-  limitConnectionsPerAddress,
-  tlsOptions,
-} from "./node-server.ts";
+import { type HttpLimits, httpLimits, limitConnectionsPerAddress } from "./http-limits.ts";
+import { createHttpServer } from "./node-server.ts";
+import { type Credentials, tlsOptions } from "./tls-credentials.ts";
 import { type RouteDeps, ServedRoute, sendError, Validator } from "./served-route.ts";
 import { RequestCounters, serverHandlers } from "./server-handlers.ts";
 import { timerHandlers } from "./timer-handlers.ts";

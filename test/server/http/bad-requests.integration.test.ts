@@ -2,7 +2,7 @@
 
 import { connect, createServer, Socket } from "node:net";
 import * as assert from "uvu/assert";
-import { httpLimits, limitConnectionsPerAddress } from "../../../src/server/http/node-server.ts";
+import { httpLimits, limitConnectionsPerAddress } from "../../../src/server/http/http-limits.ts";
 import { maxPayloadBodyBytes } from "../../../src/server/http/served-route.ts";
 import { suite } from "../../support/suite.ts";
 import { type HttpResponse, type HttpRig, type RequestOptions, startRig } from "./http-rig.ts";

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { equal, is, match } from "uvu/assert";
 import { maxPipelinedRequests } from "../../../src/server/http/connection-limits.ts";
-import { type HttpLimits, httpLimits } from "../../../src/server/http/node-server.ts";
+import { type HttpLimits, httpLimits } from "../../../src/server/http/http-limits.ts";
 import { until } from "../../support/deadline.ts";
 import { openIdleSockets } from "../../support/idle-sockets.ts";
 import { suite } from "../../support/suite.ts";

@@ -12,7 +12,7 @@ import {
   currentCredentials,
   readCredentials,
   watchCredentials,
-} from "../../../src/server/http/node-server.ts";
+} from "../../../src/server/http/tls-credentials.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { quiet } from "../../support/quiet.ts";
 import { suite } from "../../support/suite.ts";

@@ -2,7 +2,7 @@
 
 import { connect, createServer } from "node:net";
 import * as assert from "uvu/assert";
-import { UnavailableServer } from "../../../src/server/http/node-server.ts";
+import { UnavailableServer } from "../../../src/server/http/unavailable-server.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { freePort } from "../../support/free-port.ts";
 import { suite } from "../../support/suite.ts";
