@@ -128,10 +128,8 @@ async function writeOnce(
   options: BackupOptions,
 ): Promise<Source | undefined> {
   const clock = systemClock();
-  const data = await (useOlderSnapshot ? readFromOlderSnapshot : readDirectory)(directory, nodeDisk, clock, {
-    ...options,
-    withHistory: true,
-  });
+  const read = useOlderSnapshot ? readFromOlderSnapshot : readDirectory;
+  const data = await read(directory, nodeDisk, clock, { ...options, withHistory: true });
   if (data === undefined) return undefined;
   try {
     requireIntact(directory, data);

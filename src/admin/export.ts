@@ -98,7 +98,8 @@ export function queueLines({ queues }: State): object[] {
       group,
       ...pause,
     }));
-    const [pause, override] = [queues.pauseOf(key), queues.overrideOf(key)];
+    const pause = queues.pauseOf(key);
+    const override = queues.overrideOf(key);
     return {
       kind: "queue",
       name: key,

@@ -129,7 +129,10 @@ export class ImportParser {
       this.#hasHeader = true;
       if (kind !== "export") throw invalidKindError('"export" in the first line', kind);
       this.#parseHeader(validateOptions(line, "the first line", "", headerFields));
-    } else if (kind === "timer") this.#parseTimer(validateOptions(line, "a timer's line", "", timerFields), number);
+      return;
+    }
+
+    if (kind === "timer") this.#parseTimer(validateOptions(line, "a timer's line", "", timerFields), number);
     else if (kind === "queue") this.queues.push(parseQueue(validateOptions(line, "a queue's line", "", queueFields)));
     else if (kind === "history") this.historyLines += 1;
     else throw invalidKindError('"timer", "queue", or "history"', kind);
@@ -179,7 +182,7 @@ export class ImportParser {
     const { schedule } = definition;
     if (schedule.kind === "after" && anchorMs !== undefined) return anchorMs;
     if (nextAtMs === undefined || schedule.kind === "at") return undefined;
-    if (schedule.kind !== "cron") return nextAtMs - (schedule.kind === "every" ? schedule.everyMs : schedule.afterMs);
+    if (schedule.kind !== "cron") return nextAtMs - periodMsOf(schedule);
     const computedMs = nextOccurrence(this.#recurrences.create(id, definition, nextAtMs - 1), nextAtMs - 1);
     if (computedMs === nextAtMs) return nextAtMs - 1;
     // A `@reboot` timer has no next due time.
@@ -250,7 +253,8 @@ function checkTimes(
   if (atMs !== undefined && anchorMs !== undefined && anchorMs !== atMs) {
     throw optionError("anchorMs", `Expected anchorMs to equal at (${atMs}), got ${anchorMs}`);
   }
-  const periodMs = schedule.kind === "every" ? schedule.everyMs : schedule.kind === "after" ? schedule.afterMs : 0;
+
+  const periodMs = periodMsOf(schedule);
   if (anchorMs !== undefined && anchorMs + periodMs > maxInstantMs) {
     throw optionError("anchorMs", `Expected anchorMs to be at most ${maxInstantMs - periodMs}, got ${anchorMs}`);
   }
@@ -262,6 +266,12 @@ function checkTimes(
   if (nextAtMs < periodMs) {
     throw optionError("nextAtMs", `Expected nextAtMs to be at least ${periodMs}, got ${nextAtMs}`);
   }
+}
+
+/** Returns the schedule's interval or delay, or 0 if it has neither. */
+function periodMsOf(schedule: TimerDefinition["schedule"]): number {
+  if (schedule.kind === "every") return schedule.everyMs;
+  return schedule.kind === "after" ? schedule.afterMs : 0;
 }
 
 /** Parses a timestamp in epoch milliseconds. Exports use null for a missing value. */

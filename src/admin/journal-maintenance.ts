@@ -173,7 +173,7 @@ export async function compactDirectory(options: CompactOptions): Promise<Compact
 }
 
 /** Resolves to the new snapshot's index. */
-async function compact(options: CompactOptions, mayRepair = true): Promise<number> {
+async function compact(options: CompactOptions, { mayRepair = true } = {}): Promise<number> {
   const { dataDir } = options;
   // We don't know the app's options, so keep the existing snapshot backend.
   const isPlain = nodeDisk.exists(snapshotPath(dataDir, "file")) && !nodeDisk.exists(snapshotPath(dataDir, "lmdb"));
@@ -194,7 +194,7 @@ async function compact(options: CompactOptions, mayRepair = true): Promise<numbe
       overrides,
     );
     // If the repair changed the history files, reopen the directory and compact again.
-    return index ?? (await compact(options, false));
+    return index ?? (await compact(options, { mayRepair: false }));
   } catch (error) {
     if (!isKronError(error, "KRON_DIR_LOCKED")) throw error;
     throw new KronError(error.code, error.message, {

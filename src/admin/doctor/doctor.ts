@@ -272,12 +272,13 @@ export function reportJournal(
 function reportSkipped(skipped: SkippedDamage | undefined, isRedundancyLost: boolean, report: Report): void {
   if (skipped === undefined) return;
   const message = `Check the disk: ${formatSkipped(skipped)}`;
-  if (!isRedundancyLost) report.note("damage-skipped", message);
-  else
-    report.problem(
-      "redundancy-lost",
-      `${message}. Only the newest snapshot covers these entries now; run \`kron journal compact\` to create a second copy`,
-    );
+  if (isRedundancyLost) {
+    const advice =
+      "Only the newest snapshot covers these entries now; run `kron journal compact` to create a second copy";
+    report.problem("redundancy-lost", `${message}. ${advice}`);
+  } else {
+    report.note("damage-skipped", message);
+  }
 }
 
 async function countMissingByReplay(directory: string, disk: Disk): Promise<number> {

@@ -65,8 +65,9 @@ export async function predictStartup(
     if (replayed.failedAt > baseIndex) {
       return { isPossible: false, reason: `entry ${replayed.failedAt} cannot be replayed`, isStale };
     }
-    const generation = snapshot.file?.generation;
-    const from = generation === undefined ? "journal" : generation === "newest" ? "snapshot" : "older-snapshot";
+
+    if (snapshot.file === undefined) return { isPossible: true, from: "journal", baseIndex };
+    const from = snapshot.file.generation === "newest" ? "snapshot" : "older-snapshot";
     return { isPossible: true, from, baseIndex };
   } catch (error) {
     if (!isKronError(error) || error.code === "KRON_DATA_VERSION") throw error;
