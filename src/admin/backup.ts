@@ -116,6 +116,7 @@ async function writeWithRetries(directory: string, path: string, options: Backup
       if (!isKronError(error, "KRON_SNAPSHOT_FAILED") || error.details?.path === path) throw error;
       if (attempt === maxAttempts) throw isConcurrentChange(error) ? keptChangingError(directory, error) : error;
     }
+
     if (attempt === maxAttempts) throw keptChangingError(directory);
   }
 }
@@ -131,6 +132,7 @@ async function writeOnce(
   const read = useOlderSnapshot ? readFromOlderSnapshot : readDirectory;
   const data = await read(directory, nodeDisk, clock, { ...options, withHistory: true });
   if (data === undefined) return undefined;
+
   try {
     requireIntact(directory, data);
     const history = historyOfFiles(directory, nodeDisk, { state: data.state, retention: unlimitedRetention, clock });
@@ -161,6 +163,7 @@ function keptChangingError(directory: string, cause?: KronError): KronError {
 function requireIntact(directory: string, { journalResult, snapshot }: DirectoryReadResult): void {
   // A snapshot is enough, even if there are no journal segments.
   if (snapshot.file === undefined) checkHasJournal(directory, journalResult);
+
   const { verdict } = journalResult;
   if (verdict.kind !== "corrupt") return;
   const { segment, offset, firstIndex, lastIndex, fault } = verdict;
@@ -179,16 +182,19 @@ async function write(
   const uuid = file?.meta.uuid ?? journalResult.uuid;
   // Reading any entry also reads its segment's header, which contains the ID.
   if (uuid === undefined) throw new KronError("KRON_BACKUP_FAILED", "Cannot determine the journal's ID");
+
   const clock = systemClock();
   let isHistoryDamaged = false;
   const addHistory = async (batch: SnapshotBatch): Promise<void> => {
     isHistoryDamaged = !(await putHistory(history, batch, progress));
   };
+
   const backend = createBackupBackend(path, { disk: nodeDisk, clock, source: file?.backend, progress, addHistory });
   await writeCheckpoint(
     { state, backend, clock, uuid, synced: () => Promise.resolve(), progress },
     file?.meta.serial ?? 0,
   );
+
   return { digest: digest(state), snapshotCause: snapshot.cause, isHistoryDamaged, skipped: journalResult.skipped };
 }
 
@@ -200,14 +206,17 @@ async function putHistory(history: History, batch: SnapshotBatch, progress: Prog
     batch.put(blockKeyOf(seriesNames.indexOf(header.series), header.lastSeq), bytes);
     progress.add(bytes.length, "bytes");
   };
+
   progress.begin("copying history", "bytes");
   let isComplete = true;
   for await (const block of readAllBlocks(archive, recent.baseCount)) {
     if ("header" in block) put(block);
     else isComplete = false;
   }
+
   recent.closeAll();
   for (const block of recent.waiting) put(deflateBlockSync(block));
+
   const pruneRecord = await readPruneRecord(archive);
   // A running scheduler may have pruned rows newer than the backup. Clip those ranges, since a restored directory will reuse the numbers.
   const ranges = pruneRecord.ranges
@@ -215,6 +224,7 @@ async function putHistory(history: History, batch: SnapshotBatch, progress: Prog
     .map((range) => ({ ...range, lastSeq: Math.min(range.lastSeq, count) }));
   if (removedRowsOf(pruneRecord) > 0)
     batch.put(pruneRecordKey, Buffer.from(JSON.stringify({ ...pruneRecord, ranges })));
+
   await history.verify();
   return isComplete && !history.isDamaged;
 }
@@ -225,6 +235,7 @@ async function verifyBackup(path: string, source: Source, progress: Progress): P
     if (digest(state) !== source.digest) {
       throw new KronError("KRON_BACKUP_FAILED", "Backup verification failed: its state doesn't match the source");
     }
+
     return {
       source: hex(meta.uuid),
       asOfEntry: meta.appliedIndex,
@@ -268,6 +279,7 @@ function createBackupBackend(
       const writer = new PagesWriter(disk, path);
       try {
         await fill(writer);
+
         // Copy without yielding, because a concurrent writer will soon reuse these pages.
         progress.begin("copying the snapshot", "bytes", source?.bytes);
         const hasChanged = writer.changesSoFar();
@@ -275,6 +287,7 @@ function createBackupBackend(
           if (!hasChanged(key)) writer.put(key, value);
           return true;
         });
+
         await addHistory(writer);
         (await writer.finish(new TimeSlice(clock))).close();
         commitFile(disk, path);
@@ -310,17 +323,21 @@ export async function openBackup(path: string, progress: Progress): Promise<Open
     const reason = stats === undefined ? "file not found" : "not a regular file";
     throw new KronError("KRON_PATH_NOT_FOUND", `Cannot open backup ${path}: ${reason}`);
   }
+
   if (isExport(path)) {
     const message = `${path} is an export, not a backup`;
     throw new KronError("KRON_OPTION_INVALID", message, { hint: "Use `kron import` to load it" });
   }
+
   progress.begin("reading the backup", "bytes");
   const store = await openFileBackend(path, { disk: withReadProgress(nodeDisk, progress), clock: systemClock() });
   const state = createState();
   const close = (): Promise<void> => store.close().finally(() => state.close());
+
   try {
     const meta = readMeta(store);
     if (meta === undefined) throw corruptBackupError(path, "it's empty");
+
     await loadSnapshot(store, meta, state);
     const [problem] = checkState(state);
     if (problem !== undefined) throw corruptBackupError(path, problem);
@@ -340,6 +357,7 @@ function isExport(path: string): boolean {
   } finally {
     nodeDisk.close(file);
   }
+
   return Buffer.from(start).toString("latin1") === exportStart;
 }
 

@@ -31,9 +31,11 @@ export class DirectoryStorage implements Storage {
       .catch((error: unknown) => {
         throw isKronError(error, "KRON_UNREACHABLE") || isGone(error) ? unreachableError(dataDir, error) : error;
       });
+
     // A copied directory has the same token and may point to the same port, so check that we reached the right process.
     const actual = runtime.status.dataDir;
     if (realPath(actual) === realPath(dataDir)) return runtime;
+
     await runtime.client.close();
     throw new KronError("KRON_IPC_FOREIGN", `Connected to the Kron process for a different data directory: ${actual}`);
   }
@@ -96,6 +98,7 @@ function unreachableError(dataDir: string, cause: KronError): KronError {
       hint: "Start your app or run `kron runtime start`. To use a different directory, set --data-dir or KRON_HOME",
     });
   }
+
   return new KronError(
     "KRON_UNREACHABLE",
     `Process ${pid} is using ${dataDir} but isn't responding: ${cause.message}`,

@@ -100,6 +100,7 @@ export function queueLines({ queues }: State): object[] {
     }));
     const pause = queues.pauseOf(key);
     const override = queues.overrideOf(key);
+
     return {
       kind: "queue",
       name: key,
@@ -120,6 +121,7 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
   const payload = timers.payload(timerIndex);
   const status = timers.status.get(timerIndex);
   const group = timers.groups.get(timerIndex);
+
   return {
     kind: "timer",
     id: timers.idOf(timerIndex),
@@ -152,6 +154,7 @@ function withCrashRecovery(options: { readonly retry?: unknown }): object {
 function exportedAnchorMs(state: State, timerIndex: number): number {
   const anchorMs = state.timers.anchorMs.get(timerIndex);
   if (!state.isJob(timerIndex)) return anchorMs;
+
   const { schedule } = state.definitionOf(timerIndex);
   const afterMs = schedule.kind === "after" ? schedule.afterMs : 0;
   const nextAtMs = state.timers.nextAtMs.get(timerIndex);

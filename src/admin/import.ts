@@ -110,6 +110,7 @@ export class ImportParser {
     if (!this.#hasHeader && this.problemCount === 0) {
       this.#addProblem(1, 'The file is empty; expected a header line of kind "export"');
     }
+
     const expected = this.#timersExpected;
     if (expected === undefined || expected === this.#lineOfId.size || this.problemCount > 0) return;
     this.#addProblem(
@@ -144,6 +145,7 @@ export class ImportParser {
         hint: "Use the version of Kron that created the export, or a later one",
       });
     }
+
     if (timers !== undefined) this.#timersExpected = parseInteger(timers, "timers", 0, Number.MAX_SAFE_INTEGER);
     this.#asOfMs = parseTime(asOfMs, "asOfMs");
   }
@@ -152,17 +154,21 @@ export class ImportParser {
     const { status, unfinishedRuns } = line;
     if (!isPlainObject(line.options)) throw optionError("options", "Expected options to be an object");
     const options = { ...upgradeRetry(line.options), payload: fromTaggedJson(line.options.payload) };
+
     const { tenant, name: exportedName } = splitScopedId(parseScopedId(line.id));
     // An exported `onDead` job is named after a run ID, which this log may yet assign to a run of its own.
     const name = exportedName.startsWith(reservedPrefix) ? `imported:${exportedName}` : exportedName;
+
     const request = parseScheduleOptions(name, options, (schedule) => this.#recurrences.compile(name, schedule));
     const id = scopedId(tenant, name);
     const { definition, atMs } = request;
     const payloadBytes = request.payload?.length ?? 0;
     rejectRedacted(definition.target, "Fill it in, or export with --secrets");
+
     const firstLine = this.#lineOfId.get(id);
     if (firstLine !== undefined) throw optionError("id", `Duplicate timer ID (first used on line ${firstLine})`);
     this.#lineOfId.set(id, number);
+
     parseTime(line.createdAtMs, "createdAtMs");
     if (unfinishedRuns !== undefined) parseInteger(unfinishedRuns, "unfinishedRuns", 0, Number.MAX_SAFE_INTEGER);
     const anchorMs = parseTime(line.anchorMs, "anchorMs");
@@ -170,10 +176,12 @@ export class ImportParser {
     checkTimes(definition, atMs, anchorMs, nextAtMs);
     const runCount = parseInteger(line.runCount ?? 0, "runCount", 0, definition.times ?? 0);
     const isScheduled = parseBoolean(line.isScheduled ?? false, "isScheduled");
+
     if (parseStatus(status) === "finished") {
       this.finishedTimers += 1;
       return;
     }
+
     const fromMs = this.#scheduleOriginMs(id, definition, anchorMs, nextAtMs);
     this.timers.push({ id, options, fromMs, isPaused: status === "paused", runCount, isScheduled, payloadBytes });
   }
@@ -183,10 +191,12 @@ export class ImportParser {
     if (schedule.kind === "after" && anchorMs !== undefined) return anchorMs;
     if (nextAtMs === undefined || schedule.kind === "at") return undefined;
     if (schedule.kind !== "cron") return nextAtMs - periodMsOf(schedule);
+
     const computedMs = nextOccurrence(this.#recurrences.create(id, definition, nextAtMs - 1), nextAtMs - 1);
     if (computedMs === nextAtMs) return nextAtMs - 1;
     // A `@reboot` timer has no next due time.
     if (computedMs === undefined) return undefined;
+
     // The time zone rules differ here, so resume after the last occurrence that the export accounts for.
     this.rescheduled += 1;
     return Math.min(nextAtMs - 1, this.#asOfMs ?? nextAtMs);
@@ -239,6 +249,7 @@ function parseLine(text: string): RawOptions {
     if (error instanceof KronError) throw error;
     throw new KronError("KRON_OPTION_INVALID", `Invalid JSON: ${(error as Error).message}`);
   }
+
   if (isPlainObject(value)) return value;
   throw new KronError("KRON_OPTION_INVALID", "Expected a JSON object");
 }
@@ -258,6 +269,7 @@ function checkTimes(
   if (anchorMs !== undefined && anchorMs + periodMs > maxInstantMs) {
     throw optionError("anchorMs", `Expected anchorMs to be at most ${maxInstantMs - periodMs}, got ${anchorMs}`);
   }
+
   if (nextAtMs === undefined) return;
   const onceMs = atMs ?? (schedule.kind === "after" && anchorMs !== undefined ? anchorMs + schedule.afterMs : nextAtMs);
   if (onceMs !== nextAtMs) {

@@ -52,14 +52,17 @@ async function verify({ dataDir: directory, progress }: DirectoryOptions) {
   const disk = withReadProgress(nodeDisk, progress);
   const readOptions = { directory, disk, clock: systemClock() };
   const journalInfo = readJournalInfo(directory, disk);
+
   progress.begin("verifying snapshots", "bytes");
   const snapshots = await inspectSnapshots(readOptions, journalInfo);
+
   let records = 0;
   beginJournalProgress(progress, directory, disk, undefined);
   const journalResult = readJournal(directory, disk, (index, term, entry) => {
     rejectNewerVersion(index, term, entry);
     records += entry.length - 1;
   });
+
   // Check that the journal and snapshots together cover every entry.
   const start = await predictStartup(readOptions, journalInfo, { journalResult, baseIndex: 0, failedAt: 0 });
   return { journalResult, records, snapshots, start };
@@ -82,6 +85,7 @@ export function scanJournal(dataDir: string, from: number, visit: EntryVisitor):
     if (!visit(index, term, entry, location)) throw new ScanStopped();
     next = index + 1;
   };
+
   try {
     for (let attempt = 1; ; attempt += 1) {
       const journalResult = readJournal(dataDir, nodeDisk, onEntry, { from: next });
@@ -106,6 +110,7 @@ export function recordJson(record: LogRecord): object {
     if (name === "payload" || name === "result") return [name, valueJson(value)] as const;
     return [name, name === "definition" ? definitionJson(value) : value] as const;
   });
+
   return { kind: kindName(kind), ...Object.fromEntries(namedFields) };
 }
 
@@ -139,6 +144,7 @@ export async function repairDirectory(
   checkDirectory(dataDir);
   const clock = systemClock();
   const base = await readReplayBase(dataDir, nodeDisk, clock);
+
   // Read first, so we don't create a lock file in a directory with no journal, or truncate data written by a newer version.
   const journalResult = readJournal(dataDir, nodeDisk, rejectNewerVersion, { base });
   if (base === undefined) checkHasJournal(dataDir, journalResult);
@@ -162,11 +168,13 @@ export interface CompactOptions extends LockOptions {
 export async function compactDirectory(options: CompactOptions): Promise<CompactResult> {
   const { dataDir } = options;
   const snapshots = backendKinds.flatMap((kind) => [snapshotPath(dataDir, kind), olderSnapshotPath(dataDir, kind)]);
+
   // Check first, so we don't create a lock file in a directory with no journal.
   if (!snapshots.some((path) => nodeDisk.exists(path))) {
     const journalResult = readJournal(dataDir, nodeDisk, () => undefined, { from: Number.MAX_SAFE_INTEGER });
     checkHasJournal(dataDir, journalResult);
   }
+
   const before = directorySizes(dataDir, nodeDisk);
   const asOfEntry = await compact(options);
   return { asOfEntry, before, after: directorySizes(dataDir, nodeDisk) };
@@ -178,11 +186,13 @@ async function compact(options: CompactOptions, { mayRepair = true } = {}): Prom
   // We don't know the app's options, so keep the existing snapshot backend.
   const isPlain = nodeDisk.exists(snapshotPath(dataDir, "file")) && !nodeDisk.exists(snapshotPath(dataDir, "lmdb"));
   const overrides = { snapshot: isPlain ? "file" : "auto" } as const;
+
   try {
     const index = await withLockedDirectory(
       options,
       async (opened, settings) => {
         if (mayRepair && (await repairHistory(options, opened.history.recent.baseCount))) return undefined;
+
         const checkpointer = createCheckpointer(dataDir, opened, settings);
         // Nothing is appended. The journal is started only so that it can prune segments.
         const ignore = (): void => undefined;
@@ -217,6 +227,7 @@ async function repairHistory(
   progress.begin("verifying history", "");
   const before = await inspect();
   if (before.missingRows === 0 && before.damaged.length === 0) return false;
+
   const replayed = await readFromOlderSnapshot(
     directory,
     nodeDisk,
@@ -225,6 +236,7 @@ async function repairHistory(
     true,
   );
   await replayed?.snapshot.file?.backend.close();
+
   const recent =
     replayed !== undefined && replayed.state.historyCount >= count ? RecentBlocks.of(replayed.state) : undefined;
   if (recent !== undefined) {
@@ -242,6 +254,7 @@ async function repairHistory(
       files.close();
     }
   }
+
   replayed?.state.close();
   const { missingRows } = await inspect();
   onHistoryRestored(before.missingRows - missingRows, missingRows);

@@ -35,6 +35,7 @@ export async function withLockedDirectory<T>(
 export async function openForWriting(options: LockOptions): Promise<WritableState> {
   const { directory, close } = await lockDirectory(options);
   const { journal, snapshot, history } = directory;
+
   return {
     directory: options.dataDir,
     state: snapshot.state,
@@ -58,6 +59,7 @@ async function lockDirectory({ dataDir, onNotice, progress }: LockOptions, overr
     progress,
     ...overrides,
   };
+
   const directory = await openDirectory(dataDir, settings);
   const close = async (): Promise<void> => {
     directory.history.archive?.close();

@@ -67,11 +67,13 @@ export function createOfflineClient(
     taskProcesses: () => [],
     hosts: () => [],
   });
+
   const find = (name: string, params: unknown): IpcMethod => {
     const isRead = readOnlyMethods.has(name) || (isPlainObject(params) && params.dryRun === true);
     const method = methods.get(name);
     if (method === undefined || (!isWritable && !isRead)) throw notRunning();
     return method;
   };
+
   return { ...createLocalCaller(find), onClose: noop, close: () => data.close() };
 }

@@ -52,6 +52,7 @@ export async function openOffline(options: DirectoryOptions): Promise<Offline> {
 export async function readStateOrEmpty(options: DirectoryOptions): Promise<State> {
   const { dataDir } = options;
   if (nodeDisk.stat(dataDir) === undefined || nodeDisk.list(dataDir).length === 0) return new State();
+
   const offline = await openOffline(options);
   await offline.snapshot.file?.backend.close();
   return offline.state;
@@ -74,6 +75,7 @@ export function emptyDirectory(directory: string): Omit<Offline, keyof Directory
 export async function replayDirectory(options: DirectoryOptions, watch: ReadDirectoryOptions): Promise<Offline> {
   const { dataDir, progress } = options;
   checkDirectory(dataDir);
+
   const clock = systemClock();
   const older = await readFromOlderSnapshot(dataDir, nodeDisk, clock, { ...watch, progress }, true);
   return toOffline(options, older ?? (await readDirectory(dataDir, nodeDisk, clock, { ...watch, progress })));
@@ -84,6 +86,7 @@ function toOffline(options: DirectoryOptions, directory: DirectoryReadResult): O
   const { state, snapshot, journalResult } = directory;
   // A snapshot is enough, even if there are no journal segments.
   if (snapshot.file === undefined) checkHasJournal(options.dataDir, journalResult);
+
   return {
     ...directory,
     directory: options.dataDir,

@@ -100,6 +100,7 @@ export class PostgresStorage implements Storage {
 
   async lock(): Promise<WritableState> {
     if (this.#dialError !== undefined) throw this.#dialError;
+
     const { table } = this.#node;
     const clock = systemClock();
     const exitedEpoch = await this.#node.findExitedLeader();
@@ -110,10 +111,12 @@ export class PostgresStorage implements Storage {
         hint: "Run the command again without --offline",
       });
     }
+
     const lease = new LeaderLease(table, clock, term.epoch, acquiredAtMs);
     try {
       const loss = await table.findLoss(true);
       if (loss !== undefined) this.#options.onWarning(loss);
+
       const offline = await this.read();
       let log: PostgresLog | undefined;
       return {

@@ -110,6 +110,7 @@ async function writeSnapshot(
 ): Promise<SnapshotBackend["kind"]> {
   const clock = systemClock();
   const store = await openSnapshotBackend(directory, { disk: nodeDisk, clock, preference: "auto", recency: () => 0 });
+
   try {
     await store.write(async (batch) => {
       backup.store.visit(allKeys, (key, value) => {
@@ -154,8 +155,10 @@ async function verifyRestored({ state: expected }: OpenedBackup, dataDir: string
     // Where the payloads are kept says nothing about the restored files.
     if (!kind.startsWith("spill-")) notices.push(kind);
   };
+
   const actual = await withLockedDirectory({ dataDir, progress, onNotice }, readDigest);
   if (notices.length === 0 && actual === digest(expected)) return;
+
   const problem =
     notices.length === 0
       ? "the restored state doesn't match the backup"
@@ -174,5 +177,6 @@ function moveIntoPlace(tempDir: string, directory: string): void {
     const message = `Cannot replace ${directory} because it's a mount point`;
     throw new KronError("KRON_BACKUP_FAILED", message, { hint: "Restore into a subdirectory with --data-dir" });
   }
+
   nodeDisk.syncDirectory(dirname(directory));
 }

@@ -31,11 +31,13 @@ export function waitForDeliveries(
 ): Promise<TestNotificationResult[]> {
   const errorOf = async ({ timerId, error }: TestNotification): Promise<string | undefined> => {
     if (error !== undefined) return error;
+
     const finished = waitFor(timerId);
     if (!(await resolvesWithin(systemClock(), finished.catch(noop), waitMs))) return "Delivery is still pending";
     const { outcome, failures } = await finished;
     return outcome === "SUCCEEDED" ? undefined : (failures.at(-1)?.error.message ?? outcome);
   };
+
   return Promise.all(
     tests.map(async (test) => {
       const error = await errorOf(test);
@@ -56,6 +58,7 @@ export async function sendTestNotifications(
   const logger = { debug: noop, info: noop, warn: noop, error: noop };
   const settings = parseKronOptions({ notify: runtime.notify, baseDir, logger, ipc: false });
   const rules = settings.notify.rules ?? (await readState()).alerts.rules.map(([, rule]) => rule);
+
   const directory = mkdtempSync(join(tmpdir(), "kron-notify-"));
   try {
     const sender = await LocalRuntime.open(directory, {
@@ -67,6 +70,7 @@ export async function sendTestNotifications(
       drainMs: () => 0,
       shutdown: noop,
     });
+
     try {
       await sender.ready();
       return await waitForDeliveries(await sender.execute("notify.test", {}), (id) =>

@@ -96,6 +96,7 @@ export function offlineTimerStore(state: State, client: Caller = { call: rejectC
 function isInUse({ timers, tombstones }: State, id: string): boolean {
   const timerIndex = timers.indexOf(id);
   if (timerIndex !== undefined) return timers.status.get(timerIndex) !== Status.CANCELLED;
+
   const tombstone = tombstones.get(id);
   return tombstone !== undefined && stateOfTombstone(tombstone) !== "cancelled";
 }
@@ -111,6 +112,7 @@ function createOpenStore(caller: Caller, reads: Pick<TimerCalls, "find" | "marks
     schedule: (id, options) => caller.call("timer.schedule", { id, options: { ...options }, isDeclared: true }),
     cancel: (id) => caller.call("timer.cancel", { id }),
   };
+
   const store = timerStore(calls, concurrency);
   return { ...store, caller, concurrency, findExisting: async (ids) => new Set((await store.getTimers(ids)).keys()) };
 }
@@ -122,6 +124,7 @@ function createRemoteFinder(caller: Caller): TimerCalls["find"] {
 /** Converts a `timer.get` response for comparison with a declared timer. */
 export function toStoredTimer(row: TimerRow | null): StoredTimer | undefined {
   if (row === null) return undefined;
+
   const { id, definition, anchorMs, timer } = row;
   const { tags, group } = timer.options;
   const isCancelled = timer.state === "cancelled";
@@ -132,6 +135,7 @@ export function toStoredTimer(row: TimerRow | null): StoredTimer | undefined {
 function findInState({ timers, definitions }: State, id: string): StoredTimer | undefined {
   const timerIndex = timers.indexOf(id);
   if (timerIndex === undefined) return undefined;
+
   const isCancelled = timers.status.get(timerIndex) === Status.CANCELLED;
   const definition = definitions.get(timers.definition.get(timerIndex));
   const payload = timers.payload(timerIndex);

@@ -25,6 +25,7 @@ import type { StartupPrediction } from "./next-start.ts";
 export async function examineStore(node: StoreNode, nowMs: number): Promise<DoctorResult> {
   const recurrences = new Recurrences(systemZones());
   const recurrenceOf: Recurrences["create"] = (...args) => recurrences.create(...args);
+
   const report = new Report();
   let verifier: LogVerifier | undefined;
   let failedAt = 0;
@@ -42,6 +43,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
   });
   await closeSnapshot(snapshot);
   assert(verifier !== undefined, "the log was replayed");
+
   const baseIndex = journalResult.firstIndex - 1;
   let start: StartupPrediction = {
     isPossible: true,
@@ -52,13 +54,16 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
     verifier.finish();
     for (const problem of checkState(state)) report.problem("state-invariant", problem);
   } else start = { isPossible: false, reason: `entry ${failedAt} cannot be replayed`, isStale: false };
+
   const runtime = presenceOf(state, hasLeader);
   reportJournal(journalResult, runtime, baseIndex, report);
+
   const clock = systemClock();
   const snapshots = await inspectSnapshots(
     { directory: snapshotDir, disk: nodeDisk, clock },
     { ...journalResult, hasSegments: true },
   );
+
   const count = snapshot.file?.meta.historyCount ?? 0;
   let history = await inspectHistory(new HistoryTable(node.table, 0), count);
   // Rows pruned since the snapshot could mask missing ones, so get the exact count from a replay.
@@ -66,6 +71,7 @@ export async function examineStore(node: StoreNode, nowMs: number): Promise<Doct
     history = { ...history, missingRows: Math.max(history.missingRows, await countMissingRows(node)) };
   }
   reportHistory(history, "To get the rows back, restore the database from a backup", report);
+
   // A PostgreSQL store uses the database's clock, not this machine's.
   reportState(verifier, state.untrustedClock?.untilMs, report);
   const pending = findPending(state, nowMs, recurrenceOf, maxPendingListed);

@@ -91,10 +91,12 @@ async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
   const recurrences = new Recurrences(systemZones());
   const recurrenceOf: Recurrences["create"] = (...args) => recurrences.create(...args);
   const journalInfo = readJournalInfo(directory, disk);
+
   progress.begin("verifying snapshots", "bytes");
   const readOptions = { directory, disk, clock: systemClock() };
   const snapshots = await inspectSnapshots(readOptions, journalInfo);
   const newest = findNewestSnapshot(snapshots);
+
   const verifyFrom = async (source: InspectedSnapshot | undefined) => {
     const origin = await loadReplayStart(readOptions, journalInfo, source);
     const setup = { origin, verifier: new LogVerifier(origin.state, recurrenceOf), report: new Report() };
@@ -105,10 +107,12 @@ async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
       origin.state.close();
     }
   };
+
   const [oldest, ...later] = replaySources(journalInfo, snapshots);
   let verified = await verifyFrom(oldest);
   let skipped: SkippedDamage | undefined;
   let isRedundancyLost = false;
+
   // If a later snapshot covers the damaged entries, restart the replay from there.
   for (const source of later) {
     const { verdict } = verified.journalResult;
@@ -117,15 +121,18 @@ async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
     isRedundancyLost = source === newest;
     verified = await verifyFrom(source);
   }
+
   const { origin, verifier, report, journalResult, failedAt, snapshotMatches } = verified;
   if (snapshots.length === 0) checkHasJournal(directory, journalResult);
   const { state } = verifier;
   const runtime = findRuntime(directory, state);
   const baseIndex = origin.meta?.appliedIndex ?? 0;
+
   reportJournal(journalResult, runtime, baseIndex, report);
   const start = await predictStartup(readOptions, journalInfo, { journalResult, baseIndex, failedAt });
   if (start.isPossible) reportSkipped(skipped ?? journalResult.skipped, isRedundancyLost, report);
   await reportSnapshots({ journalInfo, snapshots, journalResult, start }, report);
+
   progress.begin("verifying history", "bytes");
   const count = (newest?.digest === undefined ? origin : newest).meta?.historyCount ?? 0;
   let history = await inspectHistory(new SegmentFiles({ directory, disk, count }), count);
@@ -136,11 +143,13 @@ async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
   const remedy =
     "To rebuild what the journal still has and write off the rest, stop Kron and run `kron journal compact`";
   reportHistory(history, remedy, report);
+
   const files = checkFiles(directory, journalResult, runtime, report);
   const space = checkSpace(directory, files, report);
   checkAuditLog(directory, disk, report);
   reportState(verifier, distrustedUntilMs(state, nowMs()), report);
   const pending = findPending(state, nowMs(), recurrenceOf, maxPendingListed);
+
   return {
     state,
     runtime,
@@ -193,6 +202,7 @@ async function loadReplayStart(
   snapshot: InspectedSnapshot | undefined,
 ): Promise<ReplayStart> {
   if (snapshot === undefined) return { state: createState(), meta: undefined, base: emptyBase(journalInfo) };
+
   const { state, meta } = await loadInspected(snapshot, options, journalInfo);
   const base = meta === undefined ? undefined : { index: meta.appliedIndex, term: meta.appliedTerm, uuid: meta.uuid };
   return { state, meta, base };
@@ -212,16 +222,19 @@ function replay(
   let snapshotMatches: boolean | undefined;
   const compare = (index: number): void => {
     if (newest?.digest === undefined || newest.meta?.appliedIndex !== index) return;
+
     const replayed = digest(verifier.state);
     snapshotMatches = replayed === newest.digest;
     if (snapshotMatches) return;
     const message = `The newest snapshot (entry ${index}) doesn't match the replayed journal: its digest is ${newest.digest}, expected ${replayed}. Keep a copy of the directory, then restore a backup or move the snapshot aside`;
     report.problem("snapshot-differs", message);
   };
+
   compare(base?.index ?? 0);
   const onEntry: Parameters<typeof readJournal>[2] = (index, term, entry) => {
     rejectNewerVersion(index, term, entry);
     if (failedAt > 0) return;
+
     try {
       verifier.verify(index, term, entry);
     } catch (error) {
@@ -231,9 +244,11 @@ function replay(
     }
     compare(index);
   };
+
   // A cluster node can take a snapshot before its journal has recorded that the last entries were committed.
   const committed = newest?.meta && { index: newest.meta.appliedIndex, term: newest.meta.appliedTerm };
   const journalResult = readJournal(directory, disk, onEntry, { base, committed });
+
   if (failedAt === 0) {
     verifier.finish();
     for (const problem of checkState(verifier.state)) report.problem("state-invariant", problem);
@@ -256,11 +271,13 @@ export function reportJournal(
       `The journal ends with a torn write of ${formatBytes(verdict.bytes)}; the next start will move it to a separate file`,
     );
   }
+
   const missing = Math.max(firstIndex, verdict.kind === "dropped" ? verdict.firstIndex : 0) - 1;
   if (missing > baseIndex) {
     const message = `The journal starts at entry ${missing + 1}, and no usable snapshot covers entries ${baseIndex + 1} to ${missing}. Restore a backup with \`kron restore\``;
     report.problem("entries-missing", message);
   }
+
   if (runtime.state === "crashed") {
     const message =
       "Kron didn't shut down cleanly, or its data was copied while it was running; the next start will recover";
@@ -271,6 +288,7 @@ export function reportJournal(
 /** Reports damage that caused no data loss. It counts as a problem only if the newest snapshot is now the sole copy of those entries. */
 function reportSkipped(skipped: SkippedDamage | undefined, isRedundancyLost: boolean, report: Report): void {
   if (skipped === undefined) return;
+
   const message = `Check the disk: ${formatSkipped(skipped)}`;
   if (isRedundancyLost) {
     const advice =
@@ -356,12 +374,14 @@ function checkFiles(
       "This file system doesn't support permissions, so its mount options determine who can read the directory",
     );
   checkMode(directory, "", hasModes, report);
+
   const files: FileInfo[] = [];
   for (const name of nodeDisk.list(directory).sort()) {
     if (!name.startsWith("kron.")) continue;
     const stats = checkMode(directory, name, hasModes, report);
     if (stats === undefined) continue;
     files.push({ name, bytes: stats.bytes, mode: octal(stats.mode) });
+
     if (tornWritePattern.test(name)) {
       report.note(
         "quarantined",
@@ -376,10 +396,12 @@ function checkFiles(
       report.note("leftover", `${name} is a leftover temporary file; Kron will delete it`);
     }
   }
+
   for (const name of listHistory(directory, nodeDisk).map((file) => `history/${file}`)) {
     const stats = checkMode(directory, name, hasModes, report);
     if (stats !== undefined) files.push({ name, bytes: stats.bytes, mode: octal(stats.mode) });
   }
+
   const names = new Set(files.map(({ name }) => name));
   if (names.has(syncMarkerName)) checkSyncMarker(directory, report);
   else if (journalResult.segments > 0) {
@@ -388,6 +410,7 @@ function checkFiles(
       `${syncMarkerName} is missing. The next start will create it; until then, corruption near the end of the journal can be mistaken for a torn write`,
     );
   }
+
   return files.filter(({ name }) => name !== nextName);
 }
 
@@ -395,9 +418,11 @@ function checkMode(directory: string, name: string, hasModes: boolean, report: R
   const stats = nodeDisk.stat(name === "" ? directory : join(directory, name));
   const label = name === "" ? "The directory" : name;
   if (stats === undefined) return undefined;
+
   if (name !== "" && stats.kind !== "file" && name !== "kron.sock") {
     report.problem("not-a-file", `${label} is not a regular file`);
   }
+
   const uid = currentUid();
   if (uid === undefined || !hasModes) return stats;
   if ((stats.mode & 0o077) !== 0) {
@@ -407,6 +432,7 @@ function checkMode(directory: string, name: string, hasModes: boolean, report: R
       `${label} has mode ${octal(stats.mode)}, expected ${expected}: other users can access it`,
     );
   }
+
   if (stats.uid !== uid)
     report.note("other-owner", `${label} is owned by UID ${stats.uid}, but you're running as UID ${uid}`);
   return stats;
@@ -451,10 +477,12 @@ function checkSpace(
 ): DirectorySpace | undefined {
   const space = diskSpace(directory);
   if (space === undefined) return undefined;
+
   const usedBytes = files.reduce((sum, { bytes }) => sum + bytes, 0);
   const segmentBytes = files.find(({ name }) => name === activeName)?.bytes ?? 0;
   // Each journal segment can be up to twice the size of the previous one.
   const nextBytes = Math.min(2 * segmentBytes, profileLimits.standard.maxSegmentBytes);
+
   if (space.freeBytes < minFreeBytes) {
     report.problem("disk-full", "The disk is full: Kron can't start runs or save changes until you free up space");
   } else if (space.freeBytes < usedBytes + nextBytes) {
@@ -478,6 +506,7 @@ async function reportSnapshots(findings: SnapshotFindings, report: Report): Prom
   for (const snapshot of snapshots) {
     const name = basename(snapshot.path);
     if (snapshot.error !== undefined) reportUnusable(snapshot, start, report);
+
     const isDisconnected =
       snapshot.generation === "older" && snapshot.meta !== undefined && !isContinuedBy(snapshot.meta, journalInfo);
     if (isDisconnected && snapshot.error === undefined) {
@@ -485,9 +514,11 @@ async function reportSnapshots(findings: SnapshotFindings, report: Report): Prom
       report.note("older-snapshot-gap", message);
     }
   }
+
   const newest = findNewestSnapshot(snapshots);
   if (newest === undefined) reportMissing(findings, report);
   else reportNewest(newest, findings, report);
+
   if (newest?.kind === "file" && newest.error === undefined && newest.fileBytes >= maxPlainBytes) {
     const reason = await checkLmdb();
     if (reason !== undefined) {
@@ -533,6 +564,7 @@ function reportNewest(newest: InspectedSnapshot, { snapshots, journalResult }: S
       `${basename(other.path)} is older than ${basename(newest.path)}; the next checkpoint will delete it`,
     );
   }
+
   const { verdict, lastIndex } = journalResult;
   const appliedIndex = newest.digest === undefined ? 0 : (newest.meta?.appliedIndex ?? 0);
   if (appliedIndex <= lastIndex || verdict.kind === "corrupt" || verdict.kind === "dropped") return;

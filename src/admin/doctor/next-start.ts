@@ -54,10 +54,12 @@ export async function predictStartup(
     await closeSnapshot(snapshot);
     const base = baseOf(snapshot);
     const baseIndex = base?.index ?? 0;
+
     const journalResult =
       replayed.baseIndex === baseIndex
         ? replayed.journalResult
         : readJournal(directory, disk, rejectNewerVersion, base === undefined ? {} : { base });
+
     const { kind } = journalResult.verdict;
     // The snapshot was chosen to match the journal at the time. If the journal now starts later, it was pruned in between.
     const isStale = kind === "dropped" || journalResult.firstIndex > baseIndex + 1;
