@@ -86,10 +86,9 @@ export async function inspectHistory(archive: Archive, count: number): Promise<H
       below = count + 1;
     }
     const sum = retained.at(-1) as RetainedRows;
-    sum.rows +=
-      lastSeq < below && !isDropped(initialPruneRecord, series, firstSeq, lastSeq)
-        ? rows
-        : find(decodeBlockRows(block), below).filter(({ seq }) => !isDropped(initialPruneRecord, series, seq)).length;
+    const isWhole = lastSeq < below && !isDropped(initialPruneRecord, series, firstSeq, lastSeq);
+    const isRetained = ({ seq }: { readonly seq: number }): boolean => !isDropped(initialPruneRecord, series, seq);
+    sum.rows += isWhole ? rows : find(decodeBlockRows(block), below).filter(isRetained).length;
     sum.bytes += bytes;
     sum.sinceMs = Math.min(sum.sinceMs, minMs);
     below = Math.min(below, firstSeq);

@@ -459,9 +459,8 @@ function shouldDeflate({ header }: Block): boolean {
 export async function deflateBlock(block: Block): Promise<Block> {
   if (!shouldDeflate(block)) return block;
   const [terms, head, body] = partsOf(block.bytes, block.header);
-  return trustedBlock(
-    assemble(block.header, "deflated", terms, ...(await Promise.all([deflate(head), deflate(body)]))),
-  );
+  const [deflatedHead, deflatedBody] = await Promise.all([deflate(head), deflate(body)]);
+  return trustedBlock(assemble(block.header, "deflated", terms, deflatedHead, deflatedBody));
 }
 
 /** The synchronous version of `deflateBlock`. */

@@ -108,9 +108,10 @@ export class HistoryWriter implements CheckpointedHistory {
     let remaining = segments;
     for (const [segment, reason] of chosen) {
       remaining = remaining.filter((candidate) => candidate !== segment);
-      const above =
-        remaining.findLast(({ series, lastSeq }) => series === segment.series && lastSeq < segment.lastSeq)?.lastSeq ??
-        0;
+      const previous = remaining.findLast(
+        ({ series, lastSeq }) => series === segment.series && lastSeq < segment.lastSeq,
+      );
+      const above = previous?.lastSeq ?? 0;
       const rows = await history.countRowsOf(segment, history.pruneRecord, above);
       history.pruneRecord = withDropped(history.pruneRecord, segment, { reason, rows, above });
       this.#isPruneRecordSaved = false;

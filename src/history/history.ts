@@ -151,12 +151,10 @@ export class History implements HistorySource {
   async #countRows(series: Series, pruneRecord: PruneRecord, above: number, through: number): Promise<number> {
     const filter = blockFilterOf({ above, below: through + 1 });
     const timeSlice = new TimeSlice(systemClock());
+    const find = createRowFinder({}, filter, { nowMs: 0, ageMs: 0 });
+
     let count = 0;
-    for await (const { rows, below } of this.#steps(
-      series,
-      filter,
-      createRowFinder({}, filter, { nowMs: 0, ageMs: 0 }),
-    )) {
+    for await (const { rows, below } of this.#steps(series, filter, find)) {
       count += rows.filter(({ seq }) => !isDropped(pruneRecord, series, seq)).length;
       if (below <= above + 1) break;
       if (timeSlice.isOver) await timeSlice.next();

@@ -57,7 +57,8 @@ export function chooseSegmentsToDrop(
   const chosen = segments.filter(isOld).map((segment): readonly [Summary, DropReason] => [segment, "age"]);
   const retained = (series: Series): Summary[] =>
     segments.filter((segment) => segment.series === series && !isOld(segment));
-  const [busy, dead] = [retained("busy"), retained("dead")];
+  const busy = retained("busy");
+  const dead = retained("dead");
   const others = [busy, retained("jobs"), retained("timers")];
   // The newest segment of a series stays, because callers may still be waiting for the results in it.
   const canShrink = ({ length }: readonly Summary[]): boolean => length > 1;

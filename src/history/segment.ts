@@ -173,7 +173,8 @@ export class SegmentReader {
       index.writeUInt32LE(at, tableAt + number * tableRowBytes + headerBytes);
     }
     const checksum = crc32(index, tableAt, trailerAt);
-    const [offset, bytes] = [summary.bytes + tableAt, summary.bytes + index.length];
+    const offset = summary.bytes + tableAt;
+    const bytes = summary.bytes + index.length;
     const trailer: Header = { ...summary, kind: "segment", checksum, count, offset, bytes };
     writeHeader(trailer, index, trailerAt);
     return { index, trailer };
