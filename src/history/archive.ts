@@ -74,17 +74,20 @@ export async function inspectHistory(archive: Archive, count: number): Promise<H
   const damaged: DamagedBlock[] = [];
   const find = createRowFinder({}, blockFilterOf({}), { nowMs: 0, ageMs: 0 });
   const initialPruneRecord = await readPruneRecord(archive);
+
   let below = 0;
   for await (const block of readAllBlocks(archive, count)) {
     if (!("header" in block)) {
       damaged.push(block);
       continue;
     }
+
     const { series, rows, bytes, minMs, firstSeq, lastSeq } = block.header;
     if (retained.at(-1)?.series !== series) {
       retained.push({ series, rows: 0, bytes: 0, sinceMs: minMs });
       below = count + 1;
     }
+
     const sum = retained.at(-1) as RetainedRows;
     const isWhole = lastSeq < below && !isDropped(initialPruneRecord, series, firstSeq, lastSeq);
     const isRetained = ({ seq }: { readonly seq: number }): boolean => !isDropped(initialPruneRecord, series, seq);
@@ -93,6 +96,7 @@ export async function inspectHistory(archive: Archive, count: number): Promise<H
     sum.sinceMs = Math.min(sum.sinceMs, minMs);
     below = Math.min(below, firstSeq);
   }
+
   // Read again, in case a runtime has dropped segments in the meantime.
   const pruneRecord = await readPruneRecord(archive);
   const accountedRows = retained.reduce((sum, { rows }) => sum + rows, removedRowsOf(pruneRecord));

@@ -116,6 +116,7 @@ class BytePool {
   reserve(count: number): number {
     const { length } = this;
     if (length + count <= this.bytes.length) return length;
+
     const grown = Buffer.allocUnsafeSlow(Math.max(4 * this.bytes.length, length + count));
     grown.set(this.used);
     this.bytes = grown;
@@ -168,6 +169,7 @@ class Interner<Key> {
 
   numberOf(key: Key): number {
     if (key === this.#lastKey) return this.#lastNumber;
+
     this.#lastNumber = this.#numbers.get(key) ?? this.#add(key);
     this.#lastKey = key;
     this.#numbers.set(key, this.#lastNumber);
@@ -228,6 +230,7 @@ export class OpenBlock {
     const definition = state.definitionOf(timerIndex);
     const { target } = definition;
     const isOneTime = isOneShot(definition);
+
     const numbers = this.#numbers;
     const at = this.#count++;
     numbers[column.seq + at] = state.historyCount;
@@ -240,6 +243,7 @@ export class OpenBlock {
       (ownPayload === null ? 0 : flag.hasOwnPayload) |
       (row.waitedFor << waitedShift);
     numbers[column.attempts + at] = row.attempts;
+
     numbers[column.finishedAtMs + at] = row.finishedAtMs;
     numbers[column.dueAgo + at] = (row.startedAtMs || row.finishedAtMs) - row.dueAtMs;
     numbers[column.startedAgo + at] = row.startedAtMs === 0 ? 0 : row.finishedAtMs - row.startedAtMs;
@@ -247,10 +251,12 @@ export class OpenBlock {
     numbers[column.span + at] = row.lastScheduledAtMs - row.scheduledAtMs;
     numbers[column.createdAgo + at] = isOneTime ? row.scheduledAtMs - timers.createdAtMs.get(timerIndex) : 0;
     numbers[column.anchorAgo + at] = isOneTime ? row.scheduledAtMs - timers.anchorMs.get(timerIndex) : 0;
+
     numbers[column.durationUs + at] = row.durationUs;
     numbers[column.count + at] = row.count;
     numbers[column.missedCount + at] = row.missedCount;
     numbers[column.ageMs + at] = definition.history?.ageMs ?? 0;
+
     numbers[column.id + at] = this.#addId(state, timerIndex);
     numbers[column.task + at] = target.kind === "task" ? this.#tasks.numberOf(target.task) : 0;
     numbers[column.tags + at] = this.#addTags(state.tagsOf(timerIndex));
@@ -264,6 +270,7 @@ export class OpenBlock {
   /** Returns the block's uncompressed bytes and starts a new one. Returns undefined if it has no rows. */
   close(): Buffer | undefined {
     if (this.#count === 0) return undefined;
+
     headWriter ??= new ByteWriter();
     headWriter.clear();
     for (let from = 0; from < numberCount; from += stride) writeColumn(headWriter, this.#numbers, from, this.#count);
@@ -271,6 +278,7 @@ export class OpenBlock {
     writeEnds(headWriter, this.#texts.ends);
     headWriter.raw(this.#texts.used);
     const block = assemble(this.#summary(), "plain", packTerms(this.#terms), headWriter.bytes(), this.#values.used);
+
     this.#count = 0;
     // Allocate new pools, because rows that were already read still point into the old ones.
     this.#texts = this.#texts.next();
@@ -289,6 +297,7 @@ export class OpenBlock {
     let minRun = Number.MAX_SAFE_INTEGER;
     let maxRun = 0;
     let ageMs = 0;
+
     for (let at = 0; at < rows; at++) {
       const finishedAtMs = numbers[column.finishedAtMs + at] as number;
       const run = numbers[column.run + at] as number;
@@ -299,6 +308,7 @@ export class OpenBlock {
       maxRun = Math.max(maxRun, run);
       ageMs = Math.max(ageMs, numbers[column.ageMs + at] as number);
     }
+
     const firstSeq = numbers[column.seq] as number;
     const lastSeq = numbers[column.seq + rows - 1] as number;
     return { series: this.#series, rows, outcomes, firstSeq, lastSeq, minMs, maxMs, minRun, maxRun, ageMs, bytes: 0 };
@@ -331,6 +341,7 @@ export class OpenBlock {
 
   #addTags(tags: readonly string[]): number {
     if (tags.length === 0) return 0;
+
     const texts = this.#texts;
     let at = texts.reserve(tags.reduce((sum, tag) => sum + 3 * tag.length + 1, 0));
     for (const tag of tags) {
@@ -361,6 +372,7 @@ function writeColumn(writer: ByteWriter, numbers: Float64Array, from: number, co
   let at = from + 1;
   while (at < from + count && numbers[at] === first) at++;
   const isConstant = at === from + count;
+
   writer.byte(isConstant ? 0 : 1);
   writer.signed(first);
   if (!isConstant) writer.deltas(numbers, from, from + count);
@@ -371,6 +383,7 @@ function readColumn(reader: ByteReader, numbers: Float64Array, from: number, cou
   let value = reader.signed();
   numbers.fill(value, from, isConstant ? from + count : from + 1);
   if (isConstant) return;
+
   for (let at = from + 1; at < from + count; at++) {
     value += reader.signed();
     numbers[at] = value;
@@ -394,6 +407,7 @@ function readEnds(reader: ByteReader): number[] {
 function packTerms(terms: readonly number[]): Uint8Array {
   const sorted = new Int32Array(terms).sort();
   const view = new DataView(new ArrayBuffer(4 * sorted.length));
+
   let end = 0;
   for (let at = 0; at < sorted.length; at++) {
     if (sorted[at] === sorted[at - 1]) continue;
@@ -423,6 +437,7 @@ function assemble(
   block.set(terms, headerBytes);
   block.set(head, headerBytes + terms.length);
   block.set(body, offset);
+
   const checksum = crc32(block, headerBytes, block.length);
   writeHeader({ ...summary, kind, checksum, count: terms.length / 4, offset, bytes: block.length }, block, 0);
   return block;
@@ -458,6 +473,7 @@ function shouldDeflate({ header }: Block): boolean {
 /** Compresses a block for storage, on the thread pool. */
 export async function deflateBlock(block: Block): Promise<Block> {
   if (!shouldDeflate(block)) return block;
+
   const [terms, head, body] = partsOf(block.bytes, block.header);
   const [deflatedHead, deflatedBody] = await Promise.all([deflate(head), deflate(body)]);
   return trustedBlock(assemble(block.header, "deflated", terms, deflatedHead, deflatedBody));
@@ -466,6 +482,7 @@ export async function deflateBlock(block: Block): Promise<Block> {
 /** The synchronous version of `deflateBlock`. */
 export function deflateBlockSync(block: Block): Block {
   if (!shouldDeflate(block)) return block;
+
   const [terms, head, body] = partsOf(block.bytes, block.header);
   return trustedBlock(assemble(block.header, "deflated", terms, deflateSync(head), deflateSync(body)));
 }
@@ -477,12 +494,15 @@ export function decodeBlockRows({ header, bytes }: Block): BlockRows {
   const [, storedHead, storedBody] = partsOf(bytes, header);
   const inflate = (stored: Buffer): Buffer =>
     header.kind === "plain" || stored.length === 0 ? stored : inflateRawSync(stored);
+
   const head = inflate(storedHead);
   const reader = new ByteReader(head, "a history block");
   decodedNumbers ??= new Float64Array(numberCount);
   for (let from = 0; from < numberCount; from += stride) readColumn(reader, decodedNumbers, from, header.rows);
+
   const valueEnds = readEnds(reader);
   const textEnds = readEnds(reader);
+
   let values: BytePool | undefined;
   return {
     count: header.rows,
@@ -514,10 +534,12 @@ export function createRowFinder(
     const from = ends[number - 1] as number;
     return (ends[number] as number) - from === idBytes && sameBytes(view, from, id, 0, idBytes);
   };
+
   const hasTags = (texts: BytePool, number: number): boolean => {
     const rowTags = number === 0 ? noTags : texts.text(number).split(tagSeparator);
     return (tags ?? noTags).every((tag) => rowTags.includes(tag));
   };
+
   return (rows, below) => {
     const { count, numbers, texts } = rows;
     const found: FinishedRun[] = [];
@@ -527,6 +549,7 @@ export function createRowFinder(
       if (seq <= above || seq >= below || finishedAtMs < sinceMs || finishedAtMs >= beforeMs) continue;
       const cutoffMs = nowMs - ((numbers[column.ageMs + at] as number) || ageMs);
       if (finishedAtMs < cutoffMs && correctedMs(corrections, finishedAtMs) < cutoffMs) continue;
+
       if ((outcomes & (1 << ((numbers[column.flags + at] as number) & outcomeBits))) === 0) continue;
       if (run !== undefined && numbers[column.run + at] !== run) continue;
       const idNumber = numbers[column.id + at] as number;
@@ -536,6 +559,7 @@ export function createRowFinder(
       if (tenant !== undefined && tenantOf(texts.text(idNumber)) !== tenant) continue;
       if (tags === undefined || hasTags(texts, numbers[column.tags + at] as number)) found.push(new Row(rows, at));
     }
+
     if (found.length === 0 || mayContain === undefined) return found;
     return mayContain(texts.used) || mayContain(rows.values().used) ? found : [];
   };
@@ -575,6 +599,7 @@ class Row implements FinishedRun {
   constructor(rows: BlockRows, at: number) {
     const get = (from: number): number => rows.numbers[from + at] as number;
     const flags = get(column.flags);
+
     this.seq = get(column.seq);
     this.outcome = outcomeOf(flags & outcomeBits) as RunOutcome;
     this.run = get(column.run);
@@ -583,6 +608,7 @@ class Row implements FinishedRun {
     this.hasOwnPayload = (flags & flag.hasOwnPayload) !== 0;
     this.waitedFor = flags >>> waitedShift;
     this.attempts = get(column.attempts);
+
     this.finishedAtMs = get(column.finishedAtMs);
     this.startedAtMs = (flags & flag.hasStarted) === 0 ? 0 : this.finishedAtMs - get(column.startedAgo);
     this.dueAtMs = (this.startedAtMs || this.finishedAtMs) - get(column.dueAgo);
@@ -593,6 +619,7 @@ class Row implements FinishedRun {
     this.durationUs = get(column.durationUs);
     this.count = get(column.count);
     this.missedCount = get(column.missedCount);
+
     this.#rows = rows;
     this.#id = get(column.id) | 0;
     this.#task = get(column.task) | 0;

@@ -19,6 +19,7 @@ export function deflateSync(bytes: Buffer): Buffer {
 /** Compresses on the thread pool. Empty input produces empty output. */
 export function deflate(bytes: Buffer): Promise<Buffer> {
   if (bytes.length === 0) return Promise.resolve(bytes);
+
   // After a full flush, the stream has no back-references to earlier data, so each result can be inflated on its own.
   const stream = idle.pop() ?? runInRootContext(createDeflateRaw, { ...options, flush: constants.Z_FULL_FLUSH });
   return new Promise((resolve, reject) => {
@@ -29,6 +30,7 @@ export function deflate(bytes: Buffer): Promise<Buffer> {
       if (error) return;
       // The stream may not have emitted all of its output yet.
       while (stream.readableLength > 0) stream.read();
+
       stream.off("data", onData).off("error", reject);
       if (idle.length < maxIdleStreams) idle.push(stream);
       else stream.close();

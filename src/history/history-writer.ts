@@ -47,6 +47,7 @@ export class HistoryWriter implements CheckpointedHistory {
     assert(history.archive !== undefined, "a history that is being written has an archive");
     this.#archive = history.archive;
     this.#report = report;
+
     history.recent.blockBytes = blockBytesFor(history.retention.bytes);
     history.recent.onBlockClosed = () => this.#wake();
     if (history.recent.waiting.length > 0) this.#wake();
@@ -72,27 +73,32 @@ export class HistoryWriter implements CheckpointedHistory {
   async prune(nowMs: number, syncLog: () => Promise<void>): Promise<number> {
     const history = this.#history;
     await history.verify();
+
     const segments = await this.#archive.segments();
     const needed = findNeededSegments(segments, history.recent.state);
     const prunable = segments.filter((segment) => !needed.has(segment));
     const chosen = chooseSegmentsToDrop(prunable, history.retention, nowMs, history.clockCorrections);
     const retained = prunable.filter((segment) => !chosen.some(([candidate]) => candidate === segment));
     this.#storedBytes = bytesOf(retained);
+
     if (chosen.length > 0) {
       // If a power failure lost these rows' entries, their numbers would be reused for rows that are already recorded as pruned.
       await syncLog();
       await this.#recordDropped(segments, chosen);
     }
+
     // Record the pruning before deleting, so a crash in between leaves no row unaccounted for. On a full disk, we have to delete first.
     await this.#savePruneRecord().catch((error: unknown) => {
       if (codeOf(error) !== "ENOSPC" && codeOf(error) !== "EDQUOT") throw error;
     });
     for (const [segment] of chosen) await this.#archive.drop(segment);
     await this.#savePruneRecord();
+
     const prunedThrough = (series: Series): number =>
       history.pruneRecord.ranges.find((range) => range.series === series && range.firstSeq === 1)?.lastSeq ?? 0;
     history.droppedThrough = { jobs: prunedThrough("jobs"), dead: prunedThrough("dead") };
     history.prunedAtMs = nowMs;
+
     const recheckAtMs = needed.size > 0 ? nowMs + hourMs : Number.POSITIVE_INFINITY;
     return Math.min(
       recheckAtMs,
@@ -112,9 +118,11 @@ export class HistoryWriter implements CheckpointedHistory {
         ({ series, lastSeq }) => series === segment.series && lastSeq < segment.lastSeq,
       );
       const above = previous?.lastSeq ?? 0;
+
       const rows = await history.countRowsOf(segment, history.pruneRecord, above);
       history.pruneRecord = withDropped(history.pruneRecord, segment, { reason, rows, above });
       this.#isPruneRecordSaved = false;
+
       if (segment.series !== "dead" || reason !== "size" || this.#hasReportedDeadRuns) continue;
       this.#hasReportedDeadRuns = true;
       this.#report({ kind: "dead-runs-pruned", sizeBytes: history.retention.bytes });
@@ -125,6 +133,7 @@ export class HistoryWriter implements CheckpointedHistory {
     const history = this.#history;
     await history.verify();
     if (history.missingRows === 0) return;
+
     history.pruneRecord = { ...history.pruneRecord, lostRows: history.pruneRecord.lostRows + history.missingRows };
     history.missingRows = 0;
     this.#isPruneRecordSaved = false;
@@ -185,6 +194,7 @@ export class HistoryWriter implements CheckpointedHistory {
     const { recent } = this.#history;
     // Yield, because we may have been called from inside `apply`.
     await Promise.resolve();
+
     const blocks = recent.waiting.slice(0, compressionConcurrency);
     const stored = await Promise.all(blocks.map(deflateBlock));
     for (const [at, block] of stored.entries()) {
@@ -193,12 +203,14 @@ export class HistoryWriter implements CheckpointedHistory {
       recent.removeWritten(blocks[at] as Block);
       this.#storedBytes += block.bytes.length;
     }
+
     if (this.#storedBytes > this.#history.retention.bytes) this.onFull();
   }
 
   #limitMemory(cause: unknown): void {
     const { recent } = this.#history;
     if (recent.residentBytes <= maxWaitingBytes) return;
+
     recent.remove(({ header }: Block) => header.series !== "dead");
     if (recent.residentBytes > maxWaitingBytes / 2) recent.remove(() => true);
     this.#report({ kind: "history-lost", cause });

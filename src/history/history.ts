@@ -117,8 +117,10 @@ export class History implements HistorySource {
   async #verify(): Promise<void> {
     const { archive, count } = this;
     if (archive === undefined) return;
+
     const pruneRecord = await readPruneRecord(archive);
     const segments = await archive.segments();
+
     let rows = 0;
     for (const series of seriesNames) {
       let above = 0;
@@ -129,6 +131,7 @@ export class History implements HistorySource {
       rows += await this.#countRows(series, pruneRecord, above, count);
     }
     this.#oldestMs = segments.reduce((oldestMs, { minMs }) => Math.min(oldestMs, minMs), this.#oldestMs);
+
     // Read again, in case another process has dropped segments in the meantime.
     this.pruneRecord = await readPruneRecord(archive);
     this.missingRows = Math.max(0, count - rows - removedRowsOf(this.pruneRecord));
@@ -169,14 +172,17 @@ export class History implements HistorySource {
     ageMs = this.retention.ageMs,
   }: HistoryScope = {}): Promise<HistoryGaps> {
     await this.verify();
+
     const isInScope = (series: Series): boolean =>
       hasOutcomes(series, blockFilterOf({ outcomes })) &&
       (isOneShot === undefined || series === "dead" || isOneShot === (series === "jobs"));
+
     const times = this.pruneRecord.dropped.filter(({ series }) => isInScope(series)).map(({ untilMs }) => untilMs);
     // Reads hide expired rows before their segment is dropped.
     const expiredMs = this.#deps.clock.nowMs() - ageMs;
     if (correctedMs(this.clockCorrections, Math.min(this.#oldestMs, this.recent.oldestMs)) < expiredMs)
       times.push(expiredMs);
+
     const prunedUntilMs = Math.max(...times);
     return { ...(prunedUntilMs >= sinceMs && { prunedUntilMs }), ...(this.isDamaged && { isDamaged: true }) };
   }
@@ -191,9 +197,11 @@ export class History implements HistorySource {
       ageMs: this.retention.ageMs,
       corrections: this.clockCorrections,
     });
+
     const cursors = seriesNames
       .filter((series) => hasOutcomes(series, blocks))
       .map((series): Cursor => ({ steps: this.#steps(series, blocks, find), below: blocks.below, rows: [] }));
+
     const timeSlice = new TimeSlice(systemClock());
     let reachedMs: number | undefined;
     for (let below = blocks.below; cursors.length > 0 && below > blocks.above + 1; ) {
@@ -201,6 +209,7 @@ export class History implements HistorySource {
       const { value: step } = await cursor.steps.next();
       cursor.rows = step?.rows ?? [];
       cursor.below = Math.max(blocks.above + 1, step?.below ?? 0);
+
       below = Math.max(...cursors.map((candidate) => candidate.below));
       if (cursor.below === below) reachedMs = step?.reachedMs ?? reachedMs;
       yield { rows: takeFrom(cursors, below), below, reachedMs };
@@ -219,20 +228,24 @@ export class History implements HistorySource {
     const open = recent.openBlockOf(series);
     let below = Math.min(filter.below, recent.lastClosedSeqOf(series) + 1);
     yield { rows: open === undefined ? [] : find(open.rows, filter.below), below };
+
     const advancePast = (firstSeq: number, reachedMs: number | undefined, rows: BlockRows | undefined): ScanStep => {
       const found = rows === undefined ? [] : find(rows, below);
       below = Math.min(below, firstSeq);
       return { rows: found, below, reachedMs };
     };
+
     for (const block of waiting.toReversed()) {
       const { header } = block;
       if (header.series !== series || header.firstSeq >= below) continue;
       // It has moved to the archive since, along with all the older ones.
       if (!recent.waiting.includes(block)) break;
+
       const terms = filter.terms.length > 0 ? termsOf(block.bytes, header) : undefined;
       const isCandidate = mayMatch(header, filter) && filter.terms.every((term) => terms?.includes(term));
       yield advancePast(header.firstSeq, header.minMs, isCandidate ? decodeBlockRows(block) : undefined);
     }
+
     for await (const { firstSeq, minMs, bytes } of archive?.find(series, { ...filter, below }) ?? []) {
       const block = bytes && verifyBlock(bytes);
       if (bytes !== undefined && block === undefined) this.#onDamagedBlock(series, firstSeq);

@@ -55,11 +55,13 @@ export function chooseSegmentsToDrop(
 ): (readonly [Summary, DropReason])[] {
   const isOld = (segment: Summary): boolean => expiryOf(segment, retention, corrections) < nowMs;
   const chosen = segments.filter(isOld).map((segment): readonly [Summary, DropReason] => [segment, "age"]);
+
   const retained = (series: Series): Summary[] =>
     segments.filter((segment) => segment.series === series && !isOld(segment));
   const busy = retained("busy");
   const dead = retained("dead");
   const others = [busy, retained("jobs"), retained("timers")];
+
   // The newest segment of a series stays, because callers may still be waiting for the results in it.
   const canShrink = ({ length }: readonly Summary[]): boolean => length > 1;
   while (bytesOf([...others.flat(), ...dead]) > retention.bytes) {
@@ -69,6 +71,7 @@ export function chooseSegmentsToDrop(
     if (segment === undefined) break;
     chosen.push([segment, "size"]);
   }
+
   return chosen;
 }
 
@@ -129,6 +132,7 @@ export function withDropped(
   };
   const ranges = [...pruneRecord.ranges.filter((existing) => !touching.includes(existing)), range];
   if (rows === 0) return { ...pruneRecord, ranges };
+
   const before = pruneRecord.dropped.find((totals) => totals.series === series && totals.reason === reason);
   const sum: DroppedTotals = {
     series,
@@ -156,6 +160,7 @@ export function removedRowsOf({ dropped, lostRows }: PruneRecord): number {
 export async function readPruneRecord(archive: Archive): Promise<PruneRecord> {
   const text = await archive.readPruneRecordJson();
   if (text === undefined) return emptyPruneRecord;
+
   const isValid = (series: Series, ...numbers: number[]): boolean =>
     seriesNames.includes(series) && numbers.every(Number.isSafeInteger);
   try {

@@ -96,6 +96,7 @@ export class RecentBlocks implements HistorySink {
   #release(block: Block): void {
     const handle = this.#spillHandles.get(block);
     this.#spillHandles.delete(block);
+
     this.#waitingBytes -= block.header.bytes;
     if (handle === undefined) this.residentBytes -= block.header.bytes;
     else this.state.spill?.free(handle);

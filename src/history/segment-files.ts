@@ -95,6 +95,7 @@ export class SegmentFiles implements Archive {
     const { directory, disk, retention } = deps;
     const names = listHistory(directory, disk);
     this.#names = names.filter((name) => name !== pruneRecordFileName && isHistoryName(name));
+
     if (retention === undefined) return;
     for (const name of names) {
       if (/\.(fetched|new)$/.test(name)) ignoreErrors(() => disk.remove(historyPath(directory, name)));
@@ -128,11 +129,13 @@ export class SegmentFiles implements Archive {
       const bytes = this.#read(path, (reader) => reader.read(at, header.bytes));
       if (bytes !== undefined) yield { firstSeq: header.firstSeq, minMs: header.minMs, bytes };
     }
+
     yield { firstSeq: summary.firstSeq, minMs: summary.minMs };
   }
 
   async append(block: Block): Promise<void> {
     await this.#ensureLoaded();
+
     const { header, bytes } = block;
     const terms = termsOf(bytes, header);
     const last = this.#segments.findLast(({ summary }) => summary.series === header.series);
@@ -167,10 +170,12 @@ export class SegmentFiles implements Archive {
   async sync(): Promise<void> {
     await this.#ensureLoaded();
     const { directory, disk } = this.#deps;
+
     const results = await Promise.allSettled(
       [...this.#openFiles].map(([segment, openFile]) => this.#sync(segment, openFile)),
     );
     for (const result of results) if (result.status === "rejected") throw result.reason;
+
     if (!this.#isDirectoryDirty) return;
     disk.syncDirectory(historyPath(directory));
     disk.syncDirectory(directory);
@@ -190,6 +195,7 @@ export class SegmentFiles implements Archive {
     // If the segment has gained a block in the meantime, its summary is a different object.
     const segment = this.#segments.find((candidate) => candidate.summary === summary);
     if (segment?.index === undefined) return;
+
     this.#release(segment);
     removeIfExists(this.#deps.disk, segment.path);
     this.#segments = this.#segments.filter((candidate) => candidate !== segment);
@@ -261,18 +267,22 @@ export class SegmentFiles implements Archive {
       if (trailer !== undefined && trailer.lastSeq <= count) return { index: trailer, size: reader.size };
       return { index: reader.scan().filter(({ header }) => header.firstSeq <= count), size: reader.size };
     };
+
     const contents = this.#read(path, readIndex, this.#isWriter ? rethrow : undefined);
     if (contents === undefined) return undefined;
+
     const { index, size } = contents;
     if (!Array.isArray(index)) return { path, summary: index, index };
     const last = index.at(-1);
     if (last === undefined) return this.#discard(path);
+
     const bytes = last.at + last.header.bytes;
     const segment = {
       path,
       summary: { ...index.map(({ header }): Summary => header).reduce(mergeSummaries), bytes },
       index,
     };
+
     const isPadded = (): boolean =>
       size === roundToSectors(bytes) &&
       this.#read(path, (reader) => reader.read(bytes, size - bytes).every((byte) => byte === 0)) === true;
@@ -281,6 +291,7 @@ export class SegmentFiles implements Archive {
       disk.truncate(file, bytes);
       disk.truncate(file, roundToSectors(bytes));
     }
+
     return segment;
   }
 
@@ -317,6 +328,7 @@ export class SegmentFiles implements Archive {
     const { directory, disk } = this.#deps;
     const path = historyPath(directory, segmentName(header.series, header.firstSeq));
     const segment: Segment = { path, summary: header, index: [{ header, at: 0, terms }] };
+
     disk.createDirectory(historyPath(directory));
     this.#isDirectoryDirty = true;
     try {
@@ -325,6 +337,7 @@ export class SegmentFiles implements Archive {
       this.#release(segment);
       throw error;
     }
+
     this.#segments = [...this.#segments, segment];
   }
 
@@ -332,11 +345,13 @@ export class SegmentFiles implements Archive {
     const { disk } = this.#deps;
     const at = this.#appendOffset(segment);
     const file = this.#openForWrite(segment, at);
+
     const reader = new SegmentReader(disk, file, rethrow);
     const { index, trailer } = reader.seal(blocks, { ...segment.summary, bytes: at });
     writeFully(disk, file, index, at);
     // An earlier failed write may have left extra bytes.
     disk.truncate(file, trailer.bytes);
+
     segment.summary = trailer;
     segment.index = trailer;
   }
@@ -364,11 +379,13 @@ export class SegmentFiles implements Archive {
     const { disk } = this.#deps;
     const { file, unsyncedAt: at } = openFile;
     if (at === undefined) return;
+
     // After a failed fsync, the kernel may mark the pages clean even though they never reached the disk, so write them again.
     if (openFile.hasSyncFailed) {
       const reader = new SegmentReader(disk, file, rethrow);
       writeFully(disk, file, reader.read(at, segment.summary.bytes - at), at);
     }
+
     // A power loss can garble a sector that's being written, so later blocks must not share one with these.
     if (Array.isArray(segment.index)) disk.truncate(file, roundToSectors(segment.summary.bytes));
     openFile.unsyncedAt = undefined;
@@ -378,6 +395,7 @@ export class SegmentFiles implements Archive {
       Object.assign(openFile, { unsyncedAt: at, hasSyncFailed: true });
       throw error;
     }
+
     openFile.hasSyncFailed = false;
     if (openFile.unsyncedAt === undefined && !Array.isArray(segment.index)) this.#release(segment);
   }

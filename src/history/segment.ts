@@ -82,10 +82,12 @@ export class SegmentReader {
     const { size } = this;
     const blocks: StoredBlock[] = [];
     let contents: Buffer | undefined;
+
     for (let at = 0; at >= 0 && at < size; ) {
       const bytes = contents?.subarray(at, at + headerBytes) ?? this.read(at, headerBytes);
       const header = readHeader(bytes);
       const padding = bytes.subarray(0, roundToSectors(at) - at);
+
       // The index table repeats the headers, but those never come after the last block in row order.
       const isNext = header !== undefined && header.lastSeq > (blocks.at(-1)?.header.lastSeq ?? 0);
       if (isNext && header.kind !== "segment" && at + header.bytes <= size) {
@@ -98,14 +100,17 @@ export class SegmentReader {
         at = contents.indexOf(blockMagic, at + 1, "latin1");
       }
     }
+
     return blocks;
   }
 
   termsOf(block: StoredBlock): Int32Array {
     if (block.terms !== undefined) return block.terms;
+
     const bytes = headerBytes + 4 * block.header.count;
     const read = this.read(block.at, bytes);
     const terms = termsOf(Buffer.concat([read], bytes), block.header);
+
     // A failed read may succeed next time, so don't cache it.
     if (read.length === bytes) block.terms = terms;
     return terms;
@@ -128,8 +133,10 @@ export class SegmentReader {
       numbers = numbers?.filter((number) => found.has(number)) ?? [...found];
       if (numbers.length === 0) return [];
     }
+
     const table = this.read(trailer.offset, trailer.bytes - headerBytes - trailer.offset);
     if (crc32(table, 0, table.length) !== trailer.checksum) return this.choose(this.scan(), filter);
+
     numbers ??= Array.from({ length: table.length / tableRowBytes }, (_, number) => number);
     return numbers
       .map((number) => number * tableRowBytes)
@@ -141,8 +148,10 @@ export class SegmentReader {
   #blocksWith({ offset, count }: Header, term: number): ReadonlySet<number> | undefined {
     const bucket = this.read(offset - (count - bucketOf(term, count)) * bucketBytes, bucketBytes);
     if (bucket.length < bucketBytes || bucket.readUInt32LE(4) > offset) return undefined;
+
     const entries = this.read(bucket.readUInt32LE(0), bucket.readUInt32LE(4));
     if (checksumOf(entries) !== bucket.readInt32LE(8)) return undefined;
+
     const numbers = new Set<number>();
     for (let at = 0; at < entries.length; at += 4) {
       const number = entries.readInt32LE(at) ^ (term << blockBits);
@@ -156,10 +165,12 @@ export class SegmentReader {
     const terms = blocks.map((block) => this.termsOf(block));
     const termCount = terms.reduce((sum, { length }) => sum + length, 0);
     const count = Math.ceil((termCount + 1) / entriesPerBucket);
+
     const bucketsAt = 4 * termCount;
     const tableAt = bucketsAt + count * bucketBytes;
     const trailerAt = tableAt + blocks.length * tableRowBytes;
     const index = Buffer.alloc(trailerAt + headerBytes);
+
     const ends = writeEntries(terms, count, new DataView(index.buffer, index.byteOffset, bucketsAt));
     for (const [bucket, end] of ends.entries()) {
       const from = ends[bucket - 1] ?? 0;
@@ -168,10 +179,12 @@ export class SegmentReader {
       index.writeUInt32LE(end - from, at + 4);
       index.writeInt32LE(checksumOf(index.subarray(from, end)), at + 8);
     }
+
     for (const [number, { header, at }] of blocks.entries()) {
       writeHeader(header, index, tableAt + number * tableRowBytes);
       index.writeUInt32LE(at, tableAt + number * tableRowBytes + headerBytes);
     }
+
     const checksum = crc32(index, tableAt, trailerAt);
     const offset = summary.bytes + tableAt;
     const bytes = summary.bytes + index.length;
@@ -194,9 +207,11 @@ function checksumOf(entries: Buffer): number {
 function writeEntries(terms: readonly Int32Array[], count: number, entries: DataView): Uint32Array {
   const sizes = new Uint32Array(count);
   for (const blockTerms of terms) for (const term of blockTerms) (sizes[bucketOf(term, count)] as number) += 4;
+
   const next = new Uint32Array(count);
   for (let bucket = 1; bucket < count; bucket++)
     next[bucket] = (next[bucket - 1] as number) + (sizes[bucket - 1] as number);
+
   for (const [number, blockTerms] of terms.entries()) {
     for (const term of blockTerms) {
       const bucket = bucketOf(term, count);

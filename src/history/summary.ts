@@ -91,13 +91,16 @@ export function writeHeader(header: Header, target: Buffer, at: number): void {
 /** Reads the header at `at`. Returns undefined if it's missing or corrupt. */
 export function readHeader(bytes: Buffer, at = 0): Header | undefined {
   if (at < 0 || at + headerBytes > bytes.length) return undefined;
+
   const view = viewOf(bytes);
   const word = (i: number): number => view.getUint32(at + wordsAt + 4 * i, true);
   const float = (i: number): number => view.getFloat64(at + floatsAt + 8 * i, true);
+
   const kind = kinds.get(bytes.toString("latin1", at, at + 4));
   const series = seriesNames[view.getUint16(at + 4, true)];
   if (kind === undefined || series === undefined) return undefined;
   if (crc32(bytes, at, at + headerBytes - 4) !== view.getUint32(at + headerBytes - 4, true)) return undefined;
+
   return {
     kind,
     series,
@@ -149,10 +152,12 @@ export interface BlockFilter {
 export function blockFilterOf(filter: HistoryFilter): BlockFilter {
   const { timerId, tenant, task, tags = [], outcomes, run } = filter;
   const { sinceMs = 0, beforeMs = Number.MAX_SAFE_INTEGER, below = Number.MAX_SAFE_INTEGER, above = 0 } = filter;
+
   const terms = tags.map((tag) => termOf(TermKind.tag, tag));
   if (timerId !== undefined) terms.unshift(termOf(TermKind.id, timerId));
   if (task !== undefined) terms.push(termOf(TermKind.task, task));
   if (typeof tenant === "string") terms.push(termOf(TermKind.tenant, tenant));
+
   const mask = outcomes?.reduce((bits, outcome) => bits | (1 << outcomeCode(outcome)), 0) ?? 0xff;
   return { terms, outcomes: mask, run, sinceMs, beforeMs, below, above };
 }
