@@ -27,7 +27,7 @@ import { SyncMarkerWriter } from "./format/sync-marker.ts";
 import { ignoreErrors, syncMarkerName } from "./fs/files.ts";
 import type { AcquireLock, DirectoryLock } from "./fs/lock.ts";
 import { DurableWaiters, GroupCommit } from "./group-commit.ts";
-import { JournalOpening, toOpenError } from "./opening.ts";
+import { JournalOpening } from "./opening.ts";
 import type { RecoveredJournal } from "./recovery.ts";
 import { SegmentAllocator } from "./segment-allocator.ts";
 import { ActiveSegment, type DropResult, type JournalDeps, SealedSegments, SegmentDropper } from "./segments.ts";
@@ -110,29 +110,6 @@ export function lockJournal(options: JournalOptions): LockedFiles<FileJournal> {
       throw error;
     }
   });
-}
-
-/**
- * Locks and recovers a journal in one step, for callers that don't need a snapshot or already have its `base`. See `lockJournal` for
- * errors.
- */
-export async function openJournal(options: JournalOptions, replay: Replay, base?: Base): Promise<FileJournal> {
-  return recoverOrAbandon(lockJournal(options), options.directory, replay, base);
-}
-
-/** Recovers a locked journal. On failure, releases the lock and wraps any disk error in a `KronError`. */
-export function recoverOrAbandon<Journal>(
-  locked: LockedFiles<Journal>,
-  directory: string,
-  replay: Replay,
-  base?: Base,
-): Journal {
-  try {
-    return locked.recoverAtOnce(base, replay);
-  } catch (error) {
-    locked.abandon();
-    throw toOpenError(error, directory);
-  }
 }
 
 /** Sets up the recovered files for writing. Throws a disk error if a new segment is needed and can't be created. */

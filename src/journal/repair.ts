@@ -2,7 +2,7 @@
  * Makes a damaged journal usable again by discarding everything from the first damaged entry on. The discarded bytes aren't deleted, but
  * moved to `kron.aof.torn-…` files.
  *
- * A repair is safe to interrupt. The directory counts as damaged until the last step, so `openJournal` keeps rejecting it and the repair
+ * A repair is safe to interrupt. The directory counts as damaged until the last step, so recovery keeps rejecting it and the repair
  * can be run again.
  */
 

@@ -8,13 +8,14 @@ import type { ClusterSettings } from "../../src/cluster/membership.ts";
 import { prepareNode } from "../../src/cluster/open-node.ts";
 import type { Entry } from "../../src/core/model/record.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
-import { type FileReplicaJournal, openReplica } from "../../src/journal/replica/replica.ts";
+import type { FileReplicaJournal } from "../../src/journal/replica/replica.ts";
 import type { LogSink } from "../../src/ports.ts";
 import type { KronError } from "../../src/primitives/errors.ts";
 import { bootstrapNodeId, loadMembers } from "../../src/raft/log/members.ts";
 import type { Timing } from "../../src/raft/log/node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { freePort } from "../support/free-port.ts";
+import { openReplica } from "../support/open-journal.ts";
 
 const clock = systemClock();
 const random = systemRandom();

@@ -2,8 +2,8 @@
 
 import { equal, is, ok } from "uvu/assert";
 import { journalLimits, profileLimits } from "../../src/journal/format/limits.ts";
-import { openJournal } from "../../src/journal/journal.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
+import { openJournal } from "../support/open-journal.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open, smallLimits, TestClock, testRandom, turns } from "./harness.ts";

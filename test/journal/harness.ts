@@ -4,15 +4,10 @@ import { Buffer } from "node:buffer";
 import type { Entry } from "../../src/core/model/record.ts";
 import type { Base } from "../../src/journal/format/base.ts";
 import type { JournalNotice } from "../../src/journal/format/errors.ts";
-import {
-  type FileJournal,
-  type JournalOptions,
-  lockJournal,
-  type Replay,
-  recoverOrAbandon,
-} from "../../src/journal/journal.ts";
+import { type FileJournal, type JournalOptions, lockJournal, type Replay } from "../../src/journal/journal.ts";
 import type { CancelWait, Clock, Disk, LogSink, Random } from "../../src/ports.ts";
 import type { KronError } from "../../src/primitives/errors.ts";
+import { recoverOrAbandon } from "../support/open-journal.ts";
 
 /** The data directory on the simulated disk. */
 export const directory = "/data";

@@ -1,6 +1,7 @@
 import { equal, instance, is, not, ok } from "uvu/assert";
 import type { Entry } from "../../src/core/model/record.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
+import { openJournal } from "../support/open-journal.ts";
 import { SimDisk } from "../support/sim-disk.ts";
 import { suite } from "../support/suite.ts";
 import { commit, directory, entryOf, numbersOf, open, rawEntry, testRandom, turns } from "./harness.ts";
@@ -291,7 +292,6 @@ test("rejects a second start() and a propose() before start(), but allows close(
     codeOf(() => journal.start(sink)),
     "KRON_ALREADY_STARTED",
   );
-  const { openJournal } = await import("../../src/journal/journal.ts");
   const options = {
     directory,
     disk,
@@ -352,7 +352,6 @@ test("propagates an error from the replay callback, and releases the files and l
   const opened = open(disk);
   await commit(opened, entryOf(1));
   await opened.journal.close();
-  const { openJournal } = await import("../../src/journal/journal.ts");
   let released = 0;
   const acquireLock = () => ({
     release: () => {

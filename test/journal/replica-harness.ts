@@ -5,8 +5,9 @@ import type { Entry } from "../../src/core/model/record.ts";
 import type { Base } from "../../src/journal/format/base.ts";
 import { packCopy } from "../../src/journal/format/codec.ts";
 import type { JournalNotice } from "../../src/journal/format/errors.ts";
-import { type FileReplicaJournal, openReplica, type ReplicaOptions } from "../../src/journal/replica/replica.ts";
+import type { FileReplicaJournal, ReplicaOptions } from "../../src/journal/replica/replica.ts";
 import type { Disk, ReplicaEntry, ReplicaState } from "../../src/ports.ts";
+import { openReplica } from "../support/open-journal.ts";
 import { directory, entryOf, smallLimits, TestClock, testRandom, turns } from "./harness.ts";
 
 /** The identity of the node under test. */

@@ -729,12 +729,6 @@ export function recordOf<const Fields extends LogRecord>(...fields: Fields): Fie
   return fields;
 }
 
-/** Returns the number of the worker that gets the attempt, or 0 for the runtime itself. */
-export function workerOf(record: RunDue | RunTriggered | RunStarted | RunClaimed): number {
-  if (record[0] === Kind.RUN_STARTED) return 0;
-  return (record[0] === Kind.RUN_DUE ? record[6] : record[0] === Kind.RUN_TRIGGERED ? record[4] : record[3]) ?? 0;
-}
-
 /** Returns the size of a new record's payload, result, and cursor. No other field is binary. */
 export function payloadBytesOf(record: LogRecord): number {
   return (record as readonly unknown[]).reduce<number>(

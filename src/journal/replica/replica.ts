@@ -12,14 +12,7 @@ import type { Steps } from "../../system/time-slice.ts";
 import type { Base } from "../format/base.ts";
 import { ignoreErrors } from "../fs/files.ts";
 import type { DirectoryLock } from "../fs/lock.ts";
-import {
-  type JournalOptions,
-  type LockedFiles,
-  openJournalDeps,
-  type Replay,
-  recoverOrAbandon,
-  toLockedFiles,
-} from "../journal.ts";
+import { type JournalOptions, type LockedFiles, openJournalDeps, type Replay, toLockedFiles } from "../journal.ts";
 import { createJournal, JournalOpening, toOpenError } from "../opening.ts";
 import { durableIndexOf, type RecoveredJournal } from "../recovery.ts";
 import { type DropResult, type JournalDeps, SegmentDropper } from "../segments.ts";
@@ -69,11 +62,6 @@ export function lockReplica(options: ReplicaOptions): LockedFiles<FileReplicaJou
     opening.abandon();
     throw toOpenError(error, options.directory);
   }
-}
-
-/** Like `openJournal`, for a replica. */
-export async function openReplica(options: ReplicaOptions, replay: Replay, base?: Base): Promise<FileReplicaJournal> {
-  return recoverOrAbandon(lockReplica(options), options.directory, replay, base);
 }
 
 function* recoverReplica(

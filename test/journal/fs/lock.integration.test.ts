@@ -29,11 +29,12 @@ import {
 } from "../../../src/journal/fs/lock.ts";
 import { nodeDisk, retryWhileInUse, syncDirectory } from "../../../src/journal/fs/node-disk.ts";
 import { dataDirectory } from "../../../src/journal/fs/ownership.ts";
-import { type FileJournal, openJournal } from "../../../src/journal/journal.ts";
+import type { FileJournal } from "../../../src/journal/journal.ts";
 import { createJournal } from "../../../src/journal/opening.ts";
 import { readJournal } from "../../../src/journal/reader.ts";
 import { repairJournal } from "../../../src/journal/repair.ts";
 import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
+import { openJournal } from "../../support/open-journal.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
 import { entryOf, numbersOf, open, TestClock, TestSink, testRandom } from "../harness.ts";

@@ -5,7 +5,7 @@
 
 import { equal, ok } from "uvu/assert";
 import type { Entry } from "../../../src/core/model/record.ts";
-import { createReplica, type FileReplicaJournal, openReplica } from "../../../src/journal/replica/replica.ts";
+import { createReplica, type FileReplicaJournal } from "../../../src/journal/replica/replica.ts";
 import type { CancelWait, Clock, LogSink } from "../../../src/ports.ts";
 import type { KronError } from "../../../src/primitives/errors.ts";
 import type { Snapshot } from "../../../src/raft/core/entry.ts";
@@ -14,6 +14,7 @@ import { loadMembers, type Member, packMembers } from "../../../src/raft/log/mem
 import { type Timing, timings } from "../../../src/raft/log/node.ts";
 import { ReplicatedLog, type RoleListener } from "../../../src/raft/log/replicated-log.ts";
 import { directory, entryOf, TestClock, testRandom, turns } from "../../journal/harness.ts";
+import { openReplica } from "../../support/open-journal.ts";
 import { Seeded } from "../../support/seeded.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { roundTrip } from "../round-trip.ts";

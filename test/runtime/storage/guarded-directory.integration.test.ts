@@ -12,10 +12,11 @@ import {
 import { dirname, join } from "node:path";
 import { equal, is, match, ok, throws } from "uvu/assert";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
-import { type FileJournal, openJournal } from "../../../src/journal/journal.ts";
+import type { FileJournal } from "../../../src/journal/journal.ts";
 import { type DirectoryEvent, GuardedDirectory } from "../../../src/runtime/storage/guarded-directory.ts";
 import { entryOf, TestClock, TestSink, testRandom } from "../../journal/harness.ts";
 import { until } from "../../support/deadline.ts";
+import { openJournal } from "../../support/open-journal.ts";
 import { quiet } from "../../support/quiet.ts";
 import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
