@@ -50,7 +50,7 @@ export async function callLeader(route: LeaderRoute): Promise<readonly unknown[]
 
 const maxAttempts = 20;
 
-type JoinSettings = Pick<ClusterSettings, "join" | "key" | "tls" | "logger">;
+type JoinSettings = Pick<ClusterSettings, "join" | "key" | "logger">;
 
 /**
  * Calls the leader without identifying as a member, so it also works before this node has joined. Tries the `join` addresses in turn, and

@@ -9,7 +9,7 @@ import type { Status } from "../raft/core/raw-node.ts";
 import { type Member, type Members, packMembers } from "../raft/log/members.ts";
 import type { ClusterNode, Timing } from "../raft/log/node.ts";
 import { notLeaderError } from "../raft/log/replicated-log.ts";
-import type { Credentials, NodeTls } from "../raft/transport/handshake.ts";
+import type { Credentials } from "../raft/transport/handshake.ts";
 import { pollUntil, sleep } from "../system/waiting.ts";
 import type { SnapshotOffers } from "./replace-state.ts";
 
@@ -312,18 +312,13 @@ export interface ClusterSettings {
   readonly join: readonly string[];
   /** If false, a new node with neither `peers` nor `join` waits for a cluster to contact it, and never creates one. */
   readonly canBootstrap?: boolean;
-  /** Certificates for connections between nodes. If undefined, the TLS key is derived from `key`. */
-  readonly tls: NodeTls | undefined;
   readonly timing: Timing;
   /** Logs connection problems and leadership changes. */
   readonly logger: Logger;
 }
 
 /** Builds a node's handshake credentials. Omit `identity` for a node that hasn't joined yet. */
-export function createCredentials(
-  { key, tls }: Pick<ClusterSettings, "key" | "tls">,
-  identity?: NodeIdentity,
-): Credentials {
-  if (identity === undefined) return { cluster: "", id: 0, incarnation: "", key, tls };
-  return { cluster: hex(identity.uuid), id: identity.id, incarnation: hex(identity.incarnation), key, tls };
+export function createCredentials({ key }: Pick<ClusterSettings, "key">, identity?: NodeIdentity): Credentials {
+  if (identity === undefined) return { cluster: "", id: 0, incarnation: "", key };
+  return { cluster: hex(identity.uuid), id: identity.id, incarnation: hex(identity.incarnation), key };
 }

@@ -1,7 +1,7 @@
 /** Raft nodes over real sockets: joining, replication, leadership transfer, and rejected connections. */
 
 import { rejects } from "node:assert/strict";
-import { readFileSync, rmSync } from "node:fs";
+import { rmSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { equal, is, ok, throws } from "uvu/assert";
@@ -119,33 +119,6 @@ test("a rejected removal identifies nodes by name, which may not match their num
   } finally {
     for (const node of [n2, n1]) await node.remove();
   }
-});
-
-test("with TLS, a node can only connect under an ID that its certificate allows", async () => {
-  const pem = (name: string): Buffer => readFileSync(join("test", "data", "node-tls", `${name}.pem`));
-  const tlsOf = (name: string) => {
-    const options = { ca: pem("ca"), cert: pem(name), key: pem(`${name}.key`) };
-    return () => options;
-  };
-  const first = await TcpNode.start({ tls: tlsOf("nodes") });
-  await until(() => first.isLeading, "the first node is the leader");
-  const joined = await TcpNode.start({ join: [addressOf(first)], tls: tlsOf("nodes") });
-  await until(() => first.log.membership.members.confState.voters.length === 2, "node 2 is a voter");
-  // This node joins as node 3, which its certificate doesn't allow, so it can't send or receive messages.
-  let certificate = tlsOf("other");
-  const unauthorized = await TcpNode.start({ join: [addressOf(first)], tls: () => certificate() });
-  await until(() => first.log.membership.members.nodes.size === 3, "node 3 is a member");
-  const isReplicated = (): boolean => {
-    // On a busy machine, a leader change may drop the proposal, so keep proposing.
-    [first, joined].find(({ isLeading }) => isLeading)?.log.propose(entryOf(1));
-    return joined.lastEntry?.[1]?.[1] === 1;
-  };
-  await until(isReplicated, "node 2 has the entry");
-  is(unauthorized.committedCount, 0);
-  certificate = tlsOf("any");
-  await until(() => unauthorized.lastEntry?.[1]?.[1] === 1, "node 3 has the entry after renewing its certificate");
-  await rejects(TcpNode.start({ join: [addressOf(first)] }), "a node without a certificate can't connect");
-  for (const node of [unauthorized, joined, first]) await node.remove();
 });
 
 test("rejects connections with the wrong key or the wrong protocol", async () => {

@@ -67,7 +67,6 @@ class Node {
       http: "",
       key: testKey,
       join: contacts,
-      tls: undefined,
       timing,
       logger,
     };

@@ -19,7 +19,7 @@ const clock: Clock = {
   wakeAfter: (ms, wake, keepAlive) => system.wakeAfter(ms < 1_000 ? 0 : ms, wake, keepAlive),
 };
 const context = { clock, random: systemRandom() };
-const settingsFor = (join: readonly string[]) => ({ join, key: testKey, tls: undefined, logger: silent });
+const settingsFor = (join: readonly string[]) => ({ join, key: testKey, logger: silent });
 
 test("uses the first node that responds", async () => {
   const node = await TcpNode.start();

@@ -23,7 +23,7 @@ test("keeps requesting a snapshot, with a delay between attempts, until it's sto
   const leader = await TcpNode.start();
   const directory = mkdtempSync(join(tmpdir(), "kron-open-"));
   const listen = `127.0.0.1:${await freePort()}`;
-  const baseSettings = { listen, http: "", tls: undefined, timing: timings.standard, logger: silent };
+  const baseSettings = { listen, http: "", timing: timings.standard, logger: silent };
   const settings = { ...baseSettings, join: [leader.log.address], key: testKey };
   const opening = new AbortController();
   const pauses: number[] = [];

@@ -32,7 +32,6 @@ export interface TcpNodeOptions {
   readonly join?: readonly string[];
   readonly key?: Uint8Array;
   readonly timing?: Timing;
-  readonly tls?: ClusterSettings["tls"];
   readonly logger?: ClusterSettings["logger"];
   readonly directory?: string;
   readonly address?: string;
@@ -57,7 +56,7 @@ export class TcpNode implements LogSink {
 
   /** Starts a node, in a new directory by default. Without `join`, it bootstraps a new cluster. */
   static async start(options: TcpNodeOptions = {}): Promise<TcpNode> {
-    const { join: contacts = [], key = testKey, tls, timing = { heartbeatMs: 50, electionMs: 1_000 } } = options;
+    const { join: contacts = [], key = testKey, timing = { heartbeatMs: 50, electionMs: 1_000 } } = options;
     const node = new TcpNode(options.directory ?? mkdtempSync(join(tmpdir(), "kron-tcp-")));
     const listenAddress = options.address ?? `127.0.0.1:${await freePort()}`;
     const settings = {
@@ -67,7 +66,6 @@ export class TcpNode implements LogSink {
       http: "",
       join: contacts,
       key,
-      tls,
       timing,
       logger: options.logger ?? silent,
     };

@@ -141,9 +141,6 @@ function addServerOptions(command: KronCommand): KronCommand {
     .option("--tls-key <file>", "Private key for --tls-cert")
     .option("--tls-ca <file>", "CA certificates for verifying clients")
     .option("--require-client-cert", "Reject clients that don't present a certificate")
-    .option("--raft-cert <file>", "Certificate for traffic between nodes (PEM), reloaded when it changes")
-    .option("--raft-key <file>", "Private key for --raft-cert")
-    .option("--raft-ca <file>", "CA certificate for verifying other nodes")
     .option("--insecure", "Allow remote connections without TLS, which exposes tokens to the network")
     .repeatableOption("--host-name <name>", "Additional host name to accept in requests without TLS (repeatable)")
     .optionsGroup("Scheduler:");

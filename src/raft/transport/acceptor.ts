@@ -1,7 +1,7 @@
 /** A node's listening port. It completes TLS and the handshake, and passes on authenticated connections. */
 
 import type { Server, Socket } from "node:net";
-import { createServer as createTlsServer, TLSSocket } from "node:tls";
+import { createServer as createTlsServer } from "node:tls";
 import { parseAddress } from "../../core/options/option-parser.ts";
 import type { Logger } from "../../ports.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../../primitives/errors.ts";
@@ -9,7 +9,7 @@ import { resolveListenHost } from "../../system/net/listen-host.ts";
 import { isWrongSecret, pskServerOptions } from "../../system/net/pre-shared-key.ts";
 import { UnauthenticatedConnections } from "../../system/net/unauthenticated-connections.ts";
 import { FrameSocket } from "./frame-socket.ts";
-import { type HandshakeContext, type NodeHello, type NodeTls, sendRejection, serverHandshake } from "./handshake.ts";
+import { type HandshakeContext, type NodeHello, serverHandshake } from "./handshake.ts";
 
 const maxConnections = 1_024;
 /** Rejected nodes keep retrying, so we rate-limit the log message. */
@@ -32,10 +32,7 @@ export class Acceptor {
 
   private constructor(context: AcceptorContext) {
     this.#context = context;
-    const { tls, key } = context.credentials;
-    const onSocket = (socket: Socket): void => void this.#accept(socket);
-    this.#server =
-      tls === undefined ? createTlsServer(pskServerOptions(key), onSocket) : createNodeTlsServer(tls, onSocket);
+    this.#server = createTlsServer(pskServerOptions(context.credentials.key), (socket) => void this.#accept(socket));
     this.#server.maxConnections = maxConnections;
     this.#unauthenticated = new UnauthenticatedConnections(context.clock);
     this.#server.on("connection", (socket) => this.#unauthenticated.add(socket));
@@ -85,12 +82,11 @@ export class Acceptor {
     socket.once("close", () => this.#links.delete(link));
     const { remoteAddress } = socket;
     try {
-      if (this.#context.credentials.tls !== undefined) requireAuthorized(link);
       const hello = await serverHandshake(link, this.#context, this.#context.authorize);
       this.#unauthenticated.markAuthenticated(socket);
       this.#context.onLink(link, hello);
     } catch (error) {
-      // A peer that knows the key or has an untrusted certificate has already been sent the reason. Anyone else gets no explanation.
+      // A peer that knows the key has already been sent the reason. Anyone else gets no explanation.
       // It's routine for a node to arrive too early, or for an app to arrive after an election.
       const isRoutine = isKronError(error, "KRON_NOT_STARTED") || isKronError(error, "KRON_NOT_LEADER");
       if (!isRoutine) this.#logRejection(remoteAddress, messageOf(error));
@@ -106,28 +102,4 @@ export class Acceptor {
     this.#muteLogUntilMs = nowMs + logEveryMs;
     logger.warn({ address, reason }, "Rejected a connection from another node");
   }
-}
-
-/** Completes the TLS handshake even for an invalid certificate, so that we can tell the peer why it's rejected. */
-function createNodeTlsServer(tls: NodeTls, onSocket: (socket: Socket) => void): Server {
-  let current = tls();
-  const options = { requestCert: true, rejectUnauthorized: false, minVersion: "TLSv1.3" } as const;
-  const server = createTlsServer({ ...current, ...options }, onSocket);
-  server.prependListener("connection", () => {
-    const renewed = tls();
-    if (renewed !== current) server.setSecureContext({ ...renewed, minVersion: "TLSv1.3" });
-    current = renewed;
-  });
-  return server;
-}
-
-function requireAuthorized(link: FrameSocket): void {
-  const { socket } = link;
-  if (!(socket instanceof TLSSocket) || socket.authorized) return;
-  const reason = String(socket.authorizationError);
-  const error = new KronError("KRON_UNAUTHORIZED", `The certificate isn't valid for the cluster's CA: ${reason}`, {
-    hint: "Every node needs a certificate signed by the same CA",
-  });
-  sendRejection(link, error);
-  throw error;
 }

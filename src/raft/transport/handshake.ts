@@ -1,11 +1,11 @@
 /**
  * The handshake between two nodes. The dialer states who it is, which node it wants, and why. Both sides then prove that they know the
- * cluster key, as in docs/internals/ipc-protocol.md. Connections use TLS, with either a pre-shared key or certificates. A certificate must
- * also name its node. See docs/internals/raft-protocol.md for the frames.
+ * cluster key, as in docs/internals/ipc-protocol.md. Connections use TLS with a pre-shared key. See
+ * docs/internals/raft-protocol.md for the frames.
  */
 
 import type { Socket } from "node:net";
-import { connect as connectTls, type SecureContextOptions, TLSSocket } from "node:tls";
+import { connect as connectTls } from "node:tls";
 import { maxFormat, newerVersionError, newerVersionHint } from "../../core/model/format.ts";
 import { isNonNegativeInteger, parseAddress } from "../../core/options/option-parser.ts";
 import { packCopy } from "../../journal/format/codec.ts";
@@ -25,9 +25,6 @@ const minKeyBytes = 32;
 /** What a connection is for: Raft messages, a snapshot transfer, an RPC, or an app that attaches to the leader. */
 export type ConnectionPurpose = "raft" | "fetch" | "call" | "app";
 
-/** Returns a node's certificate, key, and CA. It's called for every connection, so renewed certificates are picked up. */
-export type NodeTls = () => SecureContextOptions;
-
 /** This node's identity and secrets. */
 export interface Credentials {
   /** The cluster ID, in hex. */
@@ -37,8 +34,6 @@ export interface Credentials {
   readonly incarnation: string;
   /** The cluster's shared secret, at least 32 bytes. */
   readonly key: Uint8Array;
-  /** Used for both incoming and outgoing connections. If undefined, the TLS key is derived from `key`. */
-  readonly tls: NodeTls | undefined;
 }
 
 /** The dialing node's first message. */
@@ -96,8 +91,6 @@ async function clientHandshake(link: FrameSocket, context: HandshakeContext, hel
     !isNonNegativeInteger(format)
   )
     throw handshakeError("an invalid challenge");
-  const fault = id === 0 ? undefined : checkCertificate(link, context.credentials, id);
-  if (fault !== undefined) throw fault;
   link.send(FRAME_KIND.nodeProof, packCopy([proofOf(key, "client", helloMessage, challengeBody, protocolName)]));
   await nextFrame(link, context.clock, FRAME_KIND.nodeWelcome);
   link.maxBodyBytes = maxAuthenticatedBodyBytes;
@@ -130,8 +123,7 @@ export async function serverHandshake(
   // We only send a rejection reason to a node that knows the key.
   if (!(clientProof instanceof Uint8Array) || !isSameProof(clientProof, expected))
     throw handshakeError("proof of a different cluster key");
-  const fault = hello.from === 0 ? undefined : checkCertificate(link, credentials, hello.from);
-  const rejection = fault ?? authorize(hello, format);
+  const rejection = authorize(hello, format);
   if (rejection !== undefined) {
     sendRejection(link, rejection);
     throw rejection;
@@ -239,16 +231,6 @@ function parseHello(frame: NodeFrame): NodeHello & { readonly format: number } {
   };
 }
 
-/** A certificate's subject alternative names must include `kron-node` or the specific node's name, such as `kron-node-3`. */
-function checkCertificate({ socket }: FrameSocket, { tls }: Credentials, id: number): KronError | undefined {
-  if (tls === undefined) return undefined;
-  const names =
-    socket instanceof TLSSocket && socket.authorized ? (socket.getPeerCertificate().subjectaltname ?? "") : "";
-  if (names.split(", ").some((name) => name === "DNS:kron-node" || name === `DNS:kron-node-${id}`)) return undefined;
-  const message = `The certificate for node ${id} must be issued for kron-node or kron-node-${id}, but its names are: ${names || "none"}`;
-  return new KronError("KRON_UNAUTHORIZED", message);
-}
-
 /** Creates the error for a connection that closed before the peer responded. `isOpen` is whether the handshake had completed. */
 function connectionClosedError(error: Error | undefined, isOpen: boolean): KronError {
   if (isKronError(error)) return error;
@@ -297,17 +279,10 @@ export async function dial(address: string, context: HandshakeContext, hello: No
   }
 }
 
-function connectSocket(
-  address: string,
-  { credentials: { tls, key }, clock, signal }: HandshakeContext,
-): Promise<Socket> {
+function connectSocket(address: string, { credentials: { key }, clock, signal }: HandshakeContext): Promise<Socket> {
   const { host, port } = parseAddress(address, "a node address");
   return new Promise((resolve, reject) => {
-    // Certificates name a node ID rather than a host, so the handshake verifies the identity instead.
-    const socket =
-      tls === undefined
-        ? connectTls({ host, port, ...pskClientOptions(key) })
-        : connectTls({ host, port, ...tls(), minVersion: "TLSv1.3", checkServerIdentity: () => undefined });
+    const socket = connectTls({ host, port, ...pskClientOptions(key) });
     const onAbort = (): void => fail(unreachableError(address, new Error("the connection was cancelled")));
     signal?.addEventListener("abort", onAbort);
     const fail = (error: KronError): void => {
@@ -357,6 +332,6 @@ function tlsError(address: string, cause: Error): KronError {
   if (/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(code)) return notANodeError(address);
   return new KronError("KRON_UNAUTHORIZED", `The TLS handshake with ${address} failed: ${cause.message}`, {
     cause,
-    hint: "Either give every node a certificate from the same CA, or give none of them one",
+    hint: "Check that this is the node's Raft address, and that it wasn't started with Kron 0.1's --raft-cert",
   });
 }

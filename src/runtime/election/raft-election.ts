@@ -127,7 +127,7 @@ class RaftElection implements NodeElection {
     for (let delayMs = minRedialMs; this.#isDialing && this.failure === undefined; ) {
       const [leader, { signal }] = [this.#leader, this.#tenure];
       if (leader !== undefined) {
-        const credentials = { cluster: "", id: 0, incarnation: "", key: leader.key, tls: undefined };
+        const credentials = { cluster: "", id: 0, incarnation: "", key: leader.key };
         const hello = { purpose: "app", cluster: leader.cluster, from: 0, incarnation: "", to: 0, address } as const;
         try {
           // Behind NAT, a node may be unable to reach its own advertised address.

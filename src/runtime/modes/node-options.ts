@@ -37,9 +37,6 @@ export interface NodeFlags {
   readonly join?: readonly string[];
   readonly peers?: string;
   readonly bootstrap?: boolean;
-  readonly raftCert?: string;
-  readonly raftKey?: string;
-  readonly raftCa?: string;
   readonly clusterToken?: string;
   readonly clusterTokenFile?: string;
   readonly tlsCert?: string;
@@ -71,8 +68,6 @@ export interface NodeSettings {
   readonly canBootstrap: boolean;
   /** Every node's address by ID, as an alternative to `join`. */
   readonly peers: PeerList["peers"] | undefined;
-  /** Certificates for connections between nodes. If undefined, the TLS key is derived from the cluster token. */
-  readonly raftFiles: CredentialFiles | undefined;
   /** Required in a cluster. A standalone server falls back to `resolveClusterToken`. */
   readonly clusterToken: string | undefined;
   /** Certificates for HTTPS. If undefined, the node serves plain HTTP. */
@@ -125,7 +120,6 @@ export function parseNodeFlags(
     join: parseJoin(flags),
     canBootstrap: parseBootstrap(flags),
     peers: list?.peers,
-    raftFiles: parseRaftFiles(flags),
     clusterToken: token === undefined ? undefined : validateToken(token),
     credentialFiles: parseTlsFiles(flags),
     isInsecure: flags.insecure === true,
@@ -237,14 +231,6 @@ function parseTlsFiles({ tlsCert, tlsKey, tlsCa, requireClientCert = false }: No
       "--require-client-cert requires --tls-ca with the CA that signs client certificates",
     );
   return { certPath: tlsCert, keyPath: tlsKey, caPath: tlsCa, requiresClientCert: requireClientCert };
-}
-
-/** Nodes authenticate each other against a shared CA, so all three files are required. */
-function parseRaftFiles({ raftCert, raftKey, raftCa }: NodeFlags): CredentialFiles | undefined {
-  if (raftCert === undefined && raftKey === undefined && raftCa === undefined) return undefined;
-  if (raftCert !== undefined && raftKey !== undefined && raftCa !== undefined)
-    return { certPath: raftCert, keyPath: raftKey, caPath: raftCa, requiresClientCert: true };
-  throw optionError("--raft-cert", "--raft-cert, --raft-key and --raft-ca must be used together");
 }
 
 // The cluster token is a server's admin credential until role-based tokens exist (`kron token create`). It's either passed at startup or

@@ -34,7 +34,7 @@ import { createRateLimiter } from "../../server/auth/rate-limit.ts";
 import { HttpServer } from "../../server/http/http-server.ts";
 import { checkTransportSecurity, isLoopback, resolveHost } from "../../server/http/addresses.ts";
 import { httpLimits } from "../../server/http/http-limits.ts";
-import { currentCredentials, readCredentials, watchCredentials } from "../../server/http/tls-credentials.ts";
+import { readCredentials, watchCredentials } from "../../server/http/tls-credentials.ts";
 import { UnavailableServer } from "../../server/http/unavailable-server.ts";
 import { resolveListenHost } from "../../system/net/listen-host.ts";
 import { lazily } from "../../system/process/package-files.ts";
@@ -338,11 +338,11 @@ function createEventHub(emitter: EventEmitter<KronEvents>, wantsRoutineRuns: boo
   });
 }
 
-/** Returns undefined outside a cluster. Throws `KRON_OPTION_INVALID` if the cluster token is missing, or `KRON_TLS_INVALID`. */
+/** Returns undefined outside a cluster. Throws `KRON_OPTION_INVALID` if the cluster token is missing. */
 function clusterSettings(
   dataDir: string,
   node: NodeSettings,
-  { disk = nodeDisk, profile, clock, logger }: KronSettings,
+  { disk = nodeDisk, profile, logger }: KronSettings,
 ): ClusterSettings | undefined {
   if (!node.isClustered && !disk.exists(join(dataDir, voteName))) return undefined;
   if (node.clusterToken === undefined) {
@@ -358,7 +358,6 @@ function clusterSettings(
     address: node.advertised.raft && formatAddress(node.advertised.raft),
     http: formatAddress(node.advertised.http ?? node.http),
     key: deriveClusterKey(node.clusterToken),
-    tls: node.raftFiles && currentCredentials(node.raftFiles, { clock, logger }),
     timing: timings[profile],
     logger,
   };

@@ -108,7 +108,7 @@ export class ClusterNode {
     const node = await EngineNode.open({
       dataDir: this.#spec.dataDir,
       settings,
-      cluster: { ...addresses, http: "", join: [], key: this.#key, tls: undefined, timing: timings[profile], logger },
+      cluster: { ...addresses, http: "", join: [], key: this.#key, timing: timings[profile], logger },
       mode: "embedded",
       events: this.#createEvents(onError),
       signal: this.#closing.signal,

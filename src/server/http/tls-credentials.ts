@@ -77,27 +77,6 @@ export function watchCredentials(
   return () => cancel();
 }
 
-/**
- * Returns a getter for the current credentials, for code that needs them per connection. It checks the files at most every few seconds. The
- * initial load throws like `readCredentials`; after that, invalid files leave the old credentials in use.
- */
-export function currentCredentials(files: CredentialFiles, { clock, logger }: CredentialDeps): () => Credentials {
-  let current = readCredentials(files);
-  let checkedAtMs = clock.monotonicMs();
-  const renew = (credentials: Credentials): void => {
-    current = credentials;
-  };
-  const check = createChangeCheck(files, renew, logger);
-  return () => {
-    const nowMs = clock.monotonicMs();
-    if (nowMs - checkedAtMs >= pollIntervalMs) {
-      checkedAtMs = nowMs;
-      check();
-    }
-    return current;
-  };
-}
-
 /** Returns a function that calls `renew` if the files have changed since they were last loaded. */
 function createChangeCheck(
   files: CredentialFiles,

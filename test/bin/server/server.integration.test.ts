@@ -130,7 +130,6 @@ test("rejects invalid or unsafe options before creating the data directory", () 
   assert.match(startError("--http", "0.0.0.0:0"), /0\.0\.0\.0 requires TLS.*\n.*--insecure/);
   assert.match(startError("--http", "7379"), /to be host:port/);
   assert.match(startError("--tls-cert", "cert.pem"), /--tls-cert and --tls-key must be used together/);
-  assert.match(startError("--raft-cert", "cert.pem"), /--raft-cert, --raft-key and --raft-ca must be used together/);
   const path = join(scratchDirectory(), "cluster.token");
   assert.match(startError("--cluster-token-file", path), /doesn't exist/);
   writeFileSync(path, "0123456789abcdef");

@@ -45,7 +45,7 @@ async function listen(
     ...deps,
     members,
     listen: `127.0.0.1:${await freePort()}`,
-    credentials: { cluster: "c1", id, incarnation: incarnationOf(id), key: testKey, tls: undefined },
+    credentials: { cluster: "c1", id, incarnation: incarnationOf(id), key: testKey },
     logger: silent,
     onMessages: (messages) => received.push(...messages),
     onUnreachable: () => undefined,
@@ -319,7 +319,7 @@ test("bug 42: resumes interrupted snapshot transfers and rejects a corrupt one",
     };
   };
   const server = await listen(1, () => initialMembers, { snapshots: { open } });
-  const credentials = { cluster: "c1", id: 2, incarnation: incarnationOf(2), key: testKey, tls: undefined };
+  const credentials = { cluster: "c1", id: 2, incarnation: incarnationOf(2), key: testKey };
   const disk = new SimDisk();
   const from = { id: 1, address: server.transport.address };
   const fetch = (path: string): Promise<void> => {
@@ -346,7 +346,7 @@ test("survives a read error partway through serving a snapshot", async () => {
   };
   const open = (): SnapshotFile => ({ bytes: bytes.length, read, close: () => undefined });
   const { transport } = await listen(1, () => initialMembers, { snapshots: { open } });
-  const credentials = { cluster: "c1", id: 2, incarnation: incarnationOf(2), key: testKey, tls: undefined };
+  const credentials = { cluster: "c1", id: 2, incarnation: incarnationOf(2), key: testKey };
   const disk = new SimDisk();
   await fetchSnapshot({ id: 1, address: transport.address }, { ...deps, credentials }, offer, disk, "/snapshot");
   ok(disk.contents("/snapshot").equals(bytes));
@@ -358,7 +358,7 @@ test("a failed write doesn't put the next chunk in its place", async () => {
   const read: SnapshotFile["read"] = (into, position) => bytes.copy(into, 0, position, position + 5);
   const open = (): SnapshotFile => ({ bytes: bytes.length, read, close: () => undefined });
   const { transport } = await listen(1, () => initialMembers, { snapshots: { open } });
-  const credentials = { cluster: "c1", id: 2, incarnation: incarnationOf(2), key: testKey, tls: undefined };
+  const credentials = { cluster: "c1", id: 2, incarnation: incarnationOf(2), key: testKey };
   const disk = new SimDisk();
   const write = disk.write.bind(disk);
   let writeCount = 0;

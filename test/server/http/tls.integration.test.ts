@@ -7,12 +7,7 @@ import { join } from "node:path";
 import type { TLSSocket } from "node:tls";
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/primitives/errors.ts";
-import {
-  type Credentials,
-  currentCredentials,
-  readCredentials,
-  watchCredentials,
-} from "../../../src/server/http/tls-credentials.ts";
+import { type Credentials, readCredentials, watchCredentials } from "../../../src/server/http/tls-credentials.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { quiet } from "../../support/quiet.ts";
 import { suite } from "../../support/suite.ts";
@@ -96,10 +91,8 @@ test("reloads renewed certificates while running and ignores invalid ones", asyn
   const messages: string[] = [];
   const record = (_fields: object, message: string): void => void messages.push(message);
   const logger = { debug: record, info: record, warn: record, error: record };
-  const debug = (): void => undefined;
   put("server");
   await withRig(readCredentials(files), async (rig) => {
-    const current = currentCredentials(files, { clock, logger: { debug, info: debug, warn: debug, error: debug } });
     const stop = watchCredentials(files, (credentials) => rig.server.updateCredentials(credentials), { clock, logger });
     await clock.advance(60_000);
     assert.equal(messages, []);
@@ -107,13 +100,10 @@ test("reloads renewed certificates while running and ignores invalid ones", asyn
     await clock.advance(60_000);
     assert.equal(messages, ["Cannot load the new TLS certificate; still using the old one"]);
     assert.is((await requestOverTls(rig)).name, "server");
-    assert.equal(current().cert, pem("server"));
     put("renewed");
-    assert.equal(current().cert, pem("server"), "the files aren't reread for every connection");
     await clock.advance(60_000);
     assert.is(messages[1], "Reloaded the TLS certificate");
     assert.is((await requestOverTls(rig)).name, "renewed");
-    assert.equal(current().cert, pem("renewed"));
     stop();
   });
   rmSync(directory, { recursive: true });
@@ -131,13 +121,11 @@ test("keeps the old certificate while its path can't be resolved, and logs the e
   const logger = { ...quiet, error: (fields: object) => void errors.push(fields) };
   const renewed: Credentials[] = [];
   linkTo(pathOf("server"));
-  const current = currentCredentials(files, { clock, logger: quiet });
   const stop = watchCredentials(files, (credentials) => renewed.push(credentials), { clock, logger });
   // A link to itself fails with ELOOP, even for root.
   linkTo(files.certPath);
   await clock.advance(60_000);
   assert.equal([errors.length, renewed.length], [1, 0]);
-  assert.equal(current().cert, pem("server"));
   linkTo(pathOf("server"));
   await clock.advance(60_000);
   assert.equal([errors.length, renewed.length], [1, 1]);
