@@ -138,7 +138,7 @@ export { isKronError, KronError, type KronErrorCode } from "./primitives/errors.
 export type { Middleware } from "./runners/middleware.ts";
 export type { Received } from "./runners/received.ts";
 export type { DrainOptions, ShutdownOptions, StartOptions } from "./runtime/call-arguments.ts";
-export type { Transaction, WithinTransaction } from "./runtime/modes/outbox.ts";
+export type { Transaction, WithinTransaction } from "./runtime/outbox/outbox.ts";
 export type { Task } from "./runtime/tasks.ts";
 
 checkNodeVersion();

@@ -104,7 +104,7 @@ import {
 } from "./runtime/call-arguments.ts";
 import { Lifecycle, timerPipeline } from "./runtime/lifecycle.ts";
 import { createListenerSink } from "./runtime/listener-sink.ts";
-import { Outbox, type Transaction, type WithinTransaction } from "./runtime/modes/outbox.ts";
+import { Outbox, type Transaction, type WithinTransaction } from "./runtime/outbox/outbox.ts";
 import type { Runtime, TimerCalls } from "./runtime/runtime.ts";
 import { bindToTask, type Task, Tasks } from "./runtime/tasks.ts";
 import { FailureLog, ScheduleWarnings } from "./runtime/warnings.ts";

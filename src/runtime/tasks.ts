@@ -42,7 +42,7 @@ import { type StandaloneTask, standaloneTasks } from "../runners/run-task.ts";
 import { systemClock } from "../system/system.ts";
 import { isThenable } from "../system/waiting.ts";
 import type { DrainOptions } from "./call-arguments.ts";
-import type { Transaction, WithinTransaction } from "./modes/outbox.ts";
+import type { Transaction, WithinTransaction } from "./outbox/outbox.ts";
 import type { Runtime, TaskHandler } from "./runtime.ts";
 
 /** A task returned by `kron.task`. Use it to enqueue jobs and schedule timers with a typed payload and result. */

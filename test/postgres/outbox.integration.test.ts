@@ -10,7 +10,7 @@ import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk, PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { drainOutbox, outboxChannel } from "../../src/postgres/tables/outbox-table.ts";
-import { Outbox } from "../../src/runtime/modes/outbox.ts";
+import { Outbox } from "../../src/runtime/outbox/outbox.ts";
 import type { Runtime } from "../../src/runtime/runtime.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { VirtualClock } from "../../src/testing.ts";

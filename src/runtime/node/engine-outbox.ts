@@ -6,7 +6,7 @@ import type { LogTable } from "../../postgres/tables/log-table.ts";
 import { createOutbox } from "../../postgres/tables/schema.ts";
 import { systemClock } from "../../system/system.ts";
 import type { EngineHost } from "../local/engine-host.ts";
-import { type OutboxCalls, OutboxReader } from "../modes/outbox-reader.ts";
+import { type OutboxCalls, OutboxReader } from "../outbox/outbox-reader.ts";
 
 /** Creates the reader for a store's own outbox. It runs beside the engine, so that a busy app doesn't delay other processes' jobs. */
 export function createEngineOutbox(

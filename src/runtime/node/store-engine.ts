@@ -26,7 +26,7 @@ import { shutdownTimeoutError, stoppedError } from "../call-arguments.ts";
 import { EngineHost } from "../local/engine-host.ts";
 import { createLocalService, createOutputEmitter } from "../local/local-service.ts";
 import { importMethods, serveRuntime } from "../local/serve.ts";
-import { databaseTimeoutMs, type OutboxReader } from "../modes/outbox-reader.ts";
+import { databaseTimeoutMs, type OutboxReader } from "../outbox/outbox-reader.ts";
 import { FailureLog } from "../warnings.ts";
 import { type BufferedEvents, EarlyEvents, type EventInterest } from "./early-events.ts";
 import { createEngineOutbox } from "./engine-outbox.ts";
