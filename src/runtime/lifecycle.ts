@@ -1,17 +1,14 @@
 /**
  * Starts and stops the runtime behind a `Kron` instance, and routes calls to it. `lifecycle-table.ts` has the state transitions.
  *
- * A start opens the data directory in this process, attaches to the process that holds it, or joins a store or cluster. If it finds the
- * directory locked, a later start with `attach` makes this process a follower, which becomes the leader when the holder exits.
+ * `modes/open-runtime.ts` decides which kind of runtime a start opens.
  */
 
 import { EventEmitter } from "node:events";
 import type { InputOf, ResponseOf } from "../api/contract/operations.ts";
 import type { Metric, RuntimeView } from "../api/contract/results.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
-import type { EmbeddedNodeSettings } from "../config/cluster-options.ts";
 import { fromConfigFile, type KronSettings } from "../config/kron-options.ts";
-import type { StoreSettings } from "../config/store-options.ts";
 import type { Health } from "../core/health/health.ts";
 import { tenantOf } from "../core/model/ids.ts";
 import { defaultDrainMs, type NetworkAddress, optionError } from "../core/options/option-parser.ts";
@@ -40,15 +37,15 @@ import {
 } from "./call-arguments.ts";
 import { drain, InFlightCalls } from "./drain.ts";
 import { callHealth } from "./health-call.ts";
-import { type CallSite, findCallSite, openWithHotReload } from "./hot-reload.ts";
+import { type CallSite, findCallSite } from "./hot-reload.ts";
 import { type LifecycleAction, type LifecycleEvent, type LifecycleState, lifecycleTable } from "./lifecycle-table.ts";
 import { LocalRuntime, type LocalRuntimeDeps } from "./local/local-runtime.ts";
+import { openRuntime } from "./modes/open-runtime.ts";
+import type { ClusterNode } from "./node/cluster-node.ts";
 import type { Outbox } from "./outbox/outbox.ts";
 import { Producer } from "./outbox/producer.ts";
-import type { ClusterNode } from "./node/cluster-node.ts";
 import type { Runtime, TimerCalls } from "./runtime.ts";
 import { stopHandlers } from "./stop-handlers.ts";
-import { checkNotReserved } from "./storage/service-files.ts";
 import type { Task, Tasks } from "./tasks.ts";
 
 /** How many times a start is retried because the outcome of a queued change is unknown. */
@@ -446,14 +443,23 @@ export class Lifecycle {
 
   async #open({ dataDir, shouldAttach }: StartSettings): Promise<void> {
     const { tasks, outbox } = this.#deps;
-    const { store, cluster, metrics } = this.#settings;
+    const { cluster, metrics } = this.#settings;
     this.#dataDir = dataDir;
     if (tasks.hasUnloadedModules) await tasks.loadModules();
-    if (store !== undefined) this.#runtime = await this.#joinStore(store);
-    else if (cluster !== undefined) this.#runtime = await this.#joinCluster(dataDir, cluster, shouldAttach);
-    else
-      this.#runtime =
-        shouldAttach || this.#isProducer ? await this.#joinDirectory(dataDir) : await this.#openLocal(dataDir);
+
+    this.#runtime = await openRuntime({
+      dataDir,
+      deps: this.#runtimeDeps(),
+      shouldAttach,
+      canLead: this.#canLead,
+      supervision,
+      hotReload: { callSite: this.#startCallSite, runtime: this.#deps.kron, logger: this.#settings.logger },
+      signal: this.#startAbort.signal,
+      onClusterNode: (node) => this.#onClusterNode(node),
+      onStoreDirectory: (directory) => {
+        this.#dataDir = directory;
+      },
+    });
     if (!(this.#runtime instanceof LocalRuntime)) this.#forwardListenerChanges();
     this.#step("opened");
     if (!this.#isProducer) tasks.registerWith(this.#runtime);
@@ -466,75 +472,11 @@ export class Lifecycle {
     if (!this.#isStopping) outbox?.start();
   }
 
-  async #openLocal(
-    dataDir: string,
-    handover?: Pick<LocalRuntimeDeps, "successor" | "onReplay">,
-  ): Promise<LocalRuntime> {
-    if (!this.#isService) checkNotReserved(dataDir);
-    return openWithHotReload(
-      dataDir,
-      { callSite: this.#startCallSite, runtime: this.#deps.kron, logger: this.#settings.logger },
-      () => LocalRuntime.open(dataDir, { ...this.#runtimeDeps(), ...handover }),
-    );
-  }
-
-  async #joinStore(store: StoreSettings): Promise<Runtime> {
-    if (supervision !== undefined) {
-      const message = "The store option can't be used with kron supervise, which stores timers in a data directory";
-      throw optionError(
-        "store",
-        message,
-        "Remove the store option, or run the app under systemd or another process manager",
-      );
-    }
-    const { joinStore } = await import("./election/store-election.ts");
-    const { runtime, directory } = await joinStore(store, this.#runtimeDeps(), this.#startAbort.signal);
-    this.#dataDir = directory;
-    return runtime;
-  }
-
-  async #joinCluster(dataDir: string, cluster: EmbeddedNodeSettings, shouldAttach: boolean): Promise<Runtime> {
-    if (supervision !== undefined) {
-      const message =
-        "The cluster option can't be used with kron supervise, whose reloads run two copies of the app at once";
-      throw optionError("cluster", message, "Run the app under systemd instead: kron install-service --node app.js");
-    }
-    if (shouldAttach) throw optionError("attach", "Pass either cluster or attach, not both");
-    checkNotReserved(dataDir);
-    const { joinCluster } = await import("./election/raft-election.ts");
+  async #onClusterNode(node: Pick<ClusterNode, "metrics">): Promise<void> {
     const { metrics } = this.#settings;
-    const onNode = async (node: Pick<ClusterNode, "metrics">): Promise<void> => {
-      this.#node = node;
-      this.#stopMetrics?.();
-      if (metrics !== undefined) await this.#serveMetrics(metrics);
-    };
-    return openWithHotReload(
-      dataDir,
-      { callSite: this.#startCallSite, runtime: this.#deps.kron, logger: this.#settings.logger },
-      () => joinCluster(dataDir, cluster, this.#runtimeDeps(), this.#startAbort.signal, onNode),
-    );
-  }
-
-  async #joinDirectory(dataDir: string): Promise<Runtime> {
-    if (!this.#canLead || dataDir === supervision?.dataDir) return this.#attach(dataDir);
-    const [{ ElectedRuntime }, { directoryElection }] = await Promise.all([
-      import("./election/elected-runtime.ts"),
-      import("./election/directory-election.ts"),
-    ]);
-    const deps = this.#runtimeDeps();
-    const election = directoryElection(dataDir, deps, (handover) => this.#openLocal(dataDir, handover));
-    return ElectedRuntime.open(election, deps, this.#startAbort.signal);
-  }
-
-  /** Attaches without ever becoming the leader. */
-  async #attach(dataDir: string): Promise<Runtime> {
-    const [{ RemoteRuntime }, { RemoteEvents }] = await Promise.all([
-      import("./attached/remote-runtime.ts"),
-      import("./attached/remote-events.ts"),
-    ]);
-    const { events } = this.#deps;
-    const remoteEvents = RemoteEvents.withLog(events, this.#settings.logger, { dataDir });
-    return RemoteRuntime.open(dataDir, { settings: this.#settings, events, remoteEvents, supervision });
+    this.#node = node;
+    this.#stopMetrics?.();
+    if (metrics !== undefined) await this.#serveMetrics(metrics);
   }
 
   #runtimeDeps(): LocalRuntimeDeps {

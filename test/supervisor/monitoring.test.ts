@@ -4,7 +4,7 @@ import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { PassThrough, Writable } from "node:stream";
 import * as assert from "uvu/assert";
-import { Reconnector, type ReconnectorOptions } from "../../src/runtime/attached/remote-runtime.ts";
+import { Reconnector, type ReconnectorOptions } from "../../src/runtime/attached/reconnector.ts";
 import { AppOutput, type AppOutputOptions, colorVariables } from "../../src/supervisor/app-output.ts";
 import { cooldownMs, MemoryGuard, minChecksOverLimit, residentBytes } from "../../src/supervisor/memory-guard.ts";
 import { supervisionVariable, takeSupervision } from "../../src/supervisor/supervision.ts";

@@ -19,7 +19,7 @@ import type { Registration } from "../../engine/commands/registration.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import { FromApp } from "../../engine/execution/app-protocol.ts";
 import { type Attempt, abortGraceMs } from "../../engine/execution/attempt.ts";
-import type { CancelWait, Clock, Logger } from "../../ports.ts";
+import type { Clock } from "../../ports.ts";
 import { isKronError, isMissingResponse, KronError, outcomeUnknown } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
 import type { Supervision } from "../../supervisor/supervision.ts";
@@ -31,6 +31,7 @@ import type { Runtime, RuntimeStats, TaskHandler } from "../runtime.ts";
 import { AppAttempts } from "./app-attempts.ts";
 import { type AppCalls, AppConnection, AppHandlers, type DialedLeader } from "./app-connection.ts";
 import { spoolResults } from "./app-processes.ts";
+import { Reconnector } from "./reconnector.ts";
 import type { RemoteEvents } from "./remote-events.ts";
 import { ResendQueue } from "./resend-queue.ts";
 
@@ -556,72 +557,4 @@ export type CallKind = "read" | "wait" | "change";
 export function ownRequestIdOf(input: object): RequestIdSource | undefined {
   const { requestId } = input as { readonly requestId?: string };
   return requestId === undefined ? undefined : () => requestId;
-}
-
-/** Options for `Reconnector`. */
-export interface ReconnectorOptions {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly isSupervised: boolean;
-  /** Whether to make the first try almost immediately, because no runs can start until there's a new leader. */
-  readonly isUrgent?: boolean;
-  /** Whether waiting keeps the process alive. */
-  readonly keepAlive: boolean;
-  /** Rejects if it should be retried. */
-  readonly connect: () => Promise<void>;
-  /** Exits this process, because its supervisor is gone. */
-  readonly exit: () => void;
-}
-
-/** How long a supervised process tries to reconnect before it exits. */
-const orphanTimeoutMs = 4_000;
-/** Enough time for the OS to close a killed process's files and ports. */
-const urgentDelayMs = 5;
-const minDelayMs = 100;
-const maxDelayMs = 5_000;
-
-/** Retries with backoff until it connects or is stopped. */
-export class Reconnector {
-  readonly #options: ReconnectorOptions;
-  readonly #cancelExit: CancelWait | undefined;
-  #cancelWait: CancelWait | undefined;
-  readonly #sinceMs: number;
-  #isStopped = false;
-
-  constructor(options: ReconnectorOptions) {
-    this.#options = options;
-    this.#sinceMs = options.clock.monotonicMs();
-    if (options.isSupervised) this.#cancelExit = options.clock.wakeAfter(orphanTimeoutMs, () => this.#exit());
-    this.#wait(options.isUrgent === true ? urgentDelayMs : minDelayMs);
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    this.#cancelWait?.();
-    this.#cancelExit?.();
-  }
-
-  #wait(shortestMs = minDelayMs): void {
-    if (this.#isStopped) return;
-    const { clock, keepAlive } = this.#options;
-    const delayMs = Math.min(maxDelayMs, Math.max(shortestMs, (clock.monotonicMs() - this.#sinceMs) / 4));
-    this.#cancelWait = clock.wakeAfter(delayMs, () => void this.#try(), keepAlive);
-  }
-
-  async #try(): Promise<void> {
-    const { logger, connect } = this.#options;
-    try {
-      await connect();
-      this.stop();
-    } catch (error) {
-      logger.debug({ err: error }, "The leader is still unreachable");
-      this.#wait();
-    }
-  }
-
-  #exit(): void {
-    this.#options.logger.error({}, "Exiting because the supervisor is gone");
-    this.stop();
-    this.#options.exit();
-  }
 }

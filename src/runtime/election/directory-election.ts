@@ -1,20 +1,24 @@
-import type { KronSettings } from "../../config/kron-options.ts";
-import type { EventHub } from "../../engine/events/event-hub.ts";
+/** Elects the process that holds a data directory's lock. */
+
 import { RemoteEvents } from "../attached/remote-events.ts";
 import type { LocalRuntime, LocalRuntimeDeps } from "../local/local-runtime.ts";
+import { ElectedRuntime } from "./elected-runtime.ts";
 import type { DirectoryElection } from "./election.ts";
 
-/** Elects the process that holds the lock on `dataDir`. `open` tries to acquire it. */
-export function directoryElection(
+/** Attaches to the lock holder, or leads if `open` acquires the lock. Rejects like `ElectedRuntime.open`. */
+export function joinDirectory(
   dataDir: string,
-  { events, settings }: { readonly events: EventHub; readonly settings: KronSettings },
+  deps: LocalRuntimeDeps,
+  signal: AbortSignal,
   open: (handover: Pick<LocalRuntimeDeps, "successor" | "onReplay">) => Promise<LocalRuntime>,
-): DirectoryElection {
-  const remoteEvents = RemoteEvents.withLog(events, settings.logger, { dataDir });
-  return {
+): Promise<ElectedRuntime> {
+  const remoteEvents = RemoteEvents.withLog(deps.events, deps.settings.logger, { dataDir });
+  const election: DirectoryElection = {
     kind: "directory",
     location: dataDir,
     remoteEvents,
     lead: (successor) => open({ successor, onReplay: remoteEvents.onReplay }),
   };
+
+  return ElectedRuntime.open(election, deps, signal);
 }
