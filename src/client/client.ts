@@ -212,12 +212,8 @@ export class Client implements Disposable {
     options: object,
     flags: { readonly ifAbsent?: boolean | undefined } = {},
   ): Promise<Scheduled> {
-    const { ifAbsent: ifAbsentOption = false } = validateOptions(
-      flags,
-      "the third argument of schedule()",
-      "",
-      scheduleFlagNames,
-    );
+    const label = "the third argument of schedule()";
+    const { ifAbsent: ifAbsentOption = false } = validateOptions(flags, label, "", scheduleFlagNames);
     const ifAbsent = parseBoolean(ifAbsentOption, "ifAbsent") || undefined;
 
     const { options: named, schema } = extractSchema(options);
@@ -266,16 +262,11 @@ export class Client implements Disposable {
     }));
 
     const scope = { keys: sent.flatMap((job) => [job.id, ...dependencyKeysOf(job)]) };
-    const validation = validatePayloads(
-      sent,
-      sent.map((_, index) => schemaOfJob(call, index)),
-    );
+    const schemas = sent.map((_, index) => schemaOfJob(call, index));
+    const validation = validatePayloads(sent, schemas);
 
-    const response = await this.#call(
-      "job.enqueue",
-      withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"] }),
-      { scope, validation },
-    );
+    const request = withActiveTrace({ jobs: sent as RouteInput<"job.enqueue">["jobs"] });
+    const response = await this.#call("job.enqueue", request, { scope, validation });
     return response.map(({ id, action }) => toEnqueuedJob(id, action, (...input) => this.finished(...input)));
   }
 
@@ -362,10 +353,8 @@ export class Client implements Disposable {
     options: { readonly payload?: (Payload & Storable<Payload>) | undefined; readonly by?: string | undefined } = {},
   ): Promise<TriggeredRun<Received<Result>>> {
     const { payload, by } = parseTriggerOptions(options);
-    const run = await this.#call(
-      "timer.trigger",
-      withActiveTrace({ id: validateId(id), payload: copyPayload(payload), by }),
-    );
+    const request = withActiveTrace({ id: validateId(id), payload: copyPayload(payload), by });
+    const run = await this.#call("timer.trigger", request);
     return toTriggeredRun(run, (...input) => this.finished(...input)) as TriggeredRun<Received<Result>>;
   }
 
@@ -411,13 +400,15 @@ export class Client implements Disposable {
   /** Lists the tenant's timers, sorted by ID. If the client has no tenant, lists the timers without one. */
   async list(filter: TimersFilter & TenantsFilter = {}): Promise<TimerView[]> {
     const input = { ...parseListFilter("timer.list", filter), payloads: true, omitJobs: true };
-    return (await (await this.#open()).list("timer.list", input, this.#callOptions)).map(toTimerView);
+    const calls = await this.#open();
+    return (await calls.list("timer.list", input, this.#callOptions)).map(toTimerView);
   }
 
   /** Returns a timer's finished occurrences, newest first. */
   async history(id: string, query: HistoryQuery = {}): Promise<HistoryEntry[]> {
     const input = parseHistoryQuery(validateId(id), query);
-    return (await (await this.#open()).list("timer.history", input, this.#callOptions, input.limit)) as HistoryEntry[];
+    const calls = await this.#open();
+    return (await calls.list("timer.history", input, this.#callOptions, input.limit)) as HistoryEntry[];
   }
 
   /** Searches runs and jobs like `kron.search()`, with the same tenant scope as `list()`. */
@@ -442,7 +433,8 @@ export class Client implements Disposable {
   /** Lists unfinished runs, oldest first, with the same tenant scope as `list()`. */
   async runs(filter: RunsFilter & TenantsFilter = {}): Promise<RunView[]> {
     const input = parseListFilter("run.list", filter);
-    return (await (await this.#open()).list("run.list", input, this.#callOptions)).map(toRunView);
+    const calls = await this.#open();
+    return (await calls.list("run.list", input, this.#callOptions)).map(toRunView);
   }
 
   /** Returns an unfinished run, or undefined if there is none with this ID. */

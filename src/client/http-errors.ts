@@ -72,14 +72,8 @@ export function parseErrorBody(response: Pick<HttpResponse, "status" | "body">):
 /** Converts an error response to a `KronError`. */
 export function errorFromResponse(status: number, errorBody: ErrorBody): KronError {
   // The server gives unauthenticated callers no details, so we supply the message.
-  const {
-    code,
-    message: serverMessage,
-    error,
-    hint,
-    details,
-    required_role: role,
-  } = { ...(status === 401 && unauthorizedDefaults), ...errorBody };
+  const body = { ...(status === 401 && unauthorizedDefaults), ...errorBody };
+  const { code, message: serverMessage, error, hint, details, required_role: role } = body;
   const text = toMessage(serverMessage) ?? toMessage(error) ?? `The server rejected the request with status ${status}`;
   const known = typeof code === "string" && isKronErrorCode(code) ? code : undefined;
   // Kron's 404s have an error code, unless the path matches no route.

@@ -260,7 +260,8 @@ class RetryLoop {
   }
 
   #pathOf({ path }: Pick<ApiRequest, "path">): string {
-    return this.#isForwarded ? `${path}${path.includes("?") ? "&" : "?"}forward=true` : path;
+    if (!this.#isForwarded) return path;
+    return `${path}${path.includes("?") ? "&" : "?"}forward=true`;
   }
 
   /** Creates the abort signals for one try. If there's another server to fall back on, they fire before the request's own deadline. */

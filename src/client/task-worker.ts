@@ -199,7 +199,8 @@ export class TaskWorker {
   async workOnce(waitMs: number): Promise<boolean> {
     const { signal } = this.#stopped;
     try {
-      let [count, remainingMs] = [0, waitMs];
+      let count = 0;
+      let remainingMs = waitMs;
       do {
         const pollMs = Math.min(remainingMs, this.#maxPollMs);
         count = await this.#claim(1, pollMs, randomId(this.#deps.random), signal);

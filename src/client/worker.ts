@@ -190,11 +190,9 @@ export class Worker implements AsyncDisposable {
     const inner = module === undefined ? (callback as Callback) : this.#modules.createHandler(task, module);
     const handler = withMiddleware(this.#middleware, inner);
     const { options: remainingOptions, callback: handlerWithRetryWhen } = extractRetryWhen(attempts, handler);
-    if (
-      remainingOptions.retry !== undefined &&
-      (!isPlainObject(remainingOptions.retry) ||
-        Object.values(remainingOptions.retry).some((value) => value !== undefined))
-    ) {
+
+    const { retry } = remainingOptions;
+    if (retry !== undefined && (!isPlainObject(retry) || Object.values(retry).some((value) => value !== undefined))) {
       const hint = "The server applies the retry policy, so set the other retry options on the timer or job";
       throw optionError("retry", `Task "${task}" can only set retry.when on a worker`, hint);
     }

@@ -82,9 +82,11 @@ export async function handleFetchRequest(handler: RequestHandler<Request>, reque
     signal: AbortSignal.any([request.signal, disconnected.signal]),
     method: request.method,
     query: url.searchParams,
-    // Leave compression to the framework or the server in front of it.
-    header: (name) =>
-      name === "accept-encoding" ? undefined : (request.headers.get(name) ?? (name === "host" ? url.host : undefined)),
+    header(name) {
+      // Leave compression to the framework or the server in front of it.
+      if (name === "accept-encoding") return undefined;
+      return request.headers.get(name) ?? (name === "host" ? url.host : undefined);
+    },
     json: (maxBytes) => readJson(request.body ?? [], maxBytes),
   });
   if (typeof body === "string" || body instanceof Uint8Array) {
@@ -106,9 +108,8 @@ export async function handleFetchRequest(handler: RequestHandler<Request>, reque
 }
 
 function parseConsumedBody(parsed: unknown, maxBytes: number): unknown {
-  return typeof parsed === "string" || parsed instanceof Uint8Array
-    ? readJson([Buffer.from(parsed)], maxBytes)
-    : parsed;
+  const isRaw = typeof parsed === "string" || parsed instanceof Uint8Array;
+  return isRaw ? readJson([Buffer.from(parsed)], maxBytes) : parsed;
 }
 
 async function readJson(body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, maxBytes: number): Promise<unknown> {

@@ -38,9 +38,9 @@ const maxValueLength = 200;
 export function auditTarget(input: unknown, tenant: unknown): string | undefined {
   const request = isPlainObject(input) ? input : {};
   const items = [request, request.jobs, request.runs].flat().filter(isPlainObject);
-  const values = new Map<string, Set<string>>(
-    typeof tenant === "string" && tenant !== "" ? [["tenant", new Set([tenant])]] : [],
-  );
+
+  const values = new Map<string, Set<string>>();
+  if (typeof tenant === "string" && tenant !== "") values.set("tenant", new Set([tenant]));
   for (const [field, label] of Object.entries(labels)) {
     // In a selection, `error` is a filter. In a worker's report, it's the failure message.
     if (field === "error" && request.action === undefined) continue;

@@ -112,13 +112,8 @@ export class AuditWriter implements AuditLog {
     }
     if (quarantined === undefined) return;
     logger.warn(quarantined, "Found a torn write at the end of the audit log and moved it to a separate file");
-    this.record(
-      internalEvent(
-        "audit.recover",
-        "ok",
-        `moved a torn write of ${quarantined.bytes} ${quarantined.bytes === 1 ? "byte" : "bytes"} to a separate file`,
-      ),
-    );
+    const size = `${quarantined.bytes} ${quarantined.bytes === 1 ? "byte" : "bytes"}`;
+    this.record(internalEvent("audit.recover", "ok", `moved a torn write of ${size} to a separate file`));
   }
 
   record(event: AuditEvent): void {
@@ -208,13 +203,8 @@ export class AuditWriter implements AuditLog {
       this.#expired = undefined;
     }
     if (this.#lostCount > 0) {
-      this.#add(
-        internalEvent(
-          "audit.lost",
-          "error",
-          `${this.#lostCount} ${this.#lostCount === 1 ? "record" : "records"} dropped because the write queue was full`,
-        ),
-      );
+      const records = `${this.#lostCount} ${this.#lostCount === 1 ? "record" : "records"}`;
+      this.#add(internalEvent("audit.lost", "error", `${records} dropped because the write queue was full`));
       this.#lostCount = 0;
     }
     if (this.#isFailing) {
@@ -247,14 +237,12 @@ export class AuditWriter implements AuditLog {
     });
     for (const { resolve } of this.#waiters.splice(0)) resolve();
     if (this.#isClosed) return;
-    this.#cancelRetry = clock.wakeAfter(
-      retryMs,
-      () => {
-        this.#cancelRetry = undefined;
-        this.#write();
-      },
-      false,
-    );
+
+    const retry = (): void => {
+      this.#cancelRetry = undefined;
+      this.#write();
+    };
+    this.#cancelRetry = clock.wakeAfter(retryMs, retry, false);
   }
 
   #nextBatch(): Batch | undefined {

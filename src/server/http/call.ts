@@ -192,10 +192,8 @@ export function toHttpError(error: unknown): HttpError {
   const status = statuses.get(code) ?? 500;
   const retry = status === 429 || status === 503 ? { "retry-after": "1" } : {};
   const outcome = code === "KRON_FORBIDDEN" ? "forbidden" : "error";
-  const audited = {
-    outcome,
-    reason: typeof details?.requiredRole === "string" ? details.requiredRole : message,
-  } as const;
+  const reason = typeof details?.requiredRole === "string" ? details.requiredRole : message;
+  const audited = { outcome, reason } as const;
   return new HttpError(status, { error: message, code, ...omitUndefined({ hint, details }) }, retry, audited);
 }
 

@@ -60,23 +60,16 @@ export function admit(
   const auth = authenticator.authenticate(headers.authorization);
   if ("failure" in auth) {
     // Rate-limited requests aren't audited, since they would flood the log.
-    const { rejection } = applyRateLimit(
-      unauthenticated,
-      `address:${addressKey(socket.remoteAddress ?? "unknown")}`,
-      anonymous,
-    );
+    const key = `address:${addressKey(socket.remoteAddress ?? "unknown")}`;
+    const { rejection } = applyRateLimit(unauthenticated, key, anonymous);
     if (rejection !== undefined) return { identity: undefined, rejection };
     return { identity: undefined, rejection: unauthorized(auth.failure) };
   }
   const limited = applyRateLimit(authenticated, `token:${auth.actor}`, auth);
   if (limited.rejection !== undefined) return limited;
   if (!markAuthenticated(socket, auth.tenant)) {
-    return rejectWith(
-      429,
-      "too many open connections for this tenant",
-      {},
-      { "retry-after": "1", connection: "close" },
-    );
+    const responseHeaders = { "retry-after": "1", connection: "close" };
+    return rejectWith(429, "too many open connections for this tenant", {}, responseHeaders);
   }
   if (route === undefined) return limited;
   const { role, scope } = route;

@@ -250,8 +250,8 @@ function checkComplexity(bytes: Buffer): void {
       case quote:
         at = findStringEnd(bytes, at);
         break;
-      case 0x5b:
-      case 0x7b:
+      case openBracket:
+      case openBrace:
         depth += 1;
         containers += 1;
         if (depth > maxJsonDepth)
@@ -261,8 +261,8 @@ function checkComplexity(bytes: Buffer): void {
           throw new HttpError(400, { error });
         }
         break;
-      case 0x5d:
-      case 0x7d:
+      case closeBracket:
+      case closeBrace:
         depth -= 1;
         break;
       default:
@@ -272,6 +272,10 @@ function checkComplexity(bytes: Buffer): void {
 
 const quote = 0x22;
 const backslash = 0x5c;
+const openBracket = 0x5b;
+const closeBracket = 0x5d;
+const openBrace = 0x7b;
+const closeBrace = 0x7d;
 
 /** Returns the index of the quote that closes the string at `start`. A quote after an odd number of backslashes is escaped. */
 function findStringEnd(bytes: Buffer, start: number): number {

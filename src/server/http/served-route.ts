@@ -142,10 +142,9 @@ export class ServedRoute {
     // Recheck the token, since the body may have arrived long after the headers.
     ensureAuthorized(session);
     const call = { ...this.#createCall(request, reply, session), jsonStyle };
-    const response =
-      (await (consistency === "stale"
-        ? this.#handle(call, this.#deps.staleHandlers)
-        : this.#handleOrForward(call, forward))) ?? null;
+    const handled =
+      consistency === "stale" ? this.#handle(call, this.#deps.staleHandlers) : this.#handleOrForward(call, forward);
+    const response = (await handled) ?? null;
     // Recheck again before sending data. A change that has already been applied is always acknowledged, and streams do their own checks.
     const hasEffect = this.#route.kind === "change" && !(this.#route.audit === "work" && isNoWork(response));
     if (!hasEffect && !(response instanceof Readable)) ensureAuthorized(session);
@@ -174,10 +173,8 @@ export class ServedRoute {
     }
     const { caller, input, ...forwarded } = call;
     const { waitMs } = input as { readonly waitMs?: number };
-    const text = stringifyJson(
-      { ...forwarded, input: { ...input, waitMs: waitMs && Math.min(waitMs, maxForwardedMs) } },
-      "tagged",
-    );
+    const cappedInput = { ...input, waitMs: waitMs && Math.min(waitMs, maxForwardedMs) };
+    const text = stringifyJson({ ...forwarded, input: cappedInput }, "tagged");
     // Don't claim work for a client that has disconnected or lost its token.
     const signal = this.#route.audit === "work" ? caller.signal : undefined;
     const leaderResponse = await cluster.request(this.#route.id, text, signal).catch((error: unknown) => {

@@ -83,12 +83,12 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
       const { state, reason = null, startedAtMs } = status;
       const index = tenantStats === undefined ? status.appliedIndex : null;
       const ownId = status.cluster?.nodeId ?? numericNodeId(nodeId);
-      const [leaderId, leaderHttp] =
-        status.role === "leader" ? [ownId, httpAddress] : [status.leaderId, status.leaderHttp];
+      const isLeader = status.role === "leader";
+
       return {
         nodeId,
-        leaderId,
-        leaderHttp,
+        leaderId: isLeader ? ownId : status.leaderId,
+        leaderHttp: isLeader ? httpAddress : status.leaderHttp,
         role: roles[status.role],
         state,
         reason,

@@ -48,10 +48,8 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     const id = scopedId(resolveTenant(tenant, input), name);
     if (scheduleChoices.filter((choice) => options[choice] !== undefined).length !== 1) throw invalidScheduleError();
     const targets = allowedTargets(identity);
-    return toScheduleResponse(
-      await callAs(tenant, "timer.schedule", { id, options, ifAbsent, requestId, targets, traceparent }),
-      isPython,
-    );
+    const result = await callAs(tenant, "timer.schedule", { id, options, ifAbsent, requestId, targets, traceparent });
+    return toScheduleResponse(result, isPython);
   };
   const callOperation = async (name: HandlerName, { identity, tenant, input }: Call<TimerRoute>): Promise<unknown> => {
     const { id } = input as { readonly id?: string };
