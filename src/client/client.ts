@@ -377,6 +377,7 @@ export class Client implements Disposable {
     const input = { id: validateId(id), runId, waitMs };
     const callOptions = { signal, deadlineMs: waitMs + deadlineMs, responseTimeoutMs: waitMs + responseTimeoutMs };
     const backoff = new Backoff(this.#random);
+
     for (let lastResponseMs = clock.monotonicMs(); ; ) {
       try {
         const entry = await this.#call("run.wait", input, callOptions);
@@ -415,6 +416,7 @@ export class Client implements Disposable {
   async search(query: string | (SearchQuery & TenantsFilter) = {}): Promise<SearchPage> {
     const { allTenants: allTenantsOption = false, ...rest } = typeof query === "string" ? { query } : query;
     const allTenants = parseBoolean(allTenantsOption, "allTenants");
+
     const fetchPage = async (input: InputOf<"search">): Promise<SearchPage> => {
       const { items, ...page } = await this.#call("search", { ...input, allTenants });
       return {

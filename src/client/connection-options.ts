@@ -43,6 +43,7 @@ function parseTokenSource(source: unknown): ConnectionSettings["token"] {
     return () => (token === undefined ? undefined : validateToken(token));
   }
   if (typeof source === "function") return async () => validateToken(await (source as () => unknown)());
+
   const token = validateToken(source);
   return () => token;
 }
@@ -51,6 +52,7 @@ function parseTokenSource(source: unknown): ConnectionSettings["token"] {
 function validateToken(source: unknown): string {
   const token = typeof source === "string" ? source.trim() : source;
   if (typeof token === "string" && tokenPattern.test(token)) return token;
+
   if (token === "") {
     throw optionError(
       "token",
@@ -97,6 +99,7 @@ export function parseAddresses(value: unknown): readonly ServerAddress[] {
 export function leaderAddress(reported: unknown, from: ServerAddress): ServerAddress | undefined {
   if (typeof reported !== "string" || reported.length > maxAddressChars || !/^[^/?#@\s]+:\d+$/.test(reported))
     return undefined;
+
   const url = tryParseUrl(`kron://${reported}`);
   const host = url === undefined ? "" : hostOf(url);
   if (url === undefined || host === "" || host === "0.0.0.0" || host === "::") return undefined;
@@ -108,6 +111,7 @@ function parseServerAddress(value: unknown): ServerAddress {
   if (text === "" || text.length > maxAddressChars) {
     throw optionError("server", `Expected a server address, got ${describe(value)}`, hint);
   }
+
   const url = tryParseUrl(text.includes("://") ? text : `http://${text}`);
   const isSecure = url?.protocol === "https:";
   // Leave the address out of the error, because it may contain a password.
@@ -118,6 +122,7 @@ function parseServerAddress(value: unknown): ServerAddress {
     const message = "The server address can't include a username, password, query or fragment";
     throw optionError("server", message, "Authenticate with a token instead");
   }
+
   const basePath = url.pathname.replace(/\/+$/, "");
   return { isSecure, host: hostOf(url), port: portOf(url, text), basePath };
 }

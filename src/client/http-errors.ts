@@ -74,12 +74,14 @@ export function errorFromResponse(status: number, errorBody: ErrorBody): KronErr
   // The server gives unauthenticated callers no details, so we supply the message.
   const body = { ...(status === 401 && unauthorizedDefaults), ...errorBody };
   const { code, message: serverMessage, error, hint, details, required_role: role } = body;
+
   const text = toMessage(serverMessage) ?? toMessage(error) ?? `The server rejected the request with status ${status}`;
   const known = typeof code === "string" && isKronErrorCode(code) ? code : undefined;
   // Kron's 404s have an error code, unless the path matches no route.
   const isNotKron = status === 404 && known === undefined;
   const finalHint = isNotKron ? "Check the server address, including its path" : hint;
   const message = role === undefined ? text : `This operation requires a token with the ${String(role)} role`;
+
   return new KronError(known ?? codesByStatus.get(status) ?? "KRON_HTTP_FAILED", message, {
     ...(typeof finalHint === "string" && { hint: finalHint }),
     details: { status, ...(typeof details === "object" && details) },

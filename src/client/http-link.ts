@@ -114,8 +114,10 @@ export class HttpLink {
     const cancelWait = clock.wakeAfter(deadlineMs, () =>
       controller.abort(deadlineError(request, retryLoop.lastConnectionError)),
     );
+
     if (signal?.aborted === true) cancel();
     signal?.addEventListener("abort", cancel, { once: true });
+
     try {
       return await retryLoop.run();
     } catch (error) {
@@ -209,6 +211,7 @@ class RetryLoop {
     const bearer = await this.#token();
     const rebuilt = this.mayHaveApplied ? this.#request.rebuild?.() : undefined;
     const body = rebuilt === undefined ? this.#body : encodeBody(rebuilt.body);
+
     const headers = {
       // Keeps the server from mistaking this client for Kron for Python, which sends no `User-Agent`.
       "user-agent": "kron",
@@ -218,6 +221,7 @@ class RetryLoop {
       ...(bearer !== undefined && { authorization: `Bearer ${bearer}` }),
       ...(body !== undefined && { "content-type": "application/json", "content-length": String(body.length) }),
     };
+
     const attempt = this.#attempt(to);
     try {
       const { basePath, ...server } = to;
@@ -226,6 +230,7 @@ class RetryLoop {
       if (isStream && stream.statusCode === 200) {
         return { status: stream.statusCode, headers: stream.headers, body: Buffer.alloc(0), stream };
       }
+
       const response = await readResponse(stream, maxResponseBytes);
       if (!response.isTruncated) return response;
       throw new KronError("KRON_HTTP_FAILED", `The server's response is too large (limit: ${maxResponseBytes} bytes)`);
@@ -237,6 +242,7 @@ class RetryLoop {
         this.#link.avoid(to);
         if (method !== "GET" && (!isLost || error.wasSent)) this.mayHaveApplied = true;
       }
+
       if (!isLost) throw error;
       if (error.wasSent) await this.#onConnectionLost(to, error);
       else await this.#onConnectFailed(to, error);
@@ -252,6 +258,7 @@ class RetryLoop {
     signal.throwIfAborted();
     const token = this.#deps.token();
     if (typeof token !== "object") return token;
+
     return new Promise((resolve, reject) => {
       const abort = (): void => reject(signal.reason);
       signal.addEventListener("abort", abort);
@@ -275,12 +282,14 @@ class RetryLoop {
     if (responseTimeoutMs === undefined || (addresses.length === 1 && addresses[0] === to)) {
       return { signal: this.#signal, end: () => undefined };
     }
+
     const ms = responseTimeoutMs * 2 ** this.#timeoutCount;
     const timeout = new AbortController();
     const end = clock.wakeAfter(ms, () => {
       this.#timeoutCount += 1;
       timeout.abort(new ExchangeError(new Error(`no response within ${ms} ms`), isRepeatable));
     });
+
     if (!isRepeatable) return { signal: this.#signal, connecting: timeout.signal, end };
     return { signal: AbortSignal.any([this.#signal, timeout.signal]), end };
   }
@@ -300,6 +309,7 @@ class RetryLoop {
     const text = formatAddress(to);
     const wasUnreachable = this.#unreachable.has(text);
     this.#unreachable.add(text);
+
     if (this.#deps.addresses.every((address) => this.#unreachable.has(formatAddress(address)))) {
       const message = `Cannot connect to a Kron server at ${text}: ${cause.message.trim()}`;
       throw new KronError("KRON_UNREACHABLE", message, { cause, hint: hintFor(cause, text) });
@@ -311,6 +321,7 @@ class RetryLoop {
   async #onErrorResponse(to: ServerAddress, response: ApiResponse): Promise<void> {
     this.lastConnectionError = undefined;
     const errorBody = parseErrorBody(response);
+
     const isOutcomeUnknown = unknownOutcomeCodes.has(errorBody.code) && this.#request.isRepeatable;
     // A proxy can return 502 or 504 even though the server received the request.
     const mayHaveExecuted =
@@ -320,6 +331,7 @@ class RetryLoop {
       this.#link.moveOnFrom(to);
       throw new KronError("KRON_DISCONNECTED", `The proxy at ${formatAddress(to)} returned status ${response.status}`);
     }
+
     if (errorBody.error === "not_leader") await this.#onRedirect(to, errorBody);
     else if (isOutcomeUnknown || (transientStatuses.has(response.status) && isTransientCode(errorBody.code))) {
       this.#link.moveOnFrom(to);
@@ -332,6 +344,7 @@ class RetryLoop {
     this.#redirects += 1;
     // A server responded, so start over. Followers may keep naming the old leader until they notice that it's gone.
     this.#unreachable.clear();
+
     if (!this.#isForwarded && this.#link.isAvoided(reportedLeader, to)) {
       this.#isForwarded = true;
       return;

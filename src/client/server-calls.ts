@@ -170,12 +170,14 @@ async function* parseServerSentEvents(
   const end = (): void => void stream.destroy();
   let cancelWait = clock.wakeAfter(idleTimeoutMs, end, false);
   signal.addEventListener("abort", end);
+
   stream.setEncoding("utf8");
   let text = "";
   try {
     for await (const chunk of stream) {
       cancelWait();
       cancelWait = clock.wakeAfter(idleTimeoutMs, end, false);
+
       const blocks = (text + String(chunk)).split("\n\n");
       text = blocks.pop() ?? "";
       for (const block of blocks) {
@@ -213,6 +215,7 @@ export class HttpWorkerTransport implements WorkerTransport {
   async register({ id, tasks, leaseMs, queues = [], tags = [], process }: WorkerRegistrationInfo): Promise<void> {
     const responseTimeoutMs = Math.min(maxResponseTimeoutMs, Math.ceil(leaseMs / responseTimeoutsPerLease));
     this.#timeouts = { deadlineMs, responseTimeoutMs };
+
     const optionalFields = {
       ...(queues.length > 0 && {
         queues: queues.map(([name, queueTasks, ...limits]) => ({
@@ -223,6 +226,7 @@ export class HttpWorkerTransport implements WorkerTransport {
       }),
       ...(tags.length > 0 && { tags: tags.map(([task, ...taskTags]) => ({ task, tags: taskTags })) }),
     };
+
     await this.#calls.call(
       "worker.register",
       { workerId: id, tasks, leaseMs, process, ...optionalFields },

@@ -206,6 +206,7 @@ export class TaskWorker {
         count = await this.#claim(1, pollMs, randomId(this.#deps.random), signal);
         remainingMs -= pollMs;
       } while (count === 0 && remainingMs > 0 && !this.#stopping.signal.aborted);
+
       await this.#whenDone();
       return count > 0;
     } catch (error) {
@@ -226,6 +227,7 @@ export class TaskWorker {
       for (const { runId, fencingToken } of claims) this.#report({ runId, fencingToken, outcome: "released" }, 0);
       return;
     }
+
     // A claim doesn't renew the leases of earlier runs, but those that were aborted no longer need watching.
     if (this.#areAllAborted()) this.#renewedAtMs = Math.max(this.#renewedAtMs, sentAtMs);
     for (const claim of claims) if (!this.#runs.has(claim.fencingToken)) this.#startAttempt(claim);
@@ -281,6 +283,7 @@ export class TaskWorker {
     const { clock, transport } = this.#deps;
     this.#stopping.abort();
     await this.#conditions.when(() => this.#pollsInFlight === 0);
+
     const done = this.#whenDone();
     let isDone = await resolvesWithin(clock, done, drainMs);
     if (!isDone) {
@@ -301,6 +304,7 @@ export class TaskWorker {
       cancel?.();
     await transport.close();
     if (isDone) return;
+
     const message = `The worker shut down with unfinished work (runs still active: ${abandoned.length}, results not sent: ${unsent}). The server will retry these runs`;
     throw new KronError("KRON_SHUTDOWN_TIMEOUT", message, {
       hint: "Pass context.signal to whatever your handlers await, or increase `drain`",
@@ -330,6 +334,7 @@ export class TaskWorker {
     this.#conditions.check();
     if (!this.#isWorking || this.#stopping.signal.aborted || this.#pollsInFlight >= maxRequestsInFlight) return;
     if (this.#unacknowledgedCount >= concurrency * reportsPerSlot) return;
+
     const max = Math.min(maxRunsPerRequest, concurrency - this.#runs.size + this.#overdueCount - this.#requestedRuns);
     // A second poll must request more runs than the first. Otherwise every finished run would trigger a request.
     if (max > this.#requestedRuns) void this.#poll(max);
@@ -339,8 +344,10 @@ export class TaskWorker {
     const { clock, random } = this.#deps;
     const { signal } = this.#stopping;
     const requestId = randomId(random);
+
     this.#requestedRuns += max;
     this.#pollsInFlight += 1;
+
     await this.#retry(async () => {
       const sentAtMs = clock.monotonicMs();
       const waitMs = Math.min(claimWaitMs, this.#maxPollMs);
@@ -348,6 +355,7 @@ export class TaskWorker {
       if (count === 0 && clock.monotonicMs() - sentAtMs < Math.min(emptyPollDelayMs, waitMs / 2))
         await sleep(clock, emptyPollDelayMs, signal);
     }, this.#stopping);
+
     this.#requestedRuns -= max;
     this.#pollsInFlight -= 1;
     this.#fillSlots();
@@ -384,6 +392,7 @@ export class TaskWorker {
     const run: TaskRun = { claim, logOffset: 0 };
     this.#runs.set(fencingToken, run);
     run.handle = execute(claim, (attemptResult) => this.#onAttemptFinished(run, attemptResult));
+
     // A synchronous handler has already finished.
     if (timeoutMs === 0 || !this.#runs.has(fencingToken)) return;
     run.cancelWait = clock.wakeAfter(timeoutMs, () => this.#abort(run, "timeout"));
@@ -403,8 +412,10 @@ export class TaskWorker {
     const { clock, logger } = this.#deps;
     const { runId, task, fencingToken, graceMs } = run.claim;
     if (run.abortReason !== undefined || !this.#runs.has(fencingToken) || this.#stopped.signal.aborted) return;
+
     run.abortReason = abortError(run.claim, reason);
     run.cancelWait?.();
+
     run.cancelWait = clock.wakeAfter(graceMs, () => {
       const action = run.handle?.terminate === undefined ? "freeing its slot" : "terminating it";
       logger.warn({ runId, task }, `Run is still executing after being aborted; ${action}`);
@@ -413,6 +424,7 @@ export class TaskWorker {
       run.handle?.terminate?.();
       this.#fillSlots();
     });
+
     run.handle?.abort(run.abortReason);
   }
 
@@ -422,10 +434,12 @@ export class TaskWorker {
     run.cancelWait?.();
     this.#runs.delete(run.claim.fencingToken);
     if (run.isOverdue === true) this.#overdueCount -= 1;
+
     const [report, bytes] =
       attemptResult.kind === "succeeded"
         ? this.#successReport(run, attemptResult)
         : failureReport(run, attemptResult.error);
+
     const [output, outputBytes] = this.#formatUnsent(run);
     this.#unsent.delete(run);
     this.#report(output === undefined ? report : { ...report, ...output }, bytes + outputBytes);
@@ -445,6 +459,7 @@ export class TaskWorker {
   #formatUnsent(run: TaskRun): readonly [output: Partial<ProgressReport> | undefined, bytes: number] {
     const { log, progress } = this.#unsent.get(run) ?? {};
     if (!this.#unsent.has(run)) return [undefined, 0];
+
     const output = {
       ...(progress !== undefined && { progress }),
       ...(log !== undefined && {
@@ -479,6 +494,7 @@ export class TaskWorker {
   #heartbeatWithin(ms: number): void {
     const atMs = this.#deps.clock.monotonicMs() + ms;
     if (this.#runs.size === 0 || this.#stopped.signal.aborted || atMs >= this.#heartbeatAtMs) return;
+
     this.#cancelHeartbeat?.();
     this.#heartbeatAtMs = atMs;
     this.#cancelHeartbeat = this.#deps.clock.wakeAfter(ms, () => void this.#heartbeat());
@@ -487,12 +503,14 @@ export class TaskWorker {
   async #heartbeat(): Promise<void> {
     let nextMs = this.#heartbeatIntervalMs;
     this.#heartbeatAtMs = Number.NEGATIVE_INFINITY;
+
     try {
       if (this.#runs.size > 0) await this.#sendHeartbeat();
     } catch (error) {
       nextMs /= triesPerHeartbeat;
       this.#onRequestFailed(error);
     }
+
     this.#heartbeatAtMs = Number.POSITIVE_INFINITY;
     this.#heartbeatWithin(this.#unsent.size > 0 ? Math.min(nextMs, progressFlushMs) : nextMs);
   }
@@ -512,6 +530,7 @@ export class TaskWorker {
     this.#markSent(reports);
     this.#renewedAtMs = Math.max(this.#renewedAtMs, sentAtMs);
     this.#onResponse();
+
     for (const { fencingToken, reason } of stop) {
       const run = this.#runs.get(fencingToken);
       if (run !== undefined) this.#abort(run, reason);
@@ -557,6 +576,7 @@ export class TaskWorker {
     const leaseMs = this.#leaseMs;
     const remainingMs = (): number => this.#renewedAtMs + leaseMs - clock.monotonicMs();
     if (this.#runs.size === 0 || this.#stopped.signal.aborted) return;
+
     this.#cancelLeaseWatch = clock.wakeAfter(Math.max(0, remainingMs()), () => {
       this.#cancelLeaseWatch = undefined;
       // Node's timers may fire a millisecond early.
@@ -581,6 +601,7 @@ export class TaskWorker {
       const reports = this.#reports
         .splice(0, overflowIndex === -1 ? maxRunsPerRequest : overflowIndex)
         .map(([report]) => report);
+
       this.#reportingCount += 1;
       void this.#deliver(reports).then(() => {
         this.#reportingCount -= 1;
@@ -597,10 +618,12 @@ export class TaskWorker {
     const requestId = randomId(random);
     const logRejection = (at: number, reason = "not-active"): void =>
       logger.warn({ runId: reports[at]?.runId, reason }, "The server rejected a run's result");
+
     const send = async (): Promise<void> => {
       const results = await transport.report(id, reports, requestId);
       for (const [at, { ok, reason }] of results.entries()) if (!ok) logRejection(at, reason);
     };
+
     await this.#retry(send, this.#stopped, fatalReportCodes).catch(async ({ code, message }: KronError) => {
       if (reports.length === 1) return logRejection(0, `${code}: ${message}`);
       const half = Math.ceil(reports.length / 2);
@@ -652,6 +675,7 @@ function failureReport({ claim: { runId, fencingToken }, abortReason }: TaskRun,
     ...(code !== null && { code }),
     ...(details !== undefined && { details }),
   };
+
   const retryOverride = isKronError(abortReason, "KRON_CANCELLED") && { noRetry: true };
   const bytes = reportOverheadBytes + message.length + (stack?.length ?? 0);
   const outcome = isInterruption(abortReason) ? "interrupted" : "failed";

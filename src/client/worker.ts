@@ -186,6 +186,7 @@ export class Worker implements AsyncDisposable {
       throw new KronError("KRON_ALREADY_STARTED", `Cannot add task "${task}" after the worker has started`);
     }
     if (this.#tasks.size === maxTasks) throw optionError("task", `Too many tasks (limit: ${maxTasks})`);
+
     const { schema, module, placement, attempts } = parseTaskOptions(options, true);
     const inner = module === undefined ? (callback as Callback) : this.#modules.createHandler(task, module);
     const handler = withMiddleware(this.#middleware, inner);
@@ -196,6 +197,7 @@ export class Worker implements AsyncDisposable {
       const hint = "The server applies the retry policy, so set the other retry options on the timer or job";
       throw optionError("retry", `Task "${task}" can only set retry.when on a worker`, hint);
     }
+
     const tags = parseTags(remainingOptions.tags);
     this.#queues.addTask(task, placement, module && Math.min(defaultThreads(), this.#concurrency));
     if (module !== undefined) this.#unloaded.set(task, module);
@@ -311,8 +313,10 @@ export class Worker implements AsyncDisposable {
       import("./task-worker.ts"),
       import("./server-calls.ts"),
     ]);
+
     const warning = checkQueueConcurrency(this.#queues.declarations, this.#concurrency);
     if (warning !== undefined) this.#logger.warn(...warning);
+
     const transport = new HttpWorkerTransport(new ServerCalls(this.#connection, this.#clock));
     const readDependencies: DependencyReader = async ({ runId, fencingToken }, offset) => {
       if (this.#isStopped) throw stoppedError();
@@ -359,6 +363,7 @@ export class Worker implements AsyncDisposable {
       idempotencyKey: claim.idempotencyKey,
       fencingToken: claim.fencingToken,
     };
+
     const context = new CallbackContext(spec, this.#clock, this.#output);
     CallbackContext.setDependencyReader(context, readDependencies);
     const { task, traceparent } = claim;
@@ -367,6 +372,7 @@ export class Worker implements AsyncDisposable {
       target: { kind: "task", task },
       traceparent: parseTraceparent(traceparent),
     });
+
     const onFinished = (result: AttemptResult): void => {
       if (span !== undefined) endSpan(span, result, context.signal);
       done(result);

@@ -35,6 +35,7 @@ export async function handleNodeRequest<Native>(
   response.once("close", () => disconnected.abort());
   if (response.destroyed) disconnected.abort();
   const { signal } = linkSignals([disconnected.signal, closing]);
+
   const { status, headers, body } = await handler.handle({
     native,
     signal,
@@ -47,13 +48,16 @@ export async function handleNodeRequest<Native>(
         ? parseConsumedBody(parsed, maxBytes)
         : readJson(request.iterator({ destroyOnReturn: false }), maxBytes),
   });
+
   try {
     response.writeHead(status, headers);
     if (typeof body === "string" || body instanceof Uint8Array) return void response.end(body);
+
     // A pipelined response never emits `close` if its connection drops, so its stream would stay open forever. Over TLS, Node notices only
     // later in this event loop iteration that the previous response is complete, so yield and check again.
     if (response.socket === null) await yieldToEventLoop();
     if (response.socket === null) return void response.end();
+
     const { socket } = request;
     const { server } = socket as { readonly server?: Server };
     for await (const line of body) {
@@ -61,6 +65,7 @@ export async function handleNodeRequest<Native>(
       if (server?.listening === false) return void response.end(() => socket.destroy());
       if (!response.write(line)) await once(response, "drain", { signal });
     }
+
     // Skip `end()` after a disconnect. Session middleware saves on `end()`, and saving this stream's stale copy of the session could undo a
     // logout.
     if (!disconnected.signal.aborted) response.end();
@@ -92,6 +97,7 @@ export async function handleFetchRequest(handler: RequestHandler<Request>, reque
   if (typeof body === "string" || body instanceof Uint8Array) {
     return new Response(body.length === 0 || request.method === "HEAD" ? null : body, { status, headers });
   }
+
   const lines = new ReadableStream<Uint8Array>({
     async pull(controller) {
       const { done, value } = await body.next();
@@ -120,6 +126,7 @@ async function readJson(body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, 
     if (bytes > maxBytes) throw optionError("body", `Request body is too large (limit: ${maxBytes} bytes)`);
     chunks.push(chunk);
   }
+
   const text = Buffer.concat(chunks).toString("utf8");
   checkIntegers(text);
   try {

@@ -137,6 +137,7 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
     const backend = this.#backend;
     if (!isAllowedHost(request, backend))
       return json(createErrorBody("KRON_FORBIDDEN", "Unknown host name", hostHints[backend.login]), 421);
+
     if (method === "GET" || method === "HEAD") return serveAsset(query.get("file"), request);
     if (method !== "POST")
       return json(createErrorBody("KRON_OPTION_INVALID", `Expected GET or POST, got ${method}`), 405);
@@ -144,23 +145,28 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
       const hint = "If you use a proxy, make sure it forwards the Host header";
       throw new KronError("KRON_FORBIDDEN", "Cross-site requests aren't allowed", { hint });
     }
+
     if (query.has("login") && backend.redeem !== undefined) {
       const body = await request.json(maxLoginBytes);
       return json({ token: backend.redeem(isPlainObject(body) ? body.link : undefined) });
     }
+
     const viewer = await backend.authenticate(request);
     if (query.has("session")) return json(this.#session(viewer));
     if (query.has("pulse")) return this.#openPulse(request, viewer);
+
     const name = allowedOperations.find((allowed) => allowed === query.get("call"));
     if (name === undefined) {
       throw optionError("call", `Unknown dashboard operation: ${describe(query.get("call"))}`);
     }
+
     const body = request.json(maxBodyBytes).then(fromTaggedJson);
     const call = { name, tenant: query.get("tenant"), input: await body.catch(() => undefined) };
     const output = await this.#call(request, viewer, name, body).catch(async (error: unknown) => {
       if (!request.signal.aborted || operations[name].kind === "change") await backend.record?.(viewer, call, error);
       throw error;
     });
+
     await backend.record?.(viewer, call, undefined);
     return json(operations[name].kind === "stream" ? { items: output } : withoutTenant(output));
   }
@@ -187,9 +193,11 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
     if (scope === "server" && viewer.tenant !== null) {
       throw new KronError("KRON_FORBIDDEN", `${name} requires access to all tenants`);
     }
+
     const input = scopedInput(name, await body, resolveTenant(request, viewer), viewer);
     // Reauthenticate, since the body may have arrived long after the headers.
     if (this.#backend.login === "token") await this.#backend.authenticate(request);
+
     if (!this.#calls.tryAcquire(viewer.tenant)) throw tooMany("concurrent dashboard requests");
     try {
       return await this.#callWithDeadline(name, input, request.signal);
@@ -209,6 +217,7 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
   #openPulse(request: DashboardRequest<Native>, viewer: Viewer): DashboardResponse {
     const input = { tenant: resolveTenant(request, viewer) ?? "" };
     if (!this.#streams.canAcquire(viewer.tenant)) throw tooMany("open dashboards");
+
     // Stop proxies and compression middleware from buffering the stream.
     const unbuffered = { "cache-control": "no-store, no-transform", "x-accel-buffering": "no" };
     const headers = { ...securityHeaders, ...unbuffered, "content-type": "application/x-ndjson" };
@@ -223,11 +232,13 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
     const { signal } = request;
     // Acquired here because `finally` never runs if the generator isn't started. If the quota has since filled, the browser reconnects.
     if (!this.#streams.tryAcquire(viewerTenant)) return;
+
     try {
       for (let count = 1; !signal.aborted; count++) {
         yield `${JSON.stringify(await this.#callWithDeadline("pulse", input, signal))}\n`;
         await sleep(this.#backend.clock, pulseMs, signal);
         if (signal.aborted || (count % pulsesPerCheck > 0 && this.#backend.login === "application")) continue;
+
         const viewer = await this.#backend.authenticate(request);
         if ((resolveTenant(request, viewer) ?? "") !== input.tenant) return;
       }
@@ -247,6 +258,7 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
         errorBody: createErrorBody("KRON_INTERNAL", "Internal error. See the server log for details"),
       };
     }
+
     const errorBody = createErrorBody(error.code, error.message, error.hint);
     if (error.code === "KRON_UNAUTHORIZED")
       return { status: 401, errorBody: { ...errorBody, login: this.#backend.login } };
@@ -276,6 +288,7 @@ function isAllowedHost(
   { hostNames, login }: Pick<Backend<unknown>, "hostNames" | "login">,
 ): boolean {
   if (hostNames === undefined) return true;
+
   const origin = header("origin");
   if (login !== "application") return isAllowedHostName(header("host"), hostNames);
   if (method !== "POST" || origin?.startsWith("https://") === true) return true;
@@ -289,9 +302,11 @@ function isSameOrigin(
   { hostNames, login }: Pick<Backend<unknown>, "hostNames" | "login">,
 ): boolean {
   if (header("x-kron") === undefined) return false;
+
   const site = header("sec-fetch-site");
   if (site !== undefined) return site === "same-origin";
   if (isOwnOrigin(header("origin"), header("host"))) return true;
+
   const forwarded = header("x-forwarded-host") ?? "";
   // If the host app's CORS policy allows any header, another site could forge `X-Forwarded-Host`.
   const isTrusted = login !== "application" || hostNames?.has(forwarded.replace(/:\d+$/, "")) === true;
@@ -316,14 +331,17 @@ function resolveTenant({ query }: DashboardRequest<unknown>, viewer: Viewer): Te
 function scopedInput(name: CallableName, body: unknown, tenant: Tenant, viewer: Viewer): RawOptions {
   const input: Record<string, unknown> = { ...parseInput(name, body) };
   const { properties } = operations[name].input.json;
+
   for (const field of ["id", "timerId"]) {
     const id = input[field];
     // The empty ID never matches a timer.
     if (typeof id === "string") input[field] = lookupId(tenant, id) ?? "";
   }
+
   // Without a tenant, pauses and limits apply to every tenant. Other operations see only timers that have no tenant.
   const isShared = operations[name].kind === "change" && /^(?:all|queue)\./.test(name);
   if ("tenant" in properties) input.tenant = tenant ?? (isShared ? undefined : "");
+
   // `isDeclared` skips the check that the queue exists, so it's reserved for processes that define the queue.
   if ("isDeclared" in properties) input.isDeclared = undefined;
   if ("wait" in properties) input.wait = typeof input.wait === "number" ? Math.min(input.wait, waitMs) : waitMs;

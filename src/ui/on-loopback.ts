@@ -45,6 +45,7 @@ export async function listenOnLoopback(deps: LoopbackDeps): Promise<LoopbackDash
     linkHash = sha256(secret);
     return `http://127.0.0.1:${(server.address() as AddressInfo).port}/#link=${secret}`;
   };
+
   const handler = new Handler<IncomingMessage>({
     ...deps,
     login: "link",
@@ -58,6 +59,7 @@ export async function listenOnLoopback(deps: LoopbackDeps): Promise<LoopbackDash
     redeem(secret) {
       if (typeof secret !== "string" || sha256(secret) !== linkHash)
         throw unauthorized("This link is invalid or has already been used");
+
       const token = generateSecret();
       tokens.add(sha256(`Bearer ${token}`));
       for (const oldest of tokens) if (tokens.size > maxTokens) tokens.delete(oldest);
@@ -65,6 +67,7 @@ export async function listenOnLoopback(deps: LoopbackDeps): Promise<LoopbackDash
       return token;
     },
   });
+
   const server = createHttpServer(
     (request, response) => void handleNodeRequest(handler, { native: request, request, response }),
     undefined,
@@ -78,6 +81,7 @@ export async function listenOnLoopback(deps: LoopbackDeps): Promise<LoopbackDash
       hint,
     });
   }
+
   return {
     link: nextLink(),
     async close() {

@@ -35,6 +35,7 @@ const anonymous = { actor: "anonymous", role: "none", tenant: null } as const;
 export function createServerDashboard(deps: ServerDashboardDeps): RequestListener {
   const { title, dataDir, methods, gate, audit, logger, closing } = deps;
   const caller = createLocalCaller((name) => methods.get(name) as IpcMethod);
+
   const auditRejection = (
     action: string,
     identity: Identity | undefined,
@@ -43,6 +44,7 @@ export function createServerDashboard(deps: ServerDashboardDeps): RequestListene
   ): void => {
     if (audited !== null) audit.record({ ...(identity ?? anonymous), ...audited, action, status, target });
   };
+
   const handler = new Handler<IncomingMessage, Viewer & { readonly identity: Identity }>({
     login: "token",
     hostNames: gate.hostNames,
@@ -64,6 +66,7 @@ export function createServerDashboard(deps: ServerDashboardDeps): RequestListene
           hint,
         });
       }
+
       return { identity, name: identity.actor, tenant: identity.tenant, canChange: allows(identity.role, "operator") };
     },
     execute: (name, input, signal) => callOperation(caller, name, input as never, { signal }),
@@ -71,11 +74,13 @@ export function createServerDashboard(deps: ServerDashboardDeps): RequestListene
       const target = auditTarget(input, tenant);
       const action = routes[name as HttpName]?.action ?? name;
       const kind = operations[name].audit;
+
       if (error !== undefined) auditRejection(action, identity, toHttpError(error), target);
       else if (kind !== "rejections")
         audit.record({ ...identity, action, status: 200, outcome: "ok", reason: null, target });
       if (kind === "change") await audit.flushed();
     },
   });
+
   return (request, response) => void handleNodeRequest(handler, { native: request, request, response, closing });
 }

@@ -60,11 +60,13 @@ export async function serveAsset(
 }> {
   const file = files.get(name);
   if (file === undefined) return { status: 404, headers: securityHeaders, body: "" };
+
   file.etag ??= `W/"${createHash("sha256").update(file.bytes).digest("base64url").slice(0, 22)}"`;
   const caching = { "cache-control": "no-cache", etag: file.etag, vary: "accept-encoding" };
   const headers = { ...securityHeaders, ...caching, "content-type": `${file.type}; charset=utf-8` };
   if (header("if-none-match") === file.etag) return { status: 304, headers, body: "" };
   if (!/\bgzip\b/.test(header("accept-encoding") ?? "")) return { status: 200, headers, body: file.bytes };
+
   file.gzipped ??= promisify(gzip)(file.bytes);
   return { status: 200, headers: { ...headers, "content-encoding": "gzip" }, body: await file.gzipped };
 }

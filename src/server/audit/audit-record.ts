@@ -148,6 +148,7 @@ export function parseAuditLine(line: string): AuditRecord | string {
   } catch (error) {
     return `invalid json: ${(error as Error).message}`;
   }
+
   if (!isRecord(value)) return "invalid record: a field is missing or has the wrong type";
   // Require the canonical form, because the hash wouldn't cover a duplicate or extra field.
   return formatAuditLine(value) === line ? value : "invalid record: not in canonical form";
@@ -193,6 +194,7 @@ export class AuditChain {
   check(line: string, lineNumber: number): CheckedLine {
     const record = parseAuditLine(line);
     if (typeof record === "string") return { kind: "bad", fault: `line=${lineNumber} ${record}` };
+
     const { seq, prev_hash: previous, hash } = record;
     // Older files may have been pruned, so trust the first record's `prev_hash` unless it's record 1.
     const end = this.#end ?? (seq === 1 ? emptyChain : { seq: seq - 1, hash: previous });
@@ -200,6 +202,7 @@ export class AuditChain {
     if (seq !== end.seq + 1) return bad(`sequence mismatch, expected ${end.seq + 1}`);
     if (previous !== end.hash) return bad("prev_hash mismatch");
     if (hash !== hashRecord(record)) return bad("hash mismatch");
+
     this.#end = { seq, hash };
     return { kind: "good", record };
   }
@@ -268,12 +271,14 @@ export function* readLines(disk: Disk, path: string, offset = 0): Generator<File
     for (;;) {
       const count = readFully(disk, file, chunk, at + rest.length);
       const bytes = Buffer.concat([rest, chunk.subarray(0, count)]);
+
       let start = 0;
       for (let end = bytes.indexOf(newline); end >= 0; end = bytes.indexOf(newline, start)) {
         const text = decodeLine(bytes.subarray(start, end));
         yield { text, offset: at + start, endOffset: at + end + 1, isComplete: true };
         start = end + 1;
       }
+
       rest = bytes.subarray(start);
       at += start;
       const isTooLong = rest.length > maxAuditLineBytes;

@@ -49,6 +49,7 @@ export function auditTarget(input: unknown, tenant: unknown): string | undefined
         values.set(label, (values.get(label) ?? new Set()).add(String(value)));
     }
   }
+
   return [...values].flatMap(([label, all]) => formatPairs(label, [...all])).join(" ") || undefined;
 }
 

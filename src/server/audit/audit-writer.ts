@@ -96,20 +96,24 @@ export class AuditWriter implements AuditLog {
     // Pruning deletes whole files, so keep each one well below the total limit.
     const maxFileBytes = Math.min(options.maxFileBytes, Math.ceil(maxBytes / 4));
     const { end, firstSeq, quarantined, isBehind } = recoverOrThrow(options);
+
     this.#options = options;
     this.#end = end;
     this.#synced = end;
     this.#behindPath = join(directory, behindFileName);
+
     const onChanged = (): void => {
       logger.error({ directory }, "Another process modified or moved the audit log; continuing at the original path");
       this.#add(internalEvent("audit.changed", "error", "the file was modified or moved by another process"));
     };
     const onRotated = (): void => this.#expire();
     this.#file = new AuditFile({ disk, directory, maxBytes: maxFileBytes, firstSeq, onChanged, onRotated });
+
     if (isBehind) {
       this.record(internalEvent("audit.lost", "error", "the server exited while records could not be written"));
       this.#behindSeq = this.#end.seq;
     }
+
     if (quarantined === undefined) return;
     logger.warn(quarantined, "Found a torn write at the end of the audit log and moved it to a separate file");
     const size = `${quarantined.bytes} ${quarantined.bytes === 1 ? "byte" : "bytes"}`;
@@ -120,6 +124,7 @@ export class AuditWriter implements AuditLog {
     assert(!this.#isClosed, "the audit log is still open");
     if (this.#pendingLength > maxPendingLength) this.#lostCount += 1;
     else this.#add(event);
+
     // Batch all the records from this event loop iteration.
     this.#cancelFlush ??= atEndOfTurn(() => {
       this.#cancelFlush = undefined;
@@ -137,12 +142,14 @@ export class AuditWriter implements AuditLog {
     // Give a failed write one last try.
     this.#cancelRetry?.();
     this.#cancelRetry = undefined;
+
     // Loop, because a successful write can queue an `audit.lost` record.
     do {
       const synced = this.#untilSynced();
       this.#write();
       await synced;
     } while (!this.#isFailing && this.#synced.seq < this.#end.seq);
+
     const lost = this.#end.seq - this.#synced.seq + this.#lostCount;
     if (lost > 0) this.#options.logger.error({ lost }, "Some audit records couldn't be written before shutdown");
     this.#file.close();
@@ -152,6 +159,7 @@ export class AuditWriter implements AuditLog {
   #expire(): void {
     const { disk, directory, maxBytes, logger } = this.#options;
     if (this.#expired !== undefined || this.#isClosed) return;
+
     try {
       const expired = findExpired(disk, directory, maxBytes);
       if (expired === undefined) return;
@@ -180,6 +188,7 @@ export class AuditWriter implements AuditLog {
     if (this.#isWriting || this.#cancelRetry !== undefined) return;
     const batch = this.#batch ?? this.#nextBatch();
     if (batch === undefined) return;
+
     this.#batch = batch;
     this.#isWriting = true;
     try {
@@ -196,17 +205,20 @@ export class AuditWriter implements AuditLog {
       this.#onWriteFailed(error);
       return;
     }
+
     this.#batch = undefined;
     this.#synced = batch.end;
     if (this.#expired !== undefined && this.#expired.recordSeq <= batch.end.seq) {
       removeExpired(this.#options.disk, this.#expired);
       this.#expired = undefined;
     }
+
     if (this.#lostCount > 0) {
       const records = `${this.#lostCount} ${this.#lostCount === 1 ? "record" : "records"}`;
       this.#add(internalEvent("audit.lost", "error", `${records} dropped because the write queue was full`));
       this.#lostCount = 0;
     }
+
     if (this.#isFailing) {
       this.#options.logger.info({}, "The audit log is writable again");
       this.#isFailing = false;
@@ -216,6 +228,7 @@ export class AuditWriter implements AuditLog {
       ignoreErrors(() => this.#options.disk.remove(this.#behindPath));
       this.#behindSeq = undefined;
     }
+
     const isDone = ({ seq }: Waiter): boolean => seq <= batch.end.seq;
     const done = this.#waiters.filter(isDone);
     this.#waiters = this.#waiters.filter((waiter) => !isDone(waiter));
@@ -229,12 +242,14 @@ export class AuditWriter implements AuditLog {
     if (!this.#isFailing)
       logger.error({ err: cause }, "Cannot write to the audit log; the server will keep running and retry");
     this.#isFailing = true;
+
     // If creating the marker fails too, the next failed write tries again.
     ignoreErrors(() => {
       if (disk.exists(this.#behindPath)) return;
       disk.close(disk.openWrite(this.#behindPath, { create: true }));
       disk.syncDirectory(directory);
     });
+
     for (const { resolve } of this.#waiters.splice(0)) resolve();
     if (this.#isClosed) return;
 
@@ -254,9 +269,11 @@ export class AuditWriter implements AuditLog {
       length += line.length;
       count += 1;
     }
+
     const taken = this.#pending.splice(0, count);
     const last = taken.at(-1);
     if (last === undefined) return undefined;
+
     this.#pendingLength -= length;
     const lines = Buffer.from(taken.map(({ line }) => line).join(""), "utf8");
     return { lines, firstSeq: last.end.seq - count + 1, end: last.end };
@@ -347,10 +364,12 @@ class AuditFile {
   #ensureOpen(firstSeq: number): FileHandle {
     const { disk, directory, maxBytes, onChanged, onRotated } = this.#options;
     this.#truncateUnsynced();
+
     if (this.#file !== undefined && disk.stat(this.#path)?.bytes !== this.#bytes) {
       this.close();
       onChanged();
     }
+
     if (this.#file !== undefined && this.#bytes >= maxBytes) {
       disk.rename(this.#path, join(directory, rotatedAuditName(this.#firstSeq)));
       this.close();
@@ -387,6 +406,7 @@ class AuditFile {
       disk.syncDirectory(directory);
       return 0;
     }
+
     if (this.#endsWithNewline(file, bytes)) return bytes;
     // The file ends mid-record. Terminate that line so it doesn't run into the next record.
     writeFully(disk, file, Buffer.from("\n"), bytes);

@@ -68,6 +68,7 @@ export function* readAudit(
   let first: AuditRecord | undefined;
   let expiredSeq = 0;
   let tornBytes = 0;
+
   for (const { path, offset } of readLocations(disk, directory, options.last)) {
     let lineNumber = 0;
     for (const line of readLines(disk, path, offset)) {
@@ -75,14 +76,17 @@ export function* readAudit(
       options.progress?.add(line.endOffset - line.offset, "bytes");
       if (!line.isComplete) tornBytes = line.endOffset - line.offset;
       if (line.text === "" || !line.isComplete) continue;
+
       const checked = chain.check(line.text ?? "", lineNumber);
       if (checked.kind === "bad") throw tamperedError(checked.fault, path);
       const { record } = checked;
       if (known?.seq === record.seq && known.hash !== record.hash)
         throw tamperedError(`record seq=${known.seq} doesn't match the known hash`, path);
+
       if (gapActions.has(record.action)) gaps.push({ seq: record.seq, ts: record.ts, reason: record.reason });
       records += 1;
       first ??= record;
+
       const expired = expiredEnd(record);
       if (expired?.seq === first.seq - 1 && expired.hash !== first.prev_hash)
         throw tamperedError(`record seq=${first.seq} doesn't follow the last pruned record`, path);
@@ -90,6 +94,7 @@ export function* readAudit(
       yield record;
     }
   }
+
   const lastSeq = chain.end?.seq ?? 0;
   if (known !== undefined && known.seq > lastSeq)
     throw tamperedError(`truncated after record seq=${lastSeq}, but the log had reached seq=${known.seq}`, directory);
@@ -103,6 +108,7 @@ export function verifyAudit(disk: Disk, directory: string, options: AuditReadOpt
   for (;;) {
     const next = reader.next();
     if (next.done !== true) continue;
+
     const { firstSeq } = next.value;
     // Otherwise, a forged log could pass by starting at a later number.
     if (options.known !== undefined && options.known.seq < firstSeq)
@@ -117,6 +123,7 @@ function* readLocations(disk: Disk, directory: string, last: number | undefined)
     yield* tailLocations(disk, directory, last);
     return;
   }
+
   // File names sort in record order. List them again each time, because a running server may rotate the log.
   let read = "";
   for (;;) {
@@ -165,11 +172,13 @@ export function recoverAudit(disk: Disk, directory: string, nowMs: number): Reco
   const rotated = auditPaths(disk, directory).filter((candidate) => candidate !== path);
   const newest = rotated.at(-1);
   const before = newest === undefined ? undefined : lastRecordOf(disk, newest);
+
   const bytes = disk.stat(path)?.bytes ?? 0;
   const { end = before ?? emptyChain, validBytes } =
     bytes === 0 ? { validBytes: 0 } : verifyTail(disk, path, bytes, before);
   const quarantined =
     validBytes === bytes ? undefined : quarantineTail(disk, directory, { path, validBytes, bytes, nowMs });
+
   const firstSeq = validBytes === 0 ? end.seq + 1 : (recordAt(disk, path, 0)?.seq ?? end.seq);
   return { end, firstSeq, quarantined, isBehind: disk.exists(join(directory, behindFileName)) };
 }
@@ -191,6 +200,7 @@ function verifyTail(
     if (!isPartial && line.text !== "" && chain.check(line.text ?? "", 0).kind === "bad") break;
     validBytes = line.endOffset;
   }
+
   if (from > 0 && chain.end === undefined)
     throw tamperedError(`no valid record in the last ${pluralize(bytes - from, "byte")}`, path);
   return { end: chain.end, validBytes };
@@ -219,6 +229,7 @@ function quarantineTail(
   const { path, validBytes, bytes, nowMs } = tail;
   const quarantinePath = unusedPath(disk, join(directory, `kron.audit.torn-${nowMs}`));
   const tornData = Buffer.alloc(bytes - validBytes);
+
   const file = disk.openWrite(path, { create: false });
   try {
     replaceFile(disk, quarantinePath, tornData.subarray(0, readFully(disk, file, tornData, validBytes)));
@@ -251,12 +262,14 @@ export const expireAction = "audit.expire";
 export function findExpired(disk: Disk, directory: string, maxBytes: number): ExpiredFiles | undefined {
   const files = auditPaths(disk, directory).map((path) => ({ path, bytes: disk.stat(path)?.bytes ?? 0 }));
   let excess = files.reduce((sum, { bytes }) => sum + bytes, 0) - maxBytes;
+
   const paths: string[] = [];
   for (const { path, bytes } of files.slice(0, -1)) {
     if (excess <= 0) break;
     paths.push(path);
     excess -= bytes;
   }
+
   const last = paths.at(-1);
   return last === undefined ? undefined : { paths, end: lastRecordOf(disk, last) };
 }

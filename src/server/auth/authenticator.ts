@@ -40,6 +40,7 @@ export class TokenAuthenticator implements Authenticator {
   constructor(options: TokenAuthenticatorOptions) {
     const { dataDir, clusterToken, disk, random } = options;
     this.#options = options;
+
     const unrestricted = { tenant: null, notBeforeMs: null, expiresAtMs: null };
     const adminTokens: Token[] =
       clusterToken === undefined
@@ -52,6 +53,7 @@ export class TokenAuthenticator implements Authenticator {
     const { state, clock, random } = this.#options;
     const token = /^Bearer +([\x21-\x7e]+)$/i.exec(authorization ?? "")?.[1];
     if (token === undefined) return { failure: "missing bearer token" };
+
     if (state.tokens !== undefined && state.tokens !== this.#index.tokens)
       this.#index = new TokenIndex(state.tokens, random);
 

@@ -48,10 +48,12 @@ export function createRateLimiter({ perSecond, burst, maxKeys }: RateLimit, cloc
     take(key) {
       const nowMs = clock.monotonicMs();
       evictFull(nowMs);
+
       const bucketKey = fullAtMs.size < maxKeys || fullAtMs.has(key) ? key : overflowKey;
       const fromMs = Math.max(nowMs, fullAtMs.get(bucketKey) ?? nowMs);
       const overMs = fromMs - nowMs + costMs - depthMs;
       if (overMs > 0) return { ok: false, retryAfterMs: Math.ceil(overMs) };
+
       fullAtMs.delete(bucketKey);
       fullAtMs.set(bucketKey, fromMs + costMs);
       return { ok: true };

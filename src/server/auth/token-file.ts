@@ -90,6 +90,7 @@ function parseEntry(entry: unknown, index: number): TokenEntry {
   const { name, role, tenant_id: tenant = null } = entry;
   const nameError = checkName(name);
   if (nameError !== undefined) throw new TokenFileError(`invalid token file: name of entry ${index + 1}: ${nameError}`);
+
   const label = `token entry '${name}'`;
   if (!isRole(role)) throw new TokenFileError(`${label} has an invalid role; expected one of ${roles.join(", ")}`);
   for (const [field, pattern] of restrictionFields) {
@@ -97,8 +98,10 @@ function parseEntry(entry: unknown, index: number): TokenEntry {
     if (similar !== undefined)
       throw new TokenFileError(`${label} has an unknown field ${quote(similar)}; expected ${field}`);
   }
+
   const tenantError = tenant === null ? undefined : checkName(tenant);
   if (tenantError !== undefined) throw new TokenFileError(`${label} has an invalid tenant_id; ${tenantError}`);
+
   return {
     name: name as string,
     digest: parseDigest(entry, label),
@@ -113,6 +116,7 @@ function parseEntry(entry: unknown, index: number): TokenEntry {
 function parseDigest({ token, token_sha256: digest }: Readonly<Record<string, unknown>>, label: string): string {
   if (isSet(token) === isSet(digest))
     throw new TokenFileError(`${label} must set exactly one of token or token_sha256`);
+
   if (isSet(digest)) {
     if (typeof digest === "string" && /^[0-9a-f]{64}$/i.test(digest)) return digest.toLowerCase();
     throw new TokenFileError(`${label} has invalid token_sha256; expected 64 hex characters`);
@@ -158,12 +162,14 @@ function readTokenText(
   const stats = disk.stat(path);
   if (stats === undefined) return undefined;
   if (stats.kind !== "file") return { reason: "not a regular file (symbolic links aren't followed)" };
+
   const hasModes = uid !== undefined;
   // A file owned by root is fine, since root could tamper with this process anyway.
   if (hasModes && stats.uid !== uid && stats.uid !== 0)
     return { reason: `it's owned by another user (UID ${stats.uid})` };
   if (hasModes && (stats.mode & writableByOthers) !== 0) return { reason: "it's writable by other users" };
   if (stats.bytes > maxTokenFileBytes) return { reason: `it's too large (${stats.bytes} bytes)` };
+
   const text = readSmallFile(disk, path)?.toString("utf8") ?? "";
   return { text, isReadableByOthers: hasModes && (stats.mode & readableByOthers) !== 0 };
 }
@@ -179,6 +185,7 @@ export function readTokenFile(disk: Disk, directory: string): readonly Token[] |
   }
   if (read === undefined) return undefined;
   if ("reason" in read) throw invalidFileError(path, read.reason);
+
   const parsed = parseTokenEntries(read.text);
   if (parsed.kind !== "read") throw invalidFileError(path, parsed.reason);
   if (read.isReadableByOthers && parsed.entries.some(({ isPlaintext }) => isPlaintext))
@@ -193,9 +200,11 @@ export function readTokenFile(disk: Disk, directory: string): readonly Token[] |
 export async function importTokenFile(disk: Disk, directory: string, caller: Caller): Promise<string | undefined> {
   const tokens = readTokenFile(disk, directory);
   if (tokens === undefined) return undefined;
+
   const path = join(directory, tokenFileName);
   const { isImported } = await caller.call("token.import", { tokens: tokens.map(toLoggedToken) });
   if (!isImported) return `Ignoring ${path}, because tokens are now managed with \`kron token\`. Delete the file`;
+
   // If the file stays, importing it again changes nothing.
   ignoreErrors(() => disk.rename(path, `${path}.imported`));
   return undefined;

@@ -102,6 +102,7 @@ function watchCaller(response: ServerResponse, session: OpenSession, waiting: Wa
     controller.abort();
     return controller;
   }
+
   const end = (): void => {
     unwatch();
     waiting.delete(controller);
@@ -110,6 +111,7 @@ function watchCaller(response: ServerResponse, session: OpenSession, waiting: Wa
   const unwatch = session.watch(end);
   waiting.add(controller);
   response.once("close", end);
+
   // A response with no socket is pipelined behind an earlier one, so don't let it block too. Over TLS, Node notices only later in this
   // event loop iteration that the earlier response has been sent.
   if (response.socket === null) atEndOfTurn(() => response.socket === null && end());
@@ -187,8 +189,10 @@ export function toHttpError(error: unknown): HttpError {
   if (error instanceof HttpError) return error;
   if (isFastifyError(error)) return new HttpError(error.statusCode, { error: fastifyMessage(error) });
   if (!isKronError(error)) return new HttpError(500, { error: "internal error", code: "KRON_INTERNAL" });
+
   const { code, message, hint, details } = error;
   if (code === "KRON_NOT_LEADER") return notLeaderError(details);
+
   const status = statuses.get(code) ?? 500;
   const retry = status === 429 || status === 503 ? { "retry-after": "1" } : {};
   const outcome = code === "KRON_FORBIDDEN" ? "forbidden" : "error";

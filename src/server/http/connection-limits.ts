@@ -49,11 +49,13 @@ export class ConnectionLimits {
   /** Returns false if the request must be ignored because its connection is closed. */
   onRequest({ socket }: IncomingMessage, response: ServerResponse): boolean {
     if (socket.destroyed) return false;
+
     const connection = connections.get(socket) ?? this.#track(socket);
     this.#unauthenticated.add(socket);
     // Health checks never authenticate. Ask them to reconnect well before the timeout could interrupt one.
     if (this.#unauthenticated.ageMs(socket) > this.#maxKeepAliveAgeMs) response.setHeader("connection", "close");
     if (response.socket !== null) return true;
+
     connection.pipelined += 1;
     response.once("close", () => {
       connection.pipelined -= 1;
@@ -77,11 +79,13 @@ export class ConnectionLimits {
 export function markAuthenticated(socket: Socket, tenant: Tenant): boolean {
   const connection = connections.get(socket);
   if (connection === undefined || socket.destroyed) return true;
+
   if (connection.tenant !== tenant) {
     if (!connection.quota.tryAcquire(tenant)) return false;
     releaseQuota(connection);
     connection.tenant = tenant;
   }
+
   connection.unauthenticated.markAuthenticated(socket);
   return true;
 }

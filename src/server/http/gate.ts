@@ -55,6 +55,7 @@ export function admit(
     return rejectWith(421, "unknown host name", { hint });
   }
   if (!isOwnOrigin(headers.origin, headers.host)) return rejectWith(403, "cross-site requests aren't allowed");
+
   // Don't rate limit public routes. Unauthenticated clients may share a load balancer's address, and could make its health checks fail.
   if (route?.role === "anyone") return { identity: anonymous, rejection: undefined };
   const auth = authenticator.authenticate(headers.authorization);
@@ -65,16 +66,19 @@ export function admit(
     if (rejection !== undefined) return { identity: undefined, rejection };
     return { identity: undefined, rejection: unauthorized(auth.failure) };
   }
+
   const limited = applyRateLimit(authenticated, `token:${auth.actor}`, auth);
   if (limited.rejection !== undefined) return limited;
   if (!markAuthenticated(socket, auth.tenant)) {
     const responseHeaders = { "retry-after": "1", connection: "close" };
     return rejectWith(429, "too many open connections for this tenant", {}, responseHeaders);
   }
+
   if (route === undefined) return limited;
   const { role, scope } = route;
   const isInScope = scope !== "server" || auth.tenant === null;
   if (allows(auth.role, role) && isInScope) return limited;
+
   const body = { error: "forbidden", required_role: role, ...(!isInScope && { hint: "Use a token without a tenant" }) };
   return { identity: auth, rejection: new HttpError(403, body, {}, { outcome: "forbidden", reason: role }) };
 }
@@ -146,9 +150,11 @@ export class OpenSessions {
   issue({ headers: { authorization } }: IncomingRequest, admitted: Identity, required: Role | "anyone"): OpenSession {
     let checkedAtMs = this.#clock.monotonicMs();
     let rejection: HttpError | undefined;
+
     const check = (cache?: AuthCache): HttpError | undefined => {
       const nowMs = this.#clock.monotonicMs();
       if (rejection !== undefined || required === "anyone" || nowMs - checkedAtMs < checkTtlMs) return rejection;
+
       checkedAtMs = nowMs;
       const result = cache?.get(authorization) ?? this.#authenticator.authenticate(authorization);
       cache?.set(authorization, result);
@@ -159,6 +165,7 @@ export class OpenSessions {
       } else rejection = unauthorized("the token's role or tenant has changed");
       return rejection;
     };
+
     const session = {
       identity: admitted,
       recheck: () => check(),

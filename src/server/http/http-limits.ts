@@ -45,6 +45,7 @@ export function limitConnectionsPerAddress(server: Server, max: number, onReject
   server.on("connection", (socket: Socket) => {
     const { remoteAddress } = socket;
     if (remoteAddress === undefined || isLoopback(remoteAddress)) return;
+
     const address = addressKey(remoteAddress);
     const entry = open.get(address) ?? { count: 0, isReported: false };
     if (entry.count >= max) {
@@ -53,6 +54,7 @@ export function limitConnectionsPerAddress(server: Server, max: number, onReject
       entry.isReported = true;
       return;
     }
+
     entry.count += 1;
     open.set(address, entry);
     socket.once("close", () => {

@@ -71,6 +71,7 @@ export class HttpServer {
     const requestCounters = new RequestCounters();
     const waiting = new WaitingCallers();
     const connections = new Set<Socket>();
+
     const stats = () => ({ requests: requestCounters, connections: connections.size });
     const handlerDeps = { ...deps, httpAddress: deps.httpAddress, stats };
     const handlersFor = (source: ServerApi) => ({
@@ -78,6 +79,7 @@ export class HttpServer {
       ...workHandlers(source),
       ...serverHandlers(handlerDeps),
     });
+
     const sessions = new OpenSessions(gate.authenticator, clock);
     const app = createApp({
       gate,
@@ -102,6 +104,7 @@ export class HttpServer {
         return server;
       },
     });
+
     try {
       await app.listen(address);
     } catch (cause) {
@@ -145,6 +148,7 @@ function withDashboard(
   waiting: WaitingCallers,
 ): RequestListener {
   if (dashboard === undefined) return handle;
+
   const closing = new AbortController();
   waiting.add(closing);
   return (request, response) => {
@@ -190,8 +194,10 @@ function createApp(deps: AppDeps): FastifyInstance {
     frameworkErrors: (error, _request, reply) => void sendError(reply, toHttpError(error)),
   });
   installJsonParser(app);
+
   const validator = new Validator();
   for (const name of Object.keys(routes)) new ServedRoute(deps, validator, name as HttpName).serve(app);
+
   app.addHook("onRequest", (request, _reply, done) => {
     // Authenticate 404s too, so unauthenticated clients can't probe for paths.
     done(request.is404 ? admit(deps.gate, request, undefined).rejection : undefined);
@@ -202,6 +208,7 @@ function createApp(deps: AppDeps): FastifyInstance {
     if (request.is404) deps.requestCounters.add("none", reply.statusCode, reply.elapsedTime);
     done();
   });
+
   return app;
 }
 

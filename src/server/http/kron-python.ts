@@ -136,9 +136,11 @@ export function historyEvents(
 function occurrenceEvents(item: HistoryEntry): PartialEvent[] {
   const { outcome, runId, finishedAtMs } = item;
   if (runId === undefined) return [{ type: `RUN_${outcome}`, atMs: item.lastScheduledAtMs }];
+
   const failures = item.failures.flatMap((failure) => failureEvents(runId, failure));
   const holder = { workerId: item.workerId, fencingToken: item.fencingToken };
   if (outcome !== "SUCCEEDED") return [...failures, { type: `RUN_${outcome}`, runId, atMs: finishedAtMs }];
+
   const startedAtMs = finishedAtMs - (item.durationMs ?? 0);
   const attempt = { runId, attempt: item.attempts, ...holder };
   return [

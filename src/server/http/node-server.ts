@@ -29,6 +29,7 @@ export function createHttpServer(handle: Handle, credentials: Credentials | unde
     if (request.rawHeaders.length <= 2 * maxHeaders) handle(request, response);
     else rejectTooManyHeaders(response);
   };
+
   const server =
     credentials === undefined
       ? createServer(options, onRequest)
@@ -37,6 +38,7 @@ export function createHttpServer(handle: Handle, credentials: Credentials | unde
   // Node silently drops headers beyond its own limit, so disable that and enforce ours above.
   server.maxHeadersCount = 0;
   server.maxConnections = maxConnections;
+
   server.on("connection", (socket) => connections.onConnection(socket));
   server.on("clientError", (error: ParseError, socket) => {
     const repaired = credentials === undefined ? repairUrl(error, socket) : undefined;
@@ -78,6 +80,7 @@ function rejectTooManyHeaders(response: ServerResponse): void {
 /** Responds to malformed HTTP with a JSON error and closes the connection, since there's no way to find the next request. */
 function rejectMalformed(error: NodeJS.ErrnoException, socket: Duplex): void {
   if (error.code === "ECONNRESET" || !socket.writable) return void socket.destroy();
+
   const [status, text] = parserErrors[error.code ?? ""] ?? ["400 Bad Request", "malformed HTTP request"];
   const body = JSON.stringify({ error: text });
   const head = `HTTP/1.1 ${status}\r\ncontent-type: application/json\r\ncontent-length: ${body.length}\r\n`;

@@ -102,6 +102,7 @@ export class ServedRoute {
   serve(app: FastifyInstance): void {
     const { id, method, path, mediaType, requiresLeader } = this.#route;
     if (requiresLeader) this.#deps.cluster?.handleRequests(id, (text, signal) => this.#handleForwarded(text, signal));
+
     app.route({
       method,
       url: path,
@@ -132,23 +133,28 @@ export class ServedRoute {
 
   async #respond(request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
     if (Object.values(request.params as object).includes("")) throw new HttpError(404, { error: "not found" });
+
     const jsonStyle = parseChoice(request.headers[jsonStyleHeader] ?? "plain", "the Kron-Json header", jsonStyles);
     if (jsonStyle === "tagged") request.body = fromTaggedJson(request.body);
     this.#checkQuery(request.query);
     this.#checkBody(request.body);
+
     const { consistency, forward = false } = (request.query ?? {}) as Query;
     if (this.#route.isLinearizable && consistency !== "stale") await this.#deps.catchUp();
     const session = this.#admitted.get(request) as OpenSession;
     // Recheck the token, since the body may have arrived long after the headers.
     ensureAuthorized(session);
+
     const call = { ...this.#createCall(request, reply, session), jsonStyle };
     const handled =
       consistency === "stale" ? this.#handle(call, this.#deps.staleHandlers) : this.#handleOrForward(call, forward);
     const response = (await handled) ?? null;
+
     // Recheck again before sending data. A change that has already been applied is always acknowledged, and streams do their own checks.
     const hasEffect = this.#route.kind === "change" && !(this.#route.audit === "work" && isNoWork(response));
     if (!hasEffect && !(response instanceof Readable)) ensureAuthorized(session);
     await this.#audit(request, response);
+
     const { payload, next, gaps } = serializeResponse(response, this.#route, session, jsonStyle);
     if (next !== undefined) reply.header("link", nextLink(request.url, next));
     if (gaps?.prunedUntilMs !== undefined) reply.header("kron-pruned-until-ms", gaps.prunedUntilMs);
@@ -171,10 +177,12 @@ export class ServedRoute {
     } catch (error) {
       if (!isForwarded || cluster === undefined || !isKronError(error, "KRON_NOT_LEADER")) throw error;
     }
+
     const { caller, input, ...forwarded } = call;
     const { waitMs } = input as { readonly waitMs?: number };
     const cappedInput = { ...input, waitMs: waitMs && Math.min(waitMs, maxForwardedMs) };
     const text = stringifyJson({ ...forwarded, input: cappedInput }, "tagged");
+
     // Don't claim work for a client that has disconnected or lost its token.
     const signal = this.#route.audit === "work" ? caller.signal : undefined;
     const leaderResponse = await cluster.request(this.#route.id, text, signal).catch((error: unknown) => {
@@ -182,6 +190,7 @@ export class ServedRoute {
       throw caller.session.recheck() ?? new HttpError(503, { error: "the request was aborted" }, {}, null);
     });
     if (signal !== undefined) ensureAuthorized(caller.session);
+
     const { response, httpError } = fromTaggedJson(JSON.parse(leaderResponse as string)) as ForwardedResponse;
     if (httpError !== undefined) throw new HttpError(...httpError);
     return response;
@@ -193,6 +202,7 @@ export class ServedRoute {
     const noop = (): undefined => undefined;
     const session = { identity: forwarded.identity, recheck: noop, watch: () => noop };
     const caller = { signal, session, lastEventId: undefined, onUndelivered: noop };
+
     try {
       return stringifyJson({ response: await this.#handle({ ...forwarded, caller }) }, "tagged");
     } catch (error) {
@@ -211,6 +221,7 @@ export class ServedRoute {
       lastEventId: typeof lastEventId === "string" ? lastEventId : undefined,
       waiting: this.#deps.waiting,
     });
+
     const body = (request.body ?? {}) as object;
     const { query: inQuery, body: inBody } = this.#route;
     const input = {
@@ -219,6 +230,7 @@ export class ServedRoute {
       ...pathInput(request),
     };
     this.#inputs.set(request, input);
+
     const { limits } = body as { readonly limits?: object };
     const nulls = [...nullFields(body), ...nullFields(limits ?? {}).map((name) => `limits.${name}`)];
     const isPython = isFromPython(request.raw);
@@ -317,6 +329,7 @@ function serializeResponse(
     const pages = response as AsyncIterable<readonly unknown[]>;
     return { payload: Readable.from(streamJsonArray(pages, serialize, session), { highWaterMark: 1 }) };
   }
+
   const { items, next, gaps } = response as Page<unknown>;
   return { payload: serialize(items), next, gaps };
 }
@@ -392,6 +405,7 @@ function validationError(
   const unknown: unknown = first?.params.additionalProperty;
   const fieldPath = (first?.instancePath ?? "").replace(/^\//, "").replaceAll("/", ".");
   const where = fieldPath === "" ? subject : `${fieldPath} in ${subject}`;
+
   if (typeof unknown !== "string") {
     const allowed: unknown = first?.params.allowedValues;
     const hint = Array.isArray(allowed) && {
@@ -400,6 +414,7 @@ function validationError(
     const error = `${where} ${first?.message ?? "is not valid"}`;
     return new HttpError(status, { error, code: "KRON_OPTION_INVALID", ...hint });
   }
+
   const hint =
     fieldPath === "" ? optionHint(unknown, new Set(Object.keys(schema.properties as JsonSchema))) : undefined;
   const error = `${where} has an unknown field: ${JSON.stringify(unknown.slice(0, 60))}`;

@@ -49,6 +49,7 @@ type ServerRoute = Extract<HttpName, `server.${string}` | `cluster.${string}` | 
 /** Creates the handlers for the server, cluster, and event routes. */
 export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
   const { api, clock, nodeId, httpAddress = null, version, stats, removeNode } = deps;
+
   return {
     "server.health": () => ({ status: "ok" }),
     "server.readiness"() {
@@ -65,12 +66,14 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
       // The client may have seen events on another node that this one hasn't applied yet. If there's no leader, carry on anyway, because
       // browsers don't reconnect after an error response.
       if (since !== undefined) await api.catchUp().catch(() => undefined);
+
       // Unknown types simply match nothing.
       const types = type === undefined ? undefined : (type.split(",") as ApiEventType[]);
       const stream = new EventStream(
         { api, clock, session: caller.session, jsonStyle },
         { tenant, types, name, since },
       );
+
       if (caller.signal.aborted) stream.finish();
       else caller.signal.addEventListener("abort", () => stream.finish(), { once: true });
       return stream;
@@ -127,6 +130,7 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
 function findNodeId(nodes: readonly NodeView[], text: string): number {
   const named = nodes.find(({ name }) => name === text);
   if (named !== undefined) return named.id;
+
   const id = /^\D*\d+$/.test(text) ? numericNodeId(text) : null;
   // "n3" means node 3 only if that node has no name of its own.
   const hasOtherName = nodes.some((node) => node.id === id && node.name !== undefined);
@@ -165,6 +169,7 @@ function openApiDocument(version: string): JsonSchema {
     const path = route.path.replace(/:(\w+)/g, "{$1}");
     paths[path] = { ...paths[path], [route.method.toLowerCase()]: operation(route) };
   }
+
   return {
     openapi: "3.1.0",
     info: {
@@ -186,6 +191,7 @@ function operation(route: Route): JsonSchema {
   const errors = Object.entries(errorDescriptions).filter(
     ([status]) => body !== undefined || !["413", "415"].includes(status),
   );
+
   return {
     operationId: id,
     summary,
@@ -284,9 +290,11 @@ export class EventStream extends Readable {
 
   #flush(): void {
     if (!this.#canPush || this.destroyed) return;
+
     const taken = this.#feed.take();
     const { events, lostCount } = taken;
     if (events.length === 0 && lostCount === 0) return;
+
     const messages = events.map((apiEvent) => formatEvent(apiEvent, this.#deps.jsonStyle));
     this.#send((lostCount > 0 ? formatLostEvent(taken) : "") + messages.join(""));
   }
@@ -348,6 +356,7 @@ async function serverMetrics(
   if (tenant !== undefined) {
     return formatMetrics([readyMetric(state === "ready"), ...loadMetrics(await api.tenantStats(tenant)), ...metrics]);
   }
+
   return formatMetrics([
     ...roleMetrics(state === "ready", role === "leader"),
     ...metrics,

@@ -35,22 +35,27 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     api.call(name, input, undefined, tenant);
   const find = (tenant: Tenant | undefined, id: string) =>
     api.call("timer.get", { id: qualifyId(tenant, id), orNull: true });
+
   // Module, command, and HTTP targets run with the server's privileges and could read any tenant's data, so only a global admin may use
   // them.
   const allowedTargets = (identity: Identity) =>
     api.targets.filter((kind) => kind === "task" || isGlobalAdmin(identity));
+
   const toScheduleResponse = async ({ timerId: id, action }: OutputOf<"timer.schedule">, isPython: boolean) => {
     const row = await readChangedTimer(() => api.call("timer.get", { id, orNull: true }), action);
     return { ...toTimerResponse(row, isPython), action } as TimerResponse;
   };
+
   const define = async ({ identity, tenant, input, isPython }: Call<"timer.define">): Promise<TimerResponse> => {
     const { id: name, ifAbsent, requestId, traceparent, tenantId, ...options } = input;
     const id = scopedId(resolveTenant(tenant, input), name);
     if (scheduleChoices.filter((choice) => options[choice] !== undefined).length !== 1) throw invalidScheduleError();
+
     const targets = allowedTargets(identity);
     const result = await callAs(tenant, "timer.schedule", { id, options, ifAbsent, requestId, targets, traceparent });
     return toScheduleResponse(result, isPython);
   };
+
   const callOperation = async (name: HandlerName, { identity, tenant, input }: Call<TimerRoute>): Promise<unknown> => {
     const { id } = input as { readonly id?: string };
     const scoped = {
@@ -62,10 +67,12 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     const by = "by" in operations[name].input.json.properties && startedBy(identity, input);
     return withoutTenant(await callAs(tenant, name, { ...scoped, ...by } as InputOf<HandlerName>));
   };
+
   const defaultHandlers = Object.keys(handlers).map((name) => [
     name,
     (call: Call<TimerRoute>) => callOperation(name as HandlerName, call),
   ]);
+
   return {
     ...(Object.fromEntries(defaultHandlers) as Handlers<TimerRoute>),
     "timer.create": ({ input, ...call }) => define({ ...call, input: fromPython(input) }),
@@ -75,6 +82,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       const resolvedTenant = resolveTenant(tenant, input);
       const removed = nulls.map(toCamelCase).filter((field) => field !== "tenantId" && field !== "requestId");
       const options = { ...Object.fromEntries(removed.map((field) => [field, null])), ...updates };
+
       const targets = allowedTargets(identity);
       const result = await callAs(tenant, "timer.update", {
         id: qualifyId(resolvedTenant, name),
@@ -116,8 +124,10 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
         const response = toTimerResponse(row, isPython);
         return row.omittedPayloadBytes === undefined ? response : { ...response, payloadOmitted: true };
       };
+
       const query = { ...input, ...listFilter(tenant, input), ...(!payloads && { maxPayloadSize }) };
       if (limit !== undefined) return firstPage(api, "timer.list", query, limit, serialize);
+
       const pages = api.pages("timer.list", query, { maxItems: maxPageItems, maxBytes: maxPageBytes, serialize });
       const first = (await pages.next()).value as Page<TimerResponse>;
       return first.next === undefined ? first.items : streamPages(first, pages);
@@ -141,6 +151,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       const timeout = new AbortController();
       const cancel = clock.wakeAfter(waitMs, () => timeout.abort());
       const { signal, unlink } = linkSignals([caller.signal, timeout.signal]);
+
       try {
         const entry = await api.call("run.wait", { id: qualifyId(tenant, id), runId }, signal);
         return { ...entry, state: toRunResult(entry).state };

@@ -73,6 +73,7 @@ export function watchCredentials(
     check();
     cancel = clock.wakeAfter(pollIntervalMs, poll, false);
   };
+
   cancel = clock.wakeAfter(pollIntervalMs, poll, false);
   return () => cancel();
 }
@@ -85,9 +86,11 @@ function createChangeCheck(
 ): () => void {
   let seen = fingerprintFiles(files);
   let hasFailed = false;
+
   return () => {
     const stamp = fingerprintFiles(files);
     if (stamp === seen && !hasFailed) return;
+
     try {
       renew(readCredentials(files));
       hasFailed = false;

@@ -43,6 +43,7 @@ export class UnavailableServer {
     const server = createHttpServer(respondUnavailable, credentials);
     server.listen(port, host);
     await once(server, "listening");
+
     // Don't keep the process alive if the directory fails to open.
     server.unref();
     return new UnavailableServer(server, clock);
@@ -51,6 +52,7 @@ export class UnavailableServer {
   /** Serves any queued requests, then releases the port. */
   async close(): Promise<void> {
     for (let turn = 0; turn < drainIterations; turn += 1) await sleep(this.#clock, drainStepMs);
+
     const closed = once(this.#server, "close");
     this.#server.close();
     const cancel = this.#clock.wakeAfter(closeGraceMs, () => this.#server.closeAllConnections());

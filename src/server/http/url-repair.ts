@@ -26,6 +26,7 @@ export function repairUrl(error: ParseError, socket: Duplex): Duplex | undefined
 /** Returns the request with its URL encoded, provided it's complete, has no body, and has `Connection: close`. */
 function withEncodedUrl({ code, rawPacket }: ParseError): Buffer | undefined {
   if (code === undefined || !urlErrorCodes.has(code) || rawPacket === undefined) return undefined;
+
   const text = rawPacket.toString("latin1");
   const [, url = "", rest = ""] = /^GET (\/v1\/[^\r\n]*)( HTTP\/1\.1\r\n[\s\S]*)$/.exec(text) ?? [];
   const isComplete = rest.indexOf("\r\n\r\n") === rest.length - 4 && /^connection: close\r$/im.test(rest);
@@ -44,6 +45,7 @@ function replay(request: Buffer, socket: Socket): Duplex {
       done(error);
     },
   });
+
   Object.assign(connection, { remoteAddress: socket.remoteAddress, remotePort: socket.remotePort });
   socket.once("close", () => connection.destroy());
   connection.push(request);

@@ -31,6 +31,7 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
     if (result?.ok === false) throw rejectedReportError(result.reason ?? "not-active");
     return { ok: true };
   };
+
   return {
     "worker.list": ({ tenant }) => api.workers(tenant),
     async "worker.register"({ tenant = null, input }) {
@@ -67,8 +68,10 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
       const request = { ...input, tenant, max: max ?? 1, waitMs, signal: caller.signal };
       const claims = await claimRuns(api, request, caller.session);
       if (claims.length > 0) caller.onUndelivered(() => void release(api, request, claims));
+
       const response = toJson(claimsSchema, { runs: claims }) as RouteOutput<"worker.poll">;
       if (max !== undefined) return response;
+
       // Kron for Python workers claim one run at a time. They expect a `timer` field, and a null `payload` if there is none.
       const [run] = (response as { readonly runs: readonly object[] }).runs;
       return run === undefined ? null : ({ timer: claims[0]?.timerId, payload: null, ...run } as typeof response);
