@@ -17,6 +17,19 @@ export {
   type TaskJobInput,
   type TaskTimerOptions,
 } from "./api/contract/define-task.ts";
+export type {
+  AttemptOptions,
+  ExpectOptions,
+  HistoryOptions,
+  InstantInput,
+  JitterOptions,
+  MisfireOptions,
+  RetryOptions,
+  RetryWhen,
+  ScheduleOptions,
+  TimerOptions,
+} from "./core/options/timer-options.ts";
+export type { WaitReason, ProcessName, LogLine } from "./core/model/run-details.ts";
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
 export type {
   HistoryQuery,
@@ -72,18 +85,6 @@ export type { DependencyCondition, DependsOn, JobReference } from "./core/option
 export type { JobOptions, TaskModuleOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { NotifyOptions } from "./core/options/notify-options.ts";
 export type { SizeInput } from "./core/options/option-parser.ts";
-export type {
-  AttemptOptions,
-  ExpectOptions,
-  HistoryOptions,
-  InstantInput,
-  JitterOptions,
-  MisfireOptions,
-  RetryOptions,
-  RetryWhen,
-  ScheduleOptions,
-  TimerOptions,
-} from "./core/options/options.ts";
 export type { QueueChanges, QueueLimitOptions, QueueOptions } from "./core/options/queue-options.ts";
 export type { HttpOptions, TargetOptions } from "./core/options/target-options.ts";
 export type { QueuePause } from "./core/policy/queue.ts";
@@ -95,8 +96,6 @@ export type {
   AttemptView,
   ErrorInfo,
   HistoryEntry,
-  LogLine,
-  ProcessName,
   RunDiagnostics,
   RunView,
   SearchItem,
@@ -104,7 +103,6 @@ export type {
   SearchState,
   TimerState,
   TimerView,
-  WaitReason,
 } from "./core/views/views.ts";
 export type { ChangeResult, ScheduleResult, TriggerResult } from "./engine/commands/commands.ts";
 export type { RetryResult, RunCancelResult } from "./engine/commands/run-commands.ts";

@@ -4,6 +4,7 @@
  */
 
 import { EventEmitter } from "node:events";
+import type { ScheduleOptions } from "./core/options/timer-options.ts";
 import { dependencyKeysOf, scopeOf } from "./api/contract/call-order.ts";
 import type {
   DefinedCallback,
@@ -71,7 +72,6 @@ import {
   type TaskOptions,
 } from "./core/options/job-options.ts";
 import { optionError, type RawOptions, rejectOptions, validateOptions } from "./core/options/option-parser.ts";
-import type { ScheduleOptions } from "./core/options/options.ts";
 import { parseQueueName, type QueueOptions } from "./core/options/queue-options.ts";
 import type { Storable } from "./core/options/storable.ts";
 import { checkQueueConcurrency } from "./core/policy/queue.ts";

@@ -5,9 +5,10 @@
  */
 
 import type { NotificationFormat, TargetSpec } from "./core/model/definition.ts";
+import type { LoggedError } from "./core/model/logged-error.ts";
 import type { AttemptOutcome, Termination } from "./core/model/outcome.ts";
 import type { StoredResult } from "./core/model/payload.ts";
-import type { Entry, LoggedError } from "./core/model/record.ts";
+import type { Entry } from "./core/model/record.ts";
 import type { EncodedValue } from "./core/values/encoded-value.ts";
 import type { KronError } from "./primitives/errors.ts";
 
@@ -416,3 +417,6 @@ export interface Link {
   readonly queuedBytes: number;
   close(): void;
 }
+
+/** The fields needed to build a context, in any process. */
+export type ContextSpec = Omit<AttemptSpec, "timerIndex" | "timeoutMs" | "target">;

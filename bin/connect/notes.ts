@@ -8,7 +8,6 @@ import { formatBytes } from "../../src/text/format.ts";
 import type { CommandContext } from "../context.ts";
 import { ExitCode, type ExitCodeValue } from "../exit-codes.ts";
 import { printable } from "../format/printable.ts";
-import { warnOfDamagedHistory } from "../format/times.ts";
 
 /** Warns on standard error about any damage that may affect the result, and returns the exit code for it. */
 export function reportDamage(
@@ -79,4 +78,9 @@ export function warnNotRunning(context: CommandContext, detail: string): void {
 /** "in /var/lib/kron", or "on this store". */
 export function formatLocation({ dataDir, store }: CommandContext): string {
   return store === undefined ? `in ${dataDir}` : "on this store";
+}
+
+/** Also prints with `--json`, since not every command has a field for this. */
+export function warnOfDamagedHistory({ output }: CommandContext): void {
+  output.message("warning: some history is damaged or missing, so results may be incomplete\nhint: run `kron doctor`");
 }

@@ -1,10 +1,11 @@
 /** Formats timers, runs and events for both the CLI and the terminal dashboard. */
 
-import { oneShotMisfire, type TargetSpec, type TimerDefinition } from "../../src/core/model/definition.ts";
+import { oneShotMisfire, type TargetSpec } from "../../src/core/model/definition.ts";
+import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
 import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { lookupId } from "../../src/core/model/ids.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
-import { waitReasons } from "../../src/core/model/run-details.ts";
+import { waitReasons, type ProcessName, type LogLine } from "../../src/core/model/run-details.ts";
 import { formatPolicy } from "../../src/core/options/definition-options.ts";
 import { isPlainObject } from "../../src/core/options/option-parser.ts";
 import { optionalPolicies } from "../../src/core/options/option-table.ts";
@@ -13,9 +14,7 @@ import { redactValue } from "../../src/core/views/redact.ts";
 import {
   type ErrorInfo,
   type HistoryEntry,
-  type LogLine,
   minLateMs,
-  type ProcessName,
   type RunDiagnostics,
   type SearchItem,
 } from "../../src/core/views/views.ts";

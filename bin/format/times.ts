@@ -1,6 +1,7 @@
 /** Formats and parses times in the CLI's display time zone. */
 
 import type { HistoryGaps } from "../../src/core/model/history.ts";
+import { warnOfDamagedHistory } from "../connect/notes.ts";
 import { formatPause } from "../../src/core/state/pauses.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
 import { parseMoment, type TimeContext } from "../../src/core/time/moment.ts";
@@ -143,11 +144,6 @@ export function reportHistoryGaps(context: CommandContext, { runtime }: Provenan
   // For files, `Provenance.report` does this.
   if (gaps.isDamaged && runtime.via === "socket") warnOfDamagedHistory(context);
   if (!context.output.options.isJson) reportPrunedHistory(context, gaps);
-}
-
-/** Also prints with `--json`, since not every command has a field for this. */
-export function warnOfDamagedHistory({ output }: CommandContext): void {
-  output.message("warning: some history is damaged or missing, so results may be incomplete\nhint: run `kron doctor`");
 }
 
 /** Prints nothing unless the query reached into pruned history. */

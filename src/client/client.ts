@@ -1,6 +1,7 @@
 /** The public `Client`, which manages a server's timers, runs and workers over HTTP. */
 
 import { dependencyKeysOf, scopeOf, withValidationTimeout } from "../api/contract/call-order.ts";
+import type { ScheduleOptions } from "../core/options/timer-options.ts";
 import type {
   DefinedTimerOptions,
   EnqueueArguments,
@@ -72,7 +73,6 @@ import {
   rejectOptions,
   validateOptions,
 } from "../core/options/option-parser.ts";
-import type { ScheduleOptions } from "../core/options/options.ts";
 import { parseQueueName } from "../core/options/queue-options.ts";
 import type { Storable } from "../core/options/storable.ts";
 import type { Pause } from "../core/state/pauses.ts";

@@ -27,11 +27,11 @@ import {
   type StoredLine,
   skipLines,
   toLogLine,
+  type ProcessName,
 } from "../core/model/run-details.ts";
 import type { TaskTags } from "../core/model/tags.ts";
 import type { QueueDeclaration } from "../core/policy/queue.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";
-import type { ProcessName } from "../core/views/views.ts";
 import type { AttemptHandle, AttemptResult, CancelWait, Clock, Logger, Random } from "../ports.ts";
 import { ChurnMap } from "../primitives/churn-map.ts";
 import { isKronError, KronError, type KronErrorCode } from "../primitives/errors.ts";

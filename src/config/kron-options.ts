@@ -1,7 +1,9 @@
 /** The `Kron` constructor's options, and their validation. */
 
 import { resolve } from "node:path";
-import { defaultRetention, type Retention } from "../core/model/history.ts";
+import type { Retention } from "../core/model/definition.ts";
+import type { HistoryOptions, ScheduleOptions } from "../core/options/timer-options.ts";
+import { defaultRetention } from "../core/model/history.ts";
 import type { LogLevel } from "../core/model/run-details.ts";
 import { type NotifyOptions, parseNotify } from "../core/options/notify-options.ts";
 import {
@@ -20,7 +22,6 @@ import {
   type SizeInput,
   validateOptions,
 } from "../core/options/option-parser.ts";
-import type { HistoryOptions, ScheduleOptions } from "../core/options/options.ts";
 import { parseRetention } from "../core/options/policy-options.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { DeclaredRules } from "../engine/maintenance/alert-scheduler.ts";

@@ -6,6 +6,7 @@
  */
 
 import { hasAnythingToCarry } from "../core/apply/move-tasks.ts";
+import type { AppRoster } from "./execution/app.ts";
 import { type Tenant, tenantOf } from "../core/model/ids.ts";
 import { Kind, type LogRecord, pausedGroupOf } from "../core/model/record.ts";
 import {
@@ -22,14 +23,13 @@ import {
 } from "../core/policy/queue.ts";
 import type { State } from "../core/state/state.ts";
 import type { Runner } from "../ports.ts";
-import type { Apps } from "./execution/apps.ts";
 import type { LogWriter } from "./log-writer.ts";
 
 /** The dependencies of `QueueRegistry`. */
 export interface QueueRegistryDeps {
   readonly logWriter: LogWriter;
   readonly runner: Pick<Runner, "tasks">;
-  readonly apps: Pick<Apps, "connected" | "byWorker">;
+  readonly apps: Pick<AppRoster, "connected" | "byWorker">;
   /** Must call `invalidate`, and make the scheduler reread every queue. */
   readonly onChanged: () => void;
   readonly onGroupPauseChanged: (group: string) => void;

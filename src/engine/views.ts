@@ -1,18 +1,14 @@
 /** Converts internal state to the plain objects that users see: timers, runs, and history entries. */
 
-import type { TimerDefinition } from "../core/model/definition.ts";
+import type { AttemptRecord } from "../core/model/failures.ts";
 import type { HistoryRow } from "../core/model/history.ts";
 import { splitScopedId } from "../core/model/ids.ts";
-import { outcomeOf, Status } from "../core/model/outcome.ts";
+import { Status } from "../core/model/outcome.ts";
 import { copyPayload } from "../core/model/payload.ts";
-import { type AttemptRecord, attemptLimitOf, formatRunId, isBackingOff, type Run } from "../core/model/run.ts";
+import { attemptLimitOf, formatRunId, type Run } from "../core/model/run.ts";
 import { lateMsOf, parseProcess, type RunMetadata, toLogLine, waitReasonOf } from "../core/model/run-details.ts";
-import { createOptionsFormatter } from "../core/options/definition-options.ts";
-import { jitterOf } from "../core/plan/recurrence.ts";
-import { formatPause } from "../core/state/pauses.ts";
 import type { State } from "../core/state/state.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";
-import { redactDefinition } from "../core/views/redact.ts";
 import {
   currentRunOf,
   isFinishedState,
@@ -21,79 +17,9 @@ import {
   type TimerStatus,
   waitingSinceMs,
 } from "../core/views/timer-status.ts";
-import type {
-  AttemptView,
-  ErrorInfo,
-  HistoryEntry,
-  RunDiagnostics,
-  RunView,
-  TimerRow,
-  TimerState,
-  TimerView,
-} from "../core/views/views.ts";
+import type { AttemptView, HistoryEntry, RunDiagnostics, RunView, TimerState } from "../core/views/views.ts";
 import type { Engine } from "./engine.ts";
 import { errorInfo } from "./events/events.ts";
-
-/** Why a timer's runs aren't starting: no process can execute it, or a due run is waiting on a worker, slot, limit, or pause. */
-export type BlockedReason = "orphaned" | "unclaimed" | undefined;
-
-/**
- * Returns a function that builds timer views. Create one per request, since views of timers with the same definition share objects.
- * Payloads larger than `maxPayloadBytes` aren't read.
- */
-export function createTimerViewer(
-  state: State,
-  maxPayloadBytes = Number.POSITIVE_INFINITY,
-): (timerIndex: number, timerState: TimerState) => TimerRow {
-  const { timers } = state;
-  const redacted = new Map<TimerDefinition, TimerDefinition>();
-  const optionsOf = createOptionsFormatter();
-  return (timerIndex, timerState) => {
-    const id = timers.idOf(timerIndex) ?? "";
-    const { name, tenant } = splitScopedId(id);
-    const stored = state.definitionOf(timerIndex);
-    const definition = redacted.get(stored) ?? redactDefinition(stored);
-    redacted.set(stored, definition);
-    const anchorMs = timers.anchorMs.get(timerIndex);
-    const nextAtMs = timers.nextAtMs.get(timerIndex);
-    const payloadBytes = timers.payloads.bytesOf(timerIndex);
-    const isOmitted = payloadBytes > maxPayloadBytes;
-    const payload = isOmitted ? undefined : timers.payload(timerIndex);
-    const group = timers.groups.get(timerIndex);
-    const unfinished = unfinishedRunInfoOf(state, timerIndex);
-    const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
-    const timer: TimerView = {
-      id: name,
-      tenant,
-      state: timerState,
-      options: optionsOf(definition, anchorMs, { payload, tags: timers.ownTags(timerIndex), group }),
-      payload,
-      tags: [...state.tagsOf(timerIndex)],
-      priority: definition.priority ?? 0,
-      group,
-      createdAtMs: timers.createdAtMs.get(timerIndex),
-      nextRunAtMs: nextAtMs === 0 ? unfinished.scheduledAtMs : nextAtMs + jitterOf(state, timerIndex, nextAtMs),
-      nextRetryAtMs: unfinished.retryAtMs,
-      lastScheduledAtMs: timers.lastScheduledAtMs.get(timerIndex) || undefined,
-      lastFinishedAtMs: finishedAtMs || undefined,
-      lastDurationMs: finishedAtMs === 0 ? undefined : timers.lastTookUs.get(timerIndex) / 1_000,
-      lastOutcome: outcomeOf(timers.lastOutcome.get(timerIndex)),
-      lastError: unfinished.error ?? lastErrorOf(state, timerIndex),
-      runningCount: timers.runningRuns.get(timerIndex),
-      waitingCount: timers.waitingRuns.get(timerIndex),
-      succeededCount: timers.succeededCount.get(timerIndex),
-      deadCount: timers.deadCount.get(timerIndex),
-      missedCount: timers.missedCount.get(timerIndex),
-      skippedCount: timers.skippedCount.get(timerIndex),
-      retriesIn7Days: timers.retriesIn7Days(timerIndex, state.atMs),
-      fencingToken: timers.lastToken.get(timerIndex),
-    };
-    const pause = state.pauseOf(timerIndex);
-    const isInPause = pause !== undefined && timer.state !== "paused" && !isFinishedState(timerState);
-    const row = { id, definition, anchorMs, timer: isInPause ? { ...timer, delayedBy: formatPause(pause) } : timer };
-    return isOmitted ? { ...row, omittedPayloadBytes: payloadBytes } : row;
-  };
-}
 
 /** Builds the view of an unfinished run. */
 export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Run): RunView {
@@ -168,31 +94,6 @@ export function timerStateOf(engine: Engine, timerIndex: number): TimerState {
   if (!isJob && data.timers.status.get(timerIndex) === Status.PAUSED) return "paused";
   if (state === "running" || state === "paused") return state;
   return scheduler.blockedReasonOf(timerIndex) === "orphaned" ? "orphaned" : state;
-}
-
-interface UnfinishedRunInfo {
-  readonly retryAtMs: number | undefined;
-  /** When a snoozed or moved run is due. */
-  readonly scheduledAtMs: number | undefined;
-  readonly error: ErrorInfo | undefined;
-}
-
-function unfinishedRunInfoOf(state: State, timerIndex: number): UnfinishedRunInfo {
-  let retryAtMs = Number.POSITIVE_INFINITY;
-  let scheduledAtMs: number | undefined;
-  let error: ErrorInfo | undefined;
-  for (const run of state.runs.ofTimer(timerIndex)) {
-    if (isBackingOff(run)) retryAtMs = Math.min(retryAtMs, run.retryAtMs);
-    else if (run.state === "retrying") scheduledAtMs = Math.min(scheduledAtMs ?? run.retryAtMs, run.retryAtMs);
-    const last = run.failures?.latest();
-    if (last !== undefined) error = errorInfo(last.error);
-  }
-  return { retryAtMs: Number.isFinite(retryAtMs) ? retryAtMs : undefined, scheduledAtMs, error };
-}
-
-function lastErrorOf({ timers }: State, timerIndex: number): ErrorInfo | undefined {
-  const error = timers.lastErrors.get(timerIndex);
-  return error === undefined ? undefined : errorInfo(error);
 }
 
 /** Converts a history row to its public view. */

@@ -1,7 +1,7 @@
 /** Long-term storage for history blocks: either files in a directory (`segment-files.ts`) or rows in PostgreSQL. */
 
 import { type Block, createRowFinder, decodeBlockRows, verifyBlock } from "./block.ts";
-import { isDropped, type PruneRecord, readPruneRecord, removedRowsOf } from "./pruning.ts";
+import { isDropped, type PruneRecord, removedRowsOf, emptyPruneRecord } from "./pruning.ts";
 import { type BlockFilter, blockFilterOf, type Series, type Summary, seriesNames } from "./summary.ts";
 
 /** A range of rows that a search has scanned past. If they might match, `bytes` is their block, not yet verified. */
@@ -101,4 +101,26 @@ export async function inspectHistory(archive: Archive, count: number): Promise<H
   const pruneRecord = await readPruneRecord(archive);
   const accountedRows = retained.reduce((sum, { rows }) => sum + rows, removedRowsOf(pruneRecord));
   return { count, retained, ...pruneRecord, damaged, missingRows: Math.max(0, count - accountedRows) };
+}
+
+/** Reads an archive's prune record. A corrupt one counts as empty, so its rows are reported as missing. Propagates the archive's errors. */
+export async function readPruneRecord(archive: Archive): Promise<PruneRecord> {
+  const text = await archive.readPruneRecordJson();
+  if (text === undefined) return emptyPruneRecord;
+
+  const isValid = (series: Series, ...numbers: number[]): boolean =>
+    seriesNames.includes(series) && numbers.every(Number.isSafeInteger);
+  try {
+    const { dropped, ranges, lostRows } = JSON.parse(text) as PruneRecord;
+    return {
+      dropped: dropped.filter(
+        ({ series, reason, rows, bytes, untilMs }) =>
+          (reason === "age" || reason === "size") && isValid(series, rows, bytes, untilMs),
+      ),
+      ranges: ranges.filter(({ series, firstSeq, lastSeq }) => isValid(series, firstSeq, lastSeq)),
+      lostRows: Number.isSafeInteger(lostRows) ? lostRows : 0,
+    };
+  } catch {
+    return emptyPruneRecord;
+  }
 }

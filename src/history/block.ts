@@ -11,7 +11,7 @@
  */
 
 import { inflateRawSync } from "node:zlib";
-import type { TimerDefinition } from "../core/model/definition.ts";
+import type { TimerDefinition } from "../core/model/timer-definition.ts";
 import { decodeDefinition, encodeDefinition } from "../core/model/definition-codec.ts";
 import type { FinishedRun, HistoryDetail, HistoryFilter, HistoryRow } from "../core/model/history.ts";
 import { tenantOf, tenantSeparator } from "../core/model/ids.ts";

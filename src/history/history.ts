@@ -11,8 +11,8 @@ import type {
   HistoryGaps,
   HistoryScope,
   HistorySource,
-  Retention,
 } from "../core/model/history.ts";
+import type { Retention } from "../core/model/definition.ts";
 import { outcomeCode } from "../core/model/outcome.ts";
 import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
 import type { State } from "../core/state/state.ts";
@@ -20,9 +20,9 @@ import type { Clock } from "../ports.ts";
 import type { ReportSnapshotNotice } from "../snapshot/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
-import type { Archive } from "./archive.ts";
+import { type Archive, readPruneRecord } from "./archive.ts";
 import { type BlockRows, createRowFinder, decodeBlockRows, termsOf, verifyBlock } from "./block.ts";
-import { emptyPruneRecord, isDropped, type PruneRecord, readPruneRecord, removedRowsOf } from "./pruning.ts";
+import { emptyPruneRecord, isDropped, type PruneRecord, removedRowsOf } from "./pruning.ts";
 import { RecentBlocks } from "./recent-blocks.ts";
 import {
   type BlockFilter,

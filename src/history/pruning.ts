@@ -8,13 +8,12 @@
  * numbers it has counted, and a row in one of those ranges is never counted again, either as dropped or as retained.
  */
 
-import type { Retention } from "../core/model/history.ts";
+import type { Retention } from "../core/model/definition.ts";
 import { Status } from "../core/model/outcome.ts";
 import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
 import { type Dependency, isUnfinishedPhase } from "../core/state/dependency-table.ts";
 import type { State } from "../core/state/state.ts";
-import type { Archive } from "./archive.ts";
-import { type Series, type Summary, seriesNames } from "./summary.ts";
+import type { Series, Summary } from "./summary.ts";
 
 /** The retention limit that caused a segment to be dropped. */
 export type DropReason = "age" | "size";
@@ -154,26 +153,4 @@ export function isDropped({ ranges }: PruneRecord, series: Series, firstSeq: num
 /** Returns the number of rows that were dropped or written off. */
 export function removedRowsOf({ dropped, lostRows }: PruneRecord): number {
   return dropped.reduce((sum, { rows }) => sum + rows, lostRows);
-}
-
-/** Reads an archive's prune record. A corrupt one counts as empty, so its rows are reported as missing. Propagates the archive's errors. */
-export async function readPruneRecord(archive: Archive): Promise<PruneRecord> {
-  const text = await archive.readPruneRecordJson();
-  if (text === undefined) return emptyPruneRecord;
-
-  const isValid = (series: Series, ...numbers: number[]): boolean =>
-    seriesNames.includes(series) && numbers.every(Number.isSafeInteger);
-  try {
-    const { dropped, ranges, lostRows } = JSON.parse(text) as PruneRecord;
-    return {
-      dropped: dropped.filter(
-        ({ series, reason, rows, bytes, untilMs }) =>
-          (reason === "age" || reason === "size") && isValid(series, rows, bytes, untilMs),
-      ),
-      ranges: ranges.filter(({ series, firstSeq, lastSeq }) => isValid(series, firstSeq, lastSeq)),
-      lostRows: Number.isSafeInteger(lostRows) ? lostRows : 0,
-    };
-  } catch {
-    return emptyPruneRecord;
-  }
 }

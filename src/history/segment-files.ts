@@ -11,7 +11,8 @@
  */
 
 import { basename } from "node:path";
-import { defaultRetention, type Retention } from "../core/model/history.ts";
+import type { Retention } from "../core/model/definition.ts";
+import { defaultRetention } from "../core/model/history.ts";
 import {
   ignoreErrors,
   removeIfExists,

@@ -1,10 +1,10 @@
 /** Loads a job's dependencies for its handler. Their results can add up to far more than one message holds, so they arrive in pages. */
 
 import type { DependencyPage, DependencyResult } from "../core/model/dependency-result.ts";
+import type { ContextSpec } from "../ports.ts";
 import { codeOf, type KronErrorCode } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
-import type { ContextSpec } from "./callback-context.ts";
 
 /** Fetches one page from the engine, wherever that is. */
 export type DependencyReader = (spec: ContextSpec, offset: number) => Promise<DependencyPage>;

@@ -1,6 +1,7 @@
 /** Full runtimes as cluster nodes. Timers created on the leader run, survive a failover, and reach every node's data directory. */
 
 import { rejects } from "node:assert/strict";
+import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,7 +12,6 @@ import type { ClusterSettings } from "../../src/cluster/membership.ts";
 import { prepareNode } from "../../src/cluster/open-node.ts";
 import { markBehind } from "../../src/cluster/replace-state.ts";
 import { parseKronOptions } from "../../src/config/kron-options.ts";
-import type { ScheduleOptions } from "../../src/core/options/options.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { parseRegistration } from "../../src/engine/commands/registration.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";

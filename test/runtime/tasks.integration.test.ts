@@ -1,10 +1,10 @@
 /** Tasks are named handlers. Any process that defines a task can run its jobs. */
 
 import { spawn } from "node:child_process";
+import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import * as assert from "uvu/assert";
-import type { TimerDefinition } from "../../src/core/model/definition.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { readDirectory } from "../../src/runtime/storage/read-directory.ts";

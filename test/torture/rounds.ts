@@ -5,10 +5,7 @@ import { join } from "node:path";
 import { Seeded } from "../support/seeded.ts";
 import { type Failure, runChain } from "./chain.ts";
 import { runReplicas } from "./replicas.ts";
-import { addStats, emptyStats, type TortureStats } from "./stats.ts";
-
-/** What concurrent processes share. If undefined, each directory has one process at a time. */
-export type Shared = "store" | "directory" | undefined;
+import { addStats, emptyStats, type TortureStats, type Shared } from "./stats.ts";
 
 /** Options for `torture`. */
 export interface TortureOptions {

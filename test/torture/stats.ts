@@ -1,7 +1,5 @@
 /** Statistics for a torture test. */
 
-import type { Shared } from "./rounds.ts";
-
 /** Counters for one directory or a whole campaign. */
 export interface TortureStats {
   rounds: number;
@@ -64,6 +62,9 @@ export function addStats(sum: TortureStats, increments: Partial<TortureStats>): 
 
 /** After this many rounds, every kind of fault has almost certainly occurred. */
 const fullCoverageRounds = 100;
+
+/** What concurrent processes share. If undefined, each directory has one process at a time. */
+export type Shared = "store" | "directory" | undefined;
 
 /** Lists what a campaign exercised too little to be meaningful, as when every process was killed before it started. */
 export function findCoverageGaps(stats: TortureStats, shared?: Shared): string[] {

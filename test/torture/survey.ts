@@ -1,6 +1,6 @@
 /** A survey captures all timers and their history at one moment, using only the public API. */
 
-import type { JitterOptions } from "../../src/core/options/options.ts";
+import type { JitterOptions } from "../../src/core/options/timer-options.ts";
 import { parseDuration } from "../../src/core/time/duration.ts";
 import type { HistoryEntry, Kron } from "../../src/index.ts";
 import type { Fact, FoundRun, Mark, SurveyedRow, SurveyedTimer } from "./facts.ts";

@@ -1,7 +1,7 @@
 /** Converts crontab entries to timers that mimic cron. `crontabDifferences` in `import-crontab.ts` lists where they differ. */
 
-import type { TimerDefinition } from "../../../src/core/model/definition.ts";
-import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
+import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { parseCron } from "../../../src/core/time/cron-parse.ts";
 import { commandName } from "../../../src/core/views/command-name.ts";
 import { redactTarget } from "../../../src/core/views/redact.ts";

@@ -6,9 +6,9 @@ import {
   type SchemaOutput,
   type StandardSchema,
 } from "../../core/model/payload-schema.ts";
+import type { ScheduleOptions } from "../../core/options/timer-options.ts";
 import type { JobOptions } from "../../core/options/job-options.ts";
 import { validateOptions } from "../../core/options/option-parser.ts";
-import type { ScheduleOptions } from "../../core/options/options.ts";
 import type { Storable } from "../../core/options/storable.ts";
 import { parseTaskName } from "../../core/options/target-options.ts";
 import type { Callback } from "../../runners/callback-context.ts";

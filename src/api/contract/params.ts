@@ -4,6 +4,7 @@
  */
 
 import { copyPayload, maxPayloadBytes } from "../../core/model/payload.ts";
+import type { InstantInput, TimerOptions } from "../../core/options/timer-options.ts";
 import {
   isPlainObject,
   optionError,
@@ -13,7 +14,6 @@ import {
   type RawOptions,
   validateOptions,
 } from "../../core/options/option-parser.ts";
-import type { InstantInput, TimerOptions } from "../../core/options/options.ts";
 import { rejectRetryWhen } from "../../core/options/policy-options.ts";
 import { type DurationInput, parseDuration } from "../../core/time/duration.ts";
 import { formatInstant, parseInstant } from "../../core/time/instant.ts";

@@ -5,13 +5,14 @@
  */
 
 import type { IssueReport } from "../../core/health/issue-report.ts";
+import type { ProcessName } from "../../core/model/run-details.ts";
 import type { HistoryGaps } from "../../core/model/history.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
 import type { Pause } from "../../core/state/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
-import type { ErrorInfo, ProcessName, TimerState } from "../../core/views/views.ts";
+import type { ErrorInfo, TimerState } from "../../core/views/views.ts";
 import type { EventName } from "../../engine/events/event-hub.ts";
 import type { EventPosition } from "../../engine/events/event-position.ts";
 import type { EventType, TypesOf } from "../../engine/events/event-types.ts";

@@ -1,10 +1,10 @@
 /** HTTP request and response schemas for timers. Field names match Kron for Python wherever it has an equivalent. */
 
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
-import { lineLevels, waitReasons } from "../../core/model/run-details.ts";
+import { lineLevels, waitReasons, type WaitReason } from "../../core/model/run-details.ts";
 import { maxTags } from "../../core/model/tags.ts";
 import { maxJobsPerEnqueue } from "../../core/options/job-options.ts";
-import { timerStates, type WaitReason } from "../../core/views/views.ts";
+import { timerStates } from "../../core/views/views.ts";
 import { requestId, traceparent } from "./operations.ts";
 import { jobSchemas, timerSchemas } from "./option-schemas.ts";
 import {

@@ -9,7 +9,8 @@
  */
 
 import type { FinishedRun } from "../../core/model/history.ts";
-import { type AttemptRecord, isBackingOff, type Run } from "../../core/model/run.ts";
+import type { AttemptRecord } from "../../core/model/failures.ts";
+import { isBackingOff, type Run } from "../../core/model/run.ts";
 import { lateMsOf, type RunMetadata } from "../../core/model/run-details.ts";
 import type { State } from "../../core/state/state.ts";
 import { statusOf } from "../../core/views/timer-status.ts";

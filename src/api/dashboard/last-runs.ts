@@ -1,6 +1,6 @@
 /** A timer's most recent runs, for sparklines and typical durations. */
 
-import type { QueryContext } from "../handlers/reads.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { cached } from "./aggregates.ts";
 import { median } from "./median.ts";
 import type { LastRun } from "./responses.ts";

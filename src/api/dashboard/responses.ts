@@ -5,7 +5,7 @@
  * are epoch milliseconds. Unless noted, a missing property means "unknown" or "none", and values aren't estimates.
  */
 
-import type { TimerDefinition } from "../../core/model/definition.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import type { RunOutcome } from "../../core/model/outcome.ts";
 import type { Pause } from "../../core/state/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";

@@ -7,7 +7,7 @@
  * The terminal UI queries all tenants at once. That yields only the future, in a single row, along with its busiest seconds.
  */
 
-import type { TimerDefinition } from "../../core/model/definition.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import type { FinishedRun } from "../../core/model/history.ts";
 import { Status } from "../../core/model/outcome.ts";
 import { formatRunId, type Run } from "../../core/model/run.ts";

@@ -5,13 +5,14 @@
  */
 
 import type { HistoryGaps } from "../../core/model/history.ts";
+import type { RuntimeStatus } from "../contract/results.ts";
 import type { CancelWait } from "../../ports.ts";
 import { randomId, systemRandom } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf, ListName, OutputOf } from "../contract/operations.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
 import { type Chunk, type ListReader, readList } from "./reads.ts";
-import type { ServedRuntime } from "./served-runtime.ts";
+import { type ServedRuntime, runtimeStatus } from "./served-runtime.ts";
 
 /** The part of a runtime that forwarding needs. */
 export type ForwardingContext = Pick<ServedRuntime, "engine" | "cluster">;
@@ -50,6 +51,20 @@ export function readFromLeader<Result>(
   return queryLeader<Result>(context, name, input, signal).then((response) =>
     response === undefined ? readLocally() : response.result,
   );
+}
+
+/** Like `runtimeStatus`, but a follower includes what only the leader knows. */
+export async function clusterWideStatus(runtime: ServedRuntime, signal?: AbortSignal): Promise<RuntimeStatus> {
+  const leader = await queryLeader<RuntimeStatus>(runtime, "runtime.status", {}, signal);
+  return leader === undefined ? runtimeStatus(runtime) : withLeaderStatus(runtimeStatus(runtime), leader.result);
+}
+
+/** Combines a follower's own process and files with the leader's runs, apps and view of the cluster. */
+export function withLeaderStatus(own: RuntimeStatus, leader: RuntimeStatus): RuntimeStatus {
+  const { running, concurrency, waiting, due, abandoned, apps, hosts } = leader;
+  const cluster = own.cluster &&
+    leader.cluster && { ...leader.cluster, nodeId: own.cluster.nodeId, appliedIndex: own.cluster.appliedIndex };
+  return { ...own, running, concurrency, waiting, due, abandoned, apps, hosts, cluster };
 }
 
 /** Requests the next part of a list. `input` describes what's left of it, so any leader can continue, and `listId` saves it a scan. */

@@ -6,8 +6,10 @@
  * slices.
  */
 
-import { isEnqueued } from "../../core/model/definition.ts";
-import type { HistoryGaps, HistorySource } from "../../core/model/history.ts";
+import { isEnqueued } from "../../core/model/timer-definition.ts";
+import { createTimerViewer } from "../../engine/timer-viewer.ts";
+import type { QueryContext } from "./query-context.ts";
+import type { HistoryGaps } from "../../core/model/history.ts";
 import { hasPrefix, splitScopedId } from "../../core/model/ids.ts";
 import { finishedStates } from "../../core/model/outcome.ts";
 import { parseRunId, type Run } from "../../core/model/run.ts";
@@ -17,11 +19,8 @@ import { isOneShot } from "../../core/plan/recurrence.ts";
 import { parseUtcMoment } from "../../core/time/moment.ts";
 import { runStatusOf } from "../../core/views/timer-status.ts";
 import type { HistoryEntry, RunView, TimerRow } from "../../core/views/views.ts";
-import type { Commands } from "../../engine/commands/commands.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
-import type { Call } from "../../engine/commands/sessions.ts";
 import type { Engine } from "../../engine/engine.ts";
-import type { EventHub } from "../../engine/events/event-hub.ts";
 import {
   createEvictedViewer,
   type EvictedTimer,
@@ -30,7 +29,7 @@ import {
   lastRowsOf,
   readEvictedTimer,
 } from "../../engine/maintenance/evicted-timers.ts";
-import { createTimerViewer, timerStateOf, viewRow, viewRun } from "../../engine/views.ts";
+import { timerStateOf, viewRow, viewRun } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf, ListName, OutputOf } from "../contract/operations.ts";
@@ -38,18 +37,6 @@ import type { Page } from "../contract/results.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
 import { RemovedJobs } from "./removed-jobs.ts";
 import { scanTimers } from "./scan-timers.ts";
-
-/** What an operation's handler works with. The engine may be live or loaded offline. */
-export interface QueryContext {
-  readonly engine: Engine;
-  readonly commands: Commands;
-  readonly history: HistorySource;
-  readonly events: EventHub;
-  /** Set while executing a change that may be resent. */
-  readonly call?: Call;
-  /** The tenant that an HTTP request is confined to, which has its own sessions. */
-  readonly callerTenant?: string;
-}
 
 /** Returns a timer, even one that has been evicted to the history. Rejects with `KRON_TIMER_NOT_FOUND` unless `orNull` is set. */
 export async function getTimer(

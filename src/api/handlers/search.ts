@@ -6,11 +6,12 @@
  */
 
 import { fingerprintOf } from "../../core/model/error-fingerprint.ts";
+import type { QueryContext } from "./query-context.ts";
+import { payloadOfRun } from "../../core/state/state.ts";
+import type { LoggedError } from "../../core/model/logged-error.ts";
 import type { FinishedRun, HistoryDetail, HistoryFilter } from "../../core/model/history.ts";
 import { hasPrefix, lookupId, splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { isFinishedStatus } from "../../core/model/outcome.ts";
-import { payloadOfRun } from "../../core/model/payload.ts";
-import type { LoggedError } from "../../core/model/record.ts";
 import { formatRunId, parseRunId, type Run } from "../../core/model/run.ts";
 import { lateMsOf } from "../../core/model/run-details.ts";
 import { hasTags, parseTags } from "../../core/model/tags.ts";
@@ -33,7 +34,6 @@ import { systemZones } from "../../system/zone-source.ts";
 import type { InputOf } from "../contract/operations.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
 import { PageCollector } from "./page-collector.ts";
-import type { QueryContext } from "./reads.ts";
 import { RemovedJobs } from "./removed-jobs.ts";
 import { scanTimers } from "./scan-timers.ts";
 import { containsWord, createBytePrefilter } from "./search-text.ts";

@@ -16,7 +16,6 @@ import { packageVersion } from "../../system/version.ts";
 import type { InputOf, OutputOf } from "../contract/operations.ts";
 import type { DirectorySizes, ProcessView, RuntimeStatus, RuntimeView } from "../contract/results.ts";
 import type { AppService, AppServiceOptions, TaskProcess } from "../workers/app-service.ts";
-import { queryLeader } from "./leader-reads.ts";
 
 /** A runtime's lifecycle state, as in `kron.state`. */
 export type RuntimePhase = RuntimeView["state"];
@@ -104,20 +103,6 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
     lastIndex: engine.data.appliedIndex,
     lastAtMs: engine.data.atMs,
   };
-}
-
-/** Like `runtimeStatus`, but a follower includes what only the leader knows. */
-export async function clusterWideStatus(runtime: ServedRuntime, signal?: AbortSignal): Promise<RuntimeStatus> {
-  const leader = await queryLeader<RuntimeStatus>(runtime, "runtime.status", {}, signal);
-  return leader === undefined ? runtimeStatus(runtime) : withLeaderStatus(runtimeStatus(runtime), leader.result);
-}
-
-/** Combines a follower's own process and files with the leader's runs, apps and view of the cluster. */
-export function withLeaderStatus(own: RuntimeStatus, leader: RuntimeStatus): RuntimeStatus {
-  const { running, concurrency, waiting, due, abandoned, apps, hosts } = leader;
-  const cluster = own.cluster &&
-    leader.cluster && { ...leader.cluster, nodeId: own.cluster.nodeId, appliedIndex: own.cluster.appliedIndex };
-  return { ...own, running, concurrency, waiting, due, abandoned, apps, hosts, cluster };
 }
 
 /** Responds once all runs have finished or been stopped. The connection closes afterward. */

@@ -1,6 +1,7 @@
 /** What each bulk action does to one job or timer. */
 
 import { type Outcome, rejected } from "../../core/apply/applied.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { formatRunId } from "../../core/model/run.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import {
@@ -20,7 +21,6 @@ import { RunCommands } from "../../engine/commands/run-commands.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import type { BulkItem } from "../contract/job-handle.ts";
 import type { InputOf } from "../contract/operations.ts";
-import type { QueryContext } from "../handlers/reads.ts";
 import { scanTimers } from "../handlers/scan-timers.ts";
 import type { MatchOutcome } from "./bulk-progress.ts";
 

@@ -5,7 +5,9 @@
  * matched against what both have: the ID, task, tags, payload, and latest error.
  */
 
-import { isEnqueued, isOneTimeSchedule } from "../../core/model/definition.ts";
+import { isOneTimeSchedule } from "../../core/model/definition.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
+import { isEnqueued } from "../../core/model/timer-definition.ts";
 import { type FinishedRun, type HistoryFilter, newestRun } from "../../core/model/history.ts";
 import { lookupId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { type FinishedState, finishedStateOf, finishedStates, statusAfter } from "../../core/model/outcome.ts";
@@ -22,7 +24,6 @@ import { TimeSlice } from "../../system/time-slice.ts";
 import { rejectEmptyLists } from "../contract/job-handle.ts";
 import type { JobState } from "../contract/job-views.ts";
 import type { filterFields, InputOf } from "../contract/operations.ts";
-import type { QueryContext } from "../handlers/reads.ts";
 import { type ScanOptions, scanTimers } from "../handlers/scan-timers.ts";
 import { Matcher, parseSearchFilter } from "../handlers/search.ts";
 

@@ -4,6 +4,7 @@
  */
 
 import { finishedStates } from "../../core/model/outcome.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { stateOfTombstone } from "../../core/state/tombstones.ts";
 import { isFinishedState, type TimerStatus } from "../../core/views/timer-status.ts";
@@ -22,7 +23,6 @@ import { defaultJobsPerPage, type InputOf, type OutputOf } from "../contract/ope
 import { roughBytes } from "../contract/rough-bytes.ts";
 import { Deadline } from "../dashboard/aggregates.ts";
 import { PageCollector } from "../handlers/page-collector.ts";
-import type { QueryContext } from "../handlers/reads.ts";
 import { getQueue } from "../queues/queue-handlers.ts";
 import {
   comparePositions,

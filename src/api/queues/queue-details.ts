@@ -1,7 +1,8 @@
 /** Implements `queue.details`: what a queue's counts are made of. Unlike `queue.get`, this scans its jobs. */
 
 import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../core/model/error-fingerprint.ts";
-import type { LoggedError } from "../../core/model/record.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
+import type { LoggedError } from "../../core/model/logged-error.ts";
 import { lastErrorOf, type TimerStatus } from "../../core/views/timer-status.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
@@ -10,7 +11,6 @@ import type { InputOf } from "../contract/operations.ts";
 import type { QueueView } from "../contract/queue-schemas.ts";
 import { cachedScan, type Deadline, getOrCreate, increment } from "../dashboard/aggregates.ts";
 import { median } from "../dashboard/median.ts";
-import type { QueryContext } from "../handlers/reads.ts";
 import { JobMatcher } from "../jobs/job-filter.ts";
 import { nameProcesses } from "../jobs/job-row.ts";
 import { getQueue } from "./queue-handlers.ts";

@@ -14,8 +14,8 @@ import type { CancelWait } from "../../ports.ts";
 import { diskSpace } from "../../system/disk-space.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { DirectorySizes, Lateness, RuntimeStats } from "../contract/results.ts";
-import { isFollower, queryLeader } from "../handlers/leader-reads.ts";
-import { directorySizes, runtimeStatus, type ServedRuntime, withLeaderStatus } from "../handlers/served-runtime.ts";
+import { isFollower, queryLeader, withLeaderStatus } from "../handlers/leader-reads.ts";
+import { directorySizes, runtimeStatus, type ServedRuntime } from "../handlers/served-runtime.ts";
 import { DelayHistogram, RunCounters } from "./run-counters.ts";
 
 const intervalMs = 1_000;

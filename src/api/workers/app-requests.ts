@@ -1,6 +1,7 @@
 /** Requests from attached apps. The app packs them, and the runtime parses and validates them. */
 
-import type { TimerDefinition } from "../../core/model/definition.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import type { ContextSpec } from "../../ports.ts";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { parseGroup } from "../../core/model/group.ts";
 import {
@@ -35,7 +36,7 @@ import {
 import { parseTraceparent } from "../../engine/execution/tracing.ts";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
-import type { ContextSpec, OutputSink } from "../../runners/callback-context.ts";
+import type { OutputSink } from "../../runners/callback-context.ts";
 
 /** The app that's attaching. `key` and `instance` are set if the runtime spawned its process. */
 export interface AppRequest {

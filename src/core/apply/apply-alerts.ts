@@ -11,19 +11,19 @@
  */
 
 import { oneShotMisfire } from "../model/definition.ts";
+import type { LoggedError } from "../model/logged-error.ts";
 import { encodeDefinition } from "../model/definition-codec.ts";
 import { fingerprintOf, summarizeMessage } from "../model/error-fingerprint.ts";
 import { lookupId, splitScopedId } from "../model/ids.ts";
 import type { DeadJob, NotifiedTimer } from "../model/notification.ts";
 import { Status } from "../model/outcome.ts";
-import { maxPayloadBytes, payloadOfRun } from "../model/payload.ts";
+import { maxPayloadBytes } from "../model/payload.ts";
 import {
   type AllResumed,
   type DeadlinesPassed,
   durationUsOf,
   isMissedByChange,
   Kind,
-  type LoggedError,
   type LogRecord,
   nextAtMsOf,
   type RunDue,
@@ -33,7 +33,7 @@ import { defaultRetry } from "../model/retry.ts";
 import { formatRunId, type Run } from "../model/run.ts";
 import { policyOptions } from "../options/option-table.ts";
 import { isOneShot } from "../plan/recurrence.ts";
-import type { State } from "../state/state.ts";
+import { type State, payloadOfRun } from "../state/state.ts";
 import { decodeValue, encodeValue } from "../values/encoded-value.ts";
 import type { Outcome } from "./applied.ts";
 import {

@@ -9,9 +9,11 @@
  */
 
 import { splitScopedId } from "../model/ids.ts";
+import type { StoredDependent } from "../model/dependent.ts";
+import type { LoggedError } from "../model/logged-error.ts";
 import { finishedStateOf, isFinishedStatus, Status } from "../model/outcome.ts";
-import { Kind, type LoggedError, type LogRecord, type TimerBlocked } from "../model/record.ts";
-import type { Dependency, Dependent, StoredDependent } from "../state/dependency-table.ts";
+import { Kind, type LogRecord, type TimerBlocked } from "../model/record.ts";
+import type { Dependency, Dependent } from "../state/dependency-table.ts";
 import type { State } from "../state/state.ts";
 import { type Applied, type Rejection, rejected, type TimerChange, type TimerOutcome } from "./applied.ts";
 import { addPendingRun, hasPendingRun, postponePendingRun } from "./apply-job.ts";

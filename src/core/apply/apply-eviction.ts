@@ -1,7 +1,7 @@
 /** The part of `apply` that evicts finished timers from memory, and restores evicted jobs. */
 
 import { taskHashOf } from "../../primitives/hash.ts";
-import type { TimerDefinition } from "../model/definition.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import type { TimerRestored } from "../model/record.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import { declaredTimeOf } from "../plan/schedule-plan.ts";

@@ -5,7 +5,7 @@
  */
 
 import { assert, unreachable } from "../../primitives/assert.ts";
-import type { TimerDefinition } from "../model/definition.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import { Failures } from "../model/failures.ts";
 import type { HistoryDetail } from "../model/history.ts";
 import { type AttemptOutcome, isFinishedStatus, Status } from "../model/outcome.ts";

@@ -1,7 +1,7 @@
 /** The part of `apply` that handles timers: their definitions, their status, and occurrences that are missed or skipped. */
 
 import { unreachable } from "../../primitives/assert.ts";
-import type { TimerDefinition } from "../model/definition.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import { isStorableId } from "../model/ids.ts";
 import { isFinishedStatus, Status } from "../model/outcome.ts";
 import {

@@ -4,8 +4,9 @@
  */
 
 import { findDependency } from "../apply/apply-dependencies.ts";
+import { maxStoredFailures, retainedFirstFailures } from "../model/failures.ts";
 import { isFinishedStatus, outcomeOf, Status, statusAfter } from "../model/outcome.ts";
-import { attemptLimitOf, maxStoredFailures, type Run, retainedFirstFailures } from "../model/run.ts";
+import { attemptLimitOf, type Run } from "../model/run.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import { type Dependent, isUnfinishedPhase } from "../state/dependency-table.ts";
 import type { State } from "../state/state.ts";

@@ -6,8 +6,8 @@
  */
 
 import { isKronError } from "../../primitives/errors.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import type { Rejection, TimerOutcome } from "../apply/applied.ts";
-import type { TimerDefinition } from "../model/definition.ts";
 import { Status } from "../model/outcome.ts";
 import { countOf, Kind, type LogRecord, nextAtMsOf, type RecordOf, type RecordsOf } from "../model/record.ts";
 import type { Run } from "../model/run.ts";

@@ -4,7 +4,7 @@ import type { Tenant } from "../model/ids.ts";
 import { dayMs, minuteMs } from "../time/units.ts";
 import { redactErrorText } from "../views/redact-text.ts";
 import { describeIssue, formatIssue } from "./describe.ts";
-import { factsOfTenant, type HealthFacts } from "./facts.ts";
+import { factsOfTenant, type HealthFacts, type Finding, type RuleInput } from "./facts.ts";
 import {
   type Health,
   type HealthCheck,
@@ -16,7 +16,7 @@ import {
 } from "./health.ts";
 import type { IssueReport } from "./issue-report.ts";
 import { isOutage, mergeFindings, outageKinds } from "./outages.ts";
-import { type Finding, type RuleInput, rules } from "./rules.ts";
+import { rules } from "./rules.ts";
 
 /** The open and recently resolved issues for all tenants, carried over from one assessment to the next. */
 export interface TrackedIssues {

@@ -1,9 +1,16 @@
 /** The measurements that the health rules evaluate. `src/api/health` collects them. Times are in epoch milliseconds. */
 
 import type { Tenant } from "../model/ids.ts";
+import type { Streak } from "../state/state.ts";
 import { asSeenBy } from "../policy/queue.ts";
-import type { Streak } from "../state/streaks.ts";
-import type { BacklogUsage, HealthCheckName, HealthSeverity, IssueSubject } from "./health.ts";
+import type {
+  BacklogUsage,
+  HealthCheckName,
+  HealthSeverity,
+  IssueSubject,
+  IssueDetails,
+  IssueFilter,
+} from "./health.ts";
 import type { OutboxFacts } from "./outbox-rule.ts";
 
 /** Everything that the rules need, for all tenants or for one. */
@@ -207,4 +214,21 @@ export function factsOfTenant(facts: HealthFacts, tenant: Tenant): HealthFacts {
     tenants: facts.tenants.filter(isOwn),
     queues: facts.queues.filter(isShared),
   };
+}
+
+/** A condition that a rule has found. */
+export type Finding = IssueSubject &
+  IssueDetails & {
+    readonly severity: HealthSeverity;
+    readonly sinceMs: number;
+    readonly filter?: IssueFilter | undefined;
+    /** Set if the condition is expected, like a backlog during a pause. It isn't an issue, but it doesn't resolve one either. */
+    readonly isSuppressed?: boolean;
+  };
+
+/** The facts, and a way to look up open issues. */
+export interface RuleInput extends Omit<HealthFacts, "workloads"> {
+  readonly workloads: readonly Workload[];
+  /** Returns the open issue that a finding of this kind would continue, if there is one. */
+  openIssue(kind: Finding["kind"], subject: IssueSubject): Pick<Finding, "kind" | "severity" | "sinceMs"> | undefined;
 }

@@ -6,9 +6,8 @@
  */
 
 import { dayMs } from "../time/units.ts";
-import type { LongAttempt, RecentRuns, Workload } from "./facts.ts";
+import type { LongAttempt, RecentRuns, Workload, RuleInput } from "./facts.ts";
 import type { HealthSeverity, StallCause } from "./health.ts";
-import type { RuleInput } from "./rules.ts";
 import { thresholds } from "./thresholds.ts";
 
 /** Work that isn't getting done. */

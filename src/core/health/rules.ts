@@ -8,22 +8,12 @@
  */
 
 import type { Tenant } from "../model/ids.ts";
-import type { HealthFacts, LongAttempt, PauseFacts, RecentRun, RecentRuns, Workload } from "./facts.ts";
+import type { LongAttempt, PauseFacts, RecentRun, RecentRuns, Workload, Finding, RuleInput } from "./facts.ts";
 import { failureShareOf, type JobResult } from "./failure-share.ts";
 import type { HealthCheckName, HealthSeverity, IssueDetails, IssueFilter, IssueSubject, StallCause } from "./health.ts";
 import { checkOutbox } from "./outbox-rule.ts";
 import { findStall, uncoveredSinceMs, unresponsiveHolders, usualLimitMs } from "./progress.ts";
 import { thresholds } from "./thresholds.ts";
-
-/** A condition that a rule has found. */
-export type Finding = IssueSubject &
-  IssueDetails & {
-    readonly severity: HealthSeverity;
-    readonly sinceMs: number;
-    readonly filter?: IssueFilter | undefined;
-    /** Set if the condition is expected, like a backlog during a pause. It isn't an issue, but it doesn't resolve one either. */
-    readonly isSuppressed?: boolean;
-  };
 
 /** What a rule measured. See `HealthCheck.value`. */
 export interface RuleResult {
@@ -31,13 +21,6 @@ export interface RuleResult {
   readonly value: number;
   /** False if some of the facts that it needs are missing. Its findings still hold. */
   readonly isComplete: boolean;
-}
-
-/** The facts, and a way to look up open issues. */
-export interface RuleInput extends Omit<HealthFacts, "workloads"> {
-  readonly workloads: readonly Workload[];
-  /** Returns the open issue that a finding of this kind would continue, if there is one. */
-  openIssue(kind: Finding["kind"], subject: IssueSubject): Pick<Finding, "kind" | "severity" | "sinceMs"> | undefined;
 }
 
 /** Each check's rule. */

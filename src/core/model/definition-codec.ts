@@ -1,6 +1,7 @@
 /** Encodes timer definitions for the log and compares them. docs/internals/journal-format.md describes the layout. */
 
 import { unreachable } from "../../primitives/assert.ts";
+import type { TimerDefinition } from "./timer-definition.ts";
 import { isInherited, lazyInheritBits, optionalPolicies, policyOptions } from "../options/option-table.ts";
 import {
   asArray,
@@ -22,7 +23,6 @@ import {
   notificationFormats,
   overlapPolicies,
   type ScheduleSpec,
-  type TimerDefinition,
   targetKey,
 } from "./definition.ts";
 import { maxFormat, newerVersionError, notUpgradedError, rejectPrerelease } from "./format.ts";

@@ -1,5 +1,5 @@
 /**
- * Timer definitions. Thousands of timers may share one definition, so it excludes the ID, the payload, and the due time of `at`.
+ * The parts of a `TimerDefinition`. Thousands of timers may share one definition, so it excludes the ID, the payload, and the due time of `at`.
  *
  * `definition-codec.ts` encodes it for the log. Enum values are stored by their position in the lists below, so those are append-only.
  */
@@ -7,10 +7,17 @@
 import { unreachable } from "../../primitives/assert.ts";
 import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
-import type { OptionalFields } from "../options/option-table.ts";
 import type { DayMatch, DstPolicy } from "../time/cron.ts";
 import { maxDurationMs } from "../time/duration.ts";
 import type { RetryPolicy } from "./retry.ts";
+
+/** How much history to retain. A timer can override `count` and `ageMs`. */
+export interface Retention {
+  /** The most rows to show in one timer's history. A search still finds every stored row. */
+  readonly count: number;
+  readonly ageMs: number;
+  readonly bytes: number;
+}
 
 /** A timer's own history limits. Undefined fields fall back to the scheduler's limits. */
 export interface HistoryPolicy {
@@ -57,19 +64,6 @@ export interface MisfirePolicy {
 /** Whether a timer's jitter is the same for every occurrence (`stable`) or varies (`random`). */
 export type JitterMode = "stable" | "random";
 
-/** The part of a timer that's shared between timers with equal options. */
-export interface TimerDefinition extends FixedFields, OptionalFields {
-  /** Set only on notification jobs: the format of the webhook body. Such a job's target is treated as a secret. */
-  readonly notification?: NotificationFormat;
-  /** Set on a task's job if `schedule` created it, rather than `enqueue`. It's then listed as a timer too. */
-  readonly isScheduled?: true;
-}
-
-/** Whether this is an enqueued job, which lists and filters of timers leave out. */
-export function isEnqueued({ schedule, target, isScheduled, notification }: TimerDefinition): boolean {
-  return target.kind === "task" && isOneTimeSchedule(schedule) && (isScheduled ?? notification) === undefined;
-}
-
 /** The fields that have a position in every encoded definition. The options table declares the rest, such as `expectMs` and `onDead`. */
 export interface FixedFields {
   readonly schedule: ScheduleSpec;
@@ -97,14 +91,6 @@ export const notificationFormats = ["auto", "json", "slack", "teams", "discord",
 
 /** One of `notificationFormats`. */
 export type NotificationFormat = (typeof notificationFormats)[number];
-
-/**
- * Whether attempts bypass the concurrency limit. Notifications must go out even when every slot is busy, and a hung webhook mustn't block
- * timers.
- */
-export function bypassesConcurrencyLimit({ notification, target }: TimerDefinition): boolean {
-  return notification !== undefined && target.kind !== "task";
-}
 
 /** Every `DstPolicy`, in log encoding order. */
 export const dstPolicies: readonly DstPolicy[] = ["vixie", "fixed", "wildcard", "skip"];
@@ -198,6 +184,11 @@ export const isolations: readonly Isolation[] = ["thread", "thread-per-run", "pr
 /** The supported HTTP methods. */
 export const httpMethods = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"] as const;
 const targetKinds: readonly TargetSpec["kind"][] = ["callback", "module", "command", "http", "task"];
+
+/** Whether `text` is exactly one variable reference, such as `${env:HOOK}`. */
+export function isEnvReference(text: string): boolean {
+  return /^\$\{env:[A-Za-z_]\w*\}$/.test(text);
+}
 
 /** Returns a string that's equal for equal targets. It's empty for callbacks, the common case. */
 export function targetKey(target: TargetSpec): string {

@@ -7,9 +7,31 @@
  * request ID. Snapshots store both as they are, so any change requires a new format (`format.ts`).
  */
 
-import { maxDetailsBytes } from "./logged-error.ts";
-import type { LoggedDetails } from "./record.ts";
-import { type AttemptRecord, maxStoredFailures, retainedFirstFailures } from "./run.ts";
+import { maxDetailsBytes, type LoggedDetails, type LoggedError } from "./logged-error.ts";
+import type { AttemptOutcome, Termination } from "./outcome.ts";
+
+/** An unsuccessful attempt. Times are in epoch milliseconds, and the duration is in microseconds. */
+export interface AttemptRecord {
+  readonly attempt: number;
+  readonly outcome: AttemptOutcome;
+  readonly endedAtMs: number;
+  readonly durationUs: number;
+  readonly error: LoggedError;
+  /** The tenant-scoped ID of the worker that ran it, or null if it ran in the runtime or an attached app. */
+  readonly worker: string | null;
+  /** The fencing token if a worker ran it, and 0 otherwise. */
+  readonly token: number;
+  /** How it was forcibly stopped, or null if it finished on its own. */
+  readonly termination: Termination | null;
+  /** As in `Run.process`. Absent if unknown. */
+  readonly process?: string;
+}
+
+/** How many failed attempts to store per run: the earliest few, and the latest. */
+export const maxStoredFailures = 20;
+
+/** How many of the stored failures are the earliest ones. */
+export const retainedFirstFailures = 4;
 
 /** A stack without its message, or details that JSON can't represent. */
 export type Attachment = string | LoggedDetails;

@@ -4,10 +4,11 @@
  */
 
 import type { EncodedValue } from "../values/encoded-value.ts";
-import type { TimerDefinition } from "./definition.ts";
+import type { Retention } from "./definition.ts";
+import type { TimerDefinition } from "./timer-definition.ts";
+import type { AttemptRecord } from "./failures.ts";
 import type { Tenant } from "./ids.ts";
 import type { RunOutcome, Termination } from "./outcome.ts";
-import type { AttemptRecord } from "./run.ts";
 import type { RunMetadata } from "./run-details.ts";
 
 /** Optional row data. It's stored as a map, so adding a field needs no other change. Omit fields rather than setting them to undefined. */
@@ -168,14 +169,6 @@ export async function newestRun(history: HistorySource, filter: HistoryFilter): 
 }
 
 // Retention limits, enforced by `src/history/pruning.ts`.
-
-/** How much history to retain. A timer can override `count` and `ageMs`. */
-export interface Retention {
-  /** The most rows to show in one timer's history. A search still finds every stored row. */
-  readonly count: number;
-  readonly ageMs: number;
-  readonly bytes: number;
-}
 
 /** 30 days, up to 256 MiB. */
 export const defaultRetention: Retention = {

@@ -4,7 +4,18 @@ import { isKronErrorCode, KronError } from "../../primitives/errors.ts";
 import { pluralize } from "../../text/format.ts";
 import { typeTagOf } from "../values/built-ins.ts";
 import { copyValue, encodeValue } from "../values/encoded-value.ts";
-import type { LoggedDetails, LoggedError } from "./record.ts";
+
+/** An error's details: plain data of up to `maxDetailsBytes`. */
+export type LoggedDetails = Readonly<Record<string, unknown>>;
+
+/** An error as stored in the log. The stack and code are null if absent. */
+export type LoggedError = readonly [
+  name: string,
+  message: string,
+  stack: string | null,
+  code: string | null,
+  details?: LoggedDetails,
+];
 
 /** The size limit for an error's details, in msgpack bytes. Properties that don't fit are dropped. */
 export const maxDetailsBytes = 2_048;

@@ -1,25 +1,15 @@
 /**
- * Notification types and message text. `apply-notifications.ts` creates the notifications.
+ * Notification types. `apply-notifications.ts` creates the notifications, and `render-notification.ts` writes their text.
  *
  * A notification is a job whose payload holds the facts. The text is rendered when an attempt starts, so the wording can change without a
  * new log format.
  */
 
-import { formatCount, formatShortDuration } from "../../text/format.ts";
-import { truncateWithEllipsis } from "../apply/error-pattern.ts";
 import type { IssueReport } from "../health/issue-report.ts";
-import { formatInstant } from "../time/instant.ts";
 import type { Zone } from "../time/zone.ts";
-import { decodeValue, type EncodedValue } from "../values/encoded-value.ts";
-import { redactErrorText } from "../views/redact-text.ts";
 import type { ErrorInfo } from "../views/views.ts";
-import type { TimerDefinition } from "./definition.ts";
-import { summarizeMessage } from "./error-fingerprint.ts";
 import type { Tenant } from "./ids.ts";
-import { dashboardRoute, retryCommands } from "./next-steps.ts";
-import { encodePayload } from "./payload.ts";
-import { type MissReason, missReasons } from "./record.ts";
-import type { Run } from "./run.ts";
+import type { MissReason } from "./record.ts";
 
 /** An event that a notification rule can subscribe to. */
 export type NotifyEvent =
@@ -127,151 +117,6 @@ export interface NotificationContext {
   readonly zoneOf: (name: string) => Zone | undefined;
   /** Returns the name of the queue that a task is in. */
   readonly queueOf: (task: string, tenant: Tenant) => string;
-}
-
-/** Returns what to pass to an attempt, given its `payloadOfRun`. */
-export function payloadToSend(
-  { definition, run }: { readonly definition: TimerDefinition; readonly run: Run },
-  payload: EncodedValue | undefined,
-  context: NotificationContext,
-): EncodedValue | undefined {
-  if (definition.notification === undefined || run.payload !== null) return payload;
-  return encodePayload(renderNotification(decodeValue(payload) as NotificationFacts, context));
-}
-
-/** Adds the text to a notification, and redacts secrets from its errors. */
-export function renderNotification(
-  { dashboardUrl, ...stored }: NotificationFacts,
-  { zoneOf, queueOf }: NotificationContext,
-): Notification {
-  const facts = { ...redactError(stored), timers: stored.timers.map(redactError) };
-  const commands = facts.event === "dead" ? retryCommands(facts) : [];
-  const url = dashboardUrl && `${dashboardUrl}${dashboardRoute(facts, queueOf)}`;
-  const lines = [formatNotification(facts, zoneOf), ...commands.map((command) => `Retry: ${command}`), url ?? []];
-  return {
-    ...facts,
-    text: lines.flat().join("\n"),
-    ...(url && { url }),
-    ...(commands.length > 0 && { retryCommands: commands }),
-  };
-}
-
-function redactError<Facts extends { readonly error?: ErrorInfo }>(facts: Facts): Facts {
-  const { error } = facts;
-  return error === undefined ? facts : { ...facts, error: { ...error, message: redactErrorText(error.message) } };
-}
-
-/** Headline endings for a single timer, for several jobs of one task, and for a mixed list. */
-const headlines: Readonly<Record<NotifyEvent, readonly [single: string, jobs: string, many: string]>> = {
-  critical: ["", "", "critical issues"],
-  warning: ["", "", "warnings"],
-  dead: ["has failed", "have failed", "runs have failed"],
-  missed: ["did not run", "did not run", "runs were missed"],
-  late: ["is late", "are late", "runs are late"],
-  slow: [
-    "is taking much longer than usual",
-    "are taking much longer than usual",
-    "runs are taking much longer than usual",
-  ],
-  "node-lost": ["is unreachable", "", "cluster nodes are unreachable"],
-  "quorum-lost": ["has no quorum, so it's running no timers or jobs", "", ""],
-  recovered: ["has recovered", "have recovered", "timers and tasks have recovered"],
-};
-const maxErrorChars = 500;
-/** Errors shown next to a timer's name are truncated to this length. */
-const maxInlineErrorChars = 160;
-
-type ZoneOf = NotificationContext["zoneOf"];
-
-function formatNotification(facts: NotificationFacts, zoneOf: ZoneOf): string {
-  const { event, name = "Kron", count, timers, error, reason } = facts;
-  if (event === "test") return `${name}: this is a test. Notifications are working.`;
-  const [headline, ...details] =
-    timers.length > 1
-      ? listLines(event, count, timers, zoneOf)
-      : singleLines(event, count, timers[0] as NotifiedTimer, zoneOf);
-  const lines = [`${name}: ${headline}`];
-  if (error !== undefined)
-    lines.push(`${facts.hasOtherErrors && count > 1 ? "First of several errors: " : ""}${formatError(error)}`);
-  lines.push(...details);
-  if (facts.hasMoreTimers) lines.push("and more");
-  if (reason !== undefined) lines.push(`Reason: ${missReasons[reason]}`);
-  if (reason === "orphaned")
-    lines.push("If you removed the timer from your code, stop these alerts with: kron timer cancel <id>");
-  return lines.join("\n");
-}
-
-/** The headline names the timer or task, because a phone may show nothing else. */
-function singleLines(event: NotifyEvent, count: number, timer: NotifiedTimer, zoneOf: ZoneOf): string[] {
-  const [single, jobs] = headlines[event];
-  const detail = detailOf(event, timer, zoneOf);
-  if (timer.issue !== undefined) return [issueLine(event, timer.issue), timer.issue.nextStep ?? [], detail].flat();
-  if (count === 1) return [`${labelOf(event, timer)} ${single}`, detail];
-  if (!timer.isTask) return [`${labelOf(event, timer)} ${single} ${formatCount(count)} times`, `first: ${detail}`];
-  return [`${jobsLabel(timer, count)} ${jobs}`, `first: ${timer.timerId}, ${detail}`];
-}
-
-function listLines(event: NotifyEvent, count: number, timers: readonly NotifiedTimer[], zoneOf: ZoneOf): string[] {
-  const isNodeRecovery = event === "recovered" && timers.every(({ isNode }) => isNode);
-  const many = isNodeRecovery ? "cluster nodes have recovered" : headlines[event][2];
-  const lineOf = (timer: NotifiedTimer): string => {
-    if (timer.issue !== undefined) return issueLine(event, timer.issue);
-
-    const { count: timerCount = 1, isTask, error } = timer;
-    const ownError =
-      error === undefined
-        ? ""
-        : `, ${truncateWithEllipsis(formatError(error).replace(/\s+/g, " "), maxInlineErrorChars)}`;
-    const detail = `${detailOf(event, timer, zoneOf)}${ownError}`;
-    if (timerCount === 1) return `${labelOf(event, timer)}: ${detail}`;
-    if (isTask) return `${jobsLabel(timer, timerCount)}, first: ${timer.timerId}, ${detail}`;
-    return `${labelOf(event, timer)}, ${formatCount(timerCount)} times, first: ${detail}`;
-  };
-  return [`${formatCount(count)} ${many}`, ...timers.map(lineOf)];
-}
-
-function issueLine(event: NotifyEvent, { message, nextStep, tenant }: IssueReport): string {
-  const isDowngrade = event === "recovered" && nextStep !== undefined;
-  return `[${isDowngrade ? "no longer critical" : event}]${tenantSuffix(tenant ?? undefined)} ${message}`;
-}
-
-function formatError({ name, message }: ErrorInfo): string {
-  return `${name}: ${summarizeMessage(message, maxErrorChars)}`;
-}
-
-function labelOf(event: NotifyEvent, { timerId, tenant, task, isTask, isNode }: NotifiedTimer): string {
-  if (isNode) return `node ${timerId}`;
-  if (isTask && event === "recovered") return `task ${task}${tenantSuffix(tenant)}`;
-  if (task === undefined) return `${timerId}${tenantSuffix(tenant)}`;
-  return `${timerId} (task ${task}${tenant === undefined ? "" : `, tenant ${tenant}`})`;
-}
-
-function jobsLabel({ task, tenant }: NotifiedTimer, count: number): string {
-  return `${formatCount(count)} ${task} jobs${tenantSuffix(tenant)}`;
-}
-
-function tenantSuffix(tenant: string | undefined): string {
-  return tenant === undefined ? "" : ` (tenant ${tenant})`;
-}
-
-function detailOf(event: NotifyEvent, timer: NotifiedTimer, zoneOf: ZoneOf): string {
-  const { runId, sinceMs, timezone, withinMs, longestMs = 0 } = timer;
-  const zone = timezone === undefined ? undefined : zoneOf(timezone);
-  const localTime = formatInstant(sinceMs + (zone?.offsetMs(sinceMs) ?? 0));
-  const since = `${localTime.slice(0, 19).replace("T", " ")} ${zone?.name ?? "UTC"}`;
-  const expected =
-    withinMs === undefined ? "did not start on time" : `no success within ${formatShortDuration(withinMs)}`;
-  return {
-    critical: `since ${since}`,
-    warning: `since ${since}`,
-    dead: `due ${since}, ${runId}`,
-    missed: `due ${since}`,
-    late: `due ${since}, ${expected}`,
-    slow: `started ${since}, ${runId}; the longest successful run took ${formatShortDuration(Math.max(1_000, longestMs))}`,
-    "node-lost": `since ${since}`,
-    "quorum-lost": `since ${since}`,
-    recovered: `the problem started ${since}`,
-  }[event];
 }
 
 /** The payload passed to an `onDead` task. */

@@ -1,9 +1,7 @@
 /** Payloads and results. See `encoded-value.ts` for how they're stored, and `plain-data.ts` for what they can contain. */
 
 import { KronError } from "../../primitives/errors.ts";
-import type { State } from "../state/state.ts";
 import { decodeValue, type EncodedValue, encodeValue } from "../values/encoded-value.ts";
-import type { Run } from "./run.ts";
 
 /** The size limit for an encoded payload. */
 export const maxPayloadBytes = 4 * 1024 * 1024;
@@ -23,12 +21,6 @@ export function copyPayload(payload: unknown): unknown {
 
 /** Marks a run that has no payload, even though its timer has since been given one. No value is encoded as zero bytes. */
 export const noPayload = new Uint8Array(0) as EncodedValue;
-
-/** Returns a run's own payload, or else its timer's, which may have to be read from disk. Returns undefined if there's none. */
-export function payloadOfRun(state: State, { payload, timerIndex }: Run): EncodedValue | undefined {
-  if (payload === null) return state.timers.payloads.get(timerIndex);
-  return payload.length === 0 ? undefined : payload;
-}
 
 /** What a handler returned. `result` is undefined if it returned nothing, or if `note` explains why the value can't be stored. */
 export interface StoredResult {

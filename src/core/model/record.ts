@@ -14,7 +14,8 @@
  */
 
 import type { QueueDeclaration, QueueLimits } from "../policy/queue.ts";
-import type { StoredDependent } from "../state/dependency-table.ts";
+import type { StoredDependent } from "./dependent.ts";
+import type { LoggedError } from "./logged-error.ts";
 import type { CallStage } from "../state/session-table.ts";
 import type { LoggedMark } from "../state/sync-marks.ts";
 import type { LoggedToken } from "../state/tokens.ts";
@@ -34,18 +35,6 @@ export type NotifyRule = readonly [
   match: readonly string[],
   name: string,
   dashboardUrl?: string,
-];
-
-/** An error's details: plain data of up to `maxDetailsBytes`. */
-export type LoggedDetails = Readonly<Record<string, unknown>>;
-
-/** An error as stored in the log. The stack and code are null if absent. */
-export type LoggedError = readonly [
-  name: string,
-  message: string,
-  stack: string | null,
-  code: string | null,
-  details?: LoggedDetails,
 ];
 
 /** The number that identifies each record kind in the log. */

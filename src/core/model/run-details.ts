@@ -1,14 +1,19 @@
 /** A run's metadata beyond its times and errors: its process, what delayed it, who triggered it, its log lines, and its progress. */
 
 import { truncateText } from "../../primitives/describe.ts";
+import type { StoredDependent } from "./dependent.ts";
 import { isNonNegativeInteger } from "../options/option-parser.ts";
-import type { StoredDependent } from "../state/dependency-table.ts";
 import { maxInstantMs } from "../time/instant.ts";
 import { copyValue, type EncodedValue } from "../values/encoded-value.ts";
 import { toPlainData } from "../values/plain-data.ts";
 import { isSecretName, redactedPlaceholder, redactText } from "../views/redact-text.ts";
-import type { LogLine, ProcessName, WaitReason } from "../views/views.ts";
 import { wellFormed } from "./logged-error.ts";
+
+/**
+ * What a late run waited for: a free `slot`, a `process` with its handler, its queue's `limit`, its timer's previous `run`, the `runtime`
+ * to start, or the end of a `pause`.
+ */
+export type WaitReason = "slot" | "process" | "limit" | "run" | "runtime" | "pause";
 
 /** The reasons for a delayed start, worded to follow "waited for". The log stores their 1-based position, so only append to this list. */
 export const waitReasons: Readonly<Record<WaitReason, string>> = {
@@ -35,6 +40,15 @@ export function waitReasonOf(code: number): WaitReason | undefined {
 /** The length limit for a process or host name. */
 export const maxNameChars = 100;
 
+/** A process that executes runs. */
+export interface ProcessName {
+  /** `KRON_PROCESS_NAME`, falling back to the PM2 app name, a custom `process.title`, or the package and script name. */
+  readonly name: string;
+  /** `KRON_HOST_NAME`, falling back to the hostname. If that's a container ID, the platform's service name is used when available. */
+  readonly host: string;
+  readonly pid: number;
+}
+
 /** Formats a process for the log as `name@host:pid`. */
 export function formatProcess({ name, host, pid }: ProcessName): string {
   const part = (text: string): string => wellFormed(text.slice(0, maxNameChars));
@@ -45,6 +59,18 @@ export function formatProcess({ name, host, pid }: ProcessName): string {
 export function parseProcess(text: string): ProcessName | undefined {
   const [, name = "", host = "", pid] = /^(.*)@([^@]*):(\d{1,15})$/s.exec(text) ?? [];
   return pid === undefined ? undefined : { name, host, pid: Number(pid) };
+}
+
+/** A line that a handler wrote with `context.log`. */
+export interface LogLine {
+  readonly atMs: number;
+  readonly attempt: number;
+  /** `debug` lines aren't stored with the run. */
+  readonly level: "debug" | "info" | "warn" | "error";
+  /** Truncated to 1,000 characters. */
+  readonly message: string;
+  /** The line's fields, after a round trip through JSON. Values whose names suggest a secret are `[redacted]`. */
+  readonly fields?: Readonly<Record<string, unknown>>;
 }
 
 /** The levels of `context.log`. */

@@ -3,8 +3,8 @@
 import { formatInstant } from "../time/instant.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";
 import type { Failures } from "./failures.ts";
-import type { AttemptOutcome, RunOutcome, Termination } from "./outcome.ts";
-import { type CancelReason, Kind, type LoggedError, type LogRecord } from "./record.ts";
+import type { RunOutcome } from "./outcome.ts";
+import { type CancelReason, Kind, type LogRecord } from "./record.ts";
 import type { RetryPolicy } from "./retry.ts";
 import type { AttemptLimits, RunMetadata } from "./run-details.ts";
 
@@ -13,28 +13,6 @@ import type { AttemptLimits, RunMetadata } from "./run-details.ts";
  * snoozed or moved is stored as `retrying` too; see `isBackingOff`.
  */
 export type RunState = "waiting" | "running" | "retrying" | "finished";
-
-/** An unsuccessful attempt. Times are in epoch milliseconds, and the duration is in microseconds. */
-export interface AttemptRecord {
-  readonly attempt: number;
-  readonly outcome: AttemptOutcome;
-  readonly endedAtMs: number;
-  readonly durationUs: number;
-  readonly error: LoggedError;
-  /** The tenant-scoped ID of the worker that ran it, or null if it ran in the runtime or an attached app. */
-  readonly worker: string | null;
-  /** The fencing token if a worker ran it, and 0 otherwise. */
-  readonly token: number;
-  /** How it was forcibly stopped, or null if it finished on its own. */
-  readonly termination: Termination | null;
-  /** As in `Run.process`. Absent if unknown. */
-  readonly process?: string;
-}
-
-/** How many failed attempts to store per run: the earliest few, and the latest. */
-export const maxStoredFailures = 20;
-/** How many of the stored failures are the earliest ones. */
-export const retainedFirstFailures = 4;
 
 /** A request to cancel a run, which is stored on the run until its attempt ends. */
 export interface Cancellation {

@@ -1,12 +1,13 @@
 /** Converts a definition back to `schedule` options with every default spelled out, for other tools and future versions. */
 
 import { unreachable } from "../../primitives/assert.ts";
-import type { TargetSpec, TimerDefinition } from "../model/definition.ts";
+import type { ScheduleOptions } from "./timer-options.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
+import type { TargetSpec } from "../model/definition.ts";
 import { formatDuration } from "../time/duration.ts";
 import { formatInstant } from "../time/instant.ts";
 import { bytesPerMiB } from "./option-parser.ts";
 import { isInherited, type Policy, policies } from "./option-table.ts";
-import type { ScheduleOptions } from "./options.ts";
 import type { TargetOptions } from "./target-options.ts";
 
 /**

@@ -1,7 +1,7 @@
 /** Combines a waiting job's options with those of a later `enqueue` with `unique: "waiting"`. */
 
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
-import type { TimerDefinition } from "../model/definition.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import { ownDefinition } from "../model/definition-codec.ts";
 import { inheritRetry } from "../model/retry.ts";
 import { inheritedPolicies, isInherited } from "./option-table.ts";

@@ -3,16 +3,11 @@
  *
  * Everything that needs a list of options derives it from here: validation, inheritance from tasks, the definition and its encoding, views
  * and exports, the HTTP schemas, and the flags of `kron timer add`, `kron timer update` and `kron enqueue`. To add an option, declare it in
- * `options.ts` and add a row to `policyOptions`. CONTRIBUTING.md has the recipe, and `option-types.ts` explains the columns.
+ * `timer-options.ts` and add a row to `policyOptions`. CONTRIBUTING.md has the recipe, and `option-types.ts` explains the columns.
  */
 
-import {
-  dayMatches,
-  dstPolicies,
-  type FixedFields,
-  overlapPolicies,
-  type TimerDefinition,
-} from "../model/definition.ts";
+import { dayMatches, dstPolicies, type FixedFields, overlapPolicies } from "../model/definition.ts";
+import type { AttemptOptions, TimerOptions } from "./timer-options.ts";
 import { maxGroupBytes } from "../model/group.ts";
 import { allRetryInheritBits, retryInheritBits } from "../model/retry.ts";
 import { maxTagChars, maxTags } from "../model/tags.ts";
@@ -28,7 +23,6 @@ import {
   type PolicySpec,
   string,
 } from "./option-types.ts";
-import type { AttemptOptions, TimerOptions } from "./options.ts";
 import {
   concurrency,
   deadline,
@@ -253,13 +247,6 @@ export const optionalPolicies = policies
 /** Whether `definition` takes this option, or any of its properties, from its task. */
 export function isInherited({ inheritedOptions = 0 }: FixedFields, { inheritBit = 0 }: PolicySpec): boolean {
   return (inheritedOptions & inheritBit) !== 0;
-}
-
-/** Returns `definition` with a priority of its own, which its task's priority no longer overrides. */
-export function withOwnPriority(definition: TimerDefinition, priority: number): TimerDefinition {
-  const { inheritedOptions: before = 0, ...rest } = definition;
-  const inheritedOptions = before & ~policyOptions.priority.inheritBit;
-  return { ...rest, priority, ...(inheritedOptions !== 0 && { inheritedOptions }) };
 }
 
 /** The fields that rows with a `logIndex` add to `TimerDefinition`. */

@@ -11,8 +11,8 @@ import {
   type MisfirePolicy,
   misfireModes,
   oneShotMisfire,
+  type Retention,
 } from "../model/definition.ts";
-import type { Retention } from "../model/history.ts";
 import {
   allRetryInheritBits,
   defaultMaxInterruptions,

@@ -9,11 +9,11 @@ import {
   type Isolation,
   isolations,
   type TargetSpec,
+  isEnvReference,
 } from "../model/definition.ts";
 import { tenantSeparator } from "../model/ids.ts";
 import { copyValue, encodeValue } from "../values/encoded-value.ts";
 import { toJsonValue } from "../values/json.ts";
-import { isEnvReference } from "../views/redact.ts";
 import {
   bytesPerMiB,
   identityLabel,

@@ -4,6 +4,7 @@
  */
 
 import { KronError } from "../../primitives/errors.ts";
+import { withOwnPriority } from "../model/timer-definition.ts";
 import { hasAnythingToCancel, isPendingLater } from "../apply/apply-job.ts";
 import { encodeDefinition } from "../model/definition-codec.ts";
 import { splitScopedId } from "../model/ids.ts";
@@ -11,7 +12,7 @@ import { wellFormed } from "../model/logged-error.ts";
 import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../model/outcome.ts";
 import { CancelMode, Kind, type LogRecord, type MissReason, type RunTriggered } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
-import { isInherited, policyOptions, withOwnPriority } from "../options/option-table.ts";
+import { isInherited, policyOptions } from "../options/option-table.ts";
 import type { State } from "../state/state.ts";
 import { isOneShot } from "./recurrence.ts";
 import { type PlanContext, planMissedOccurrences, planStaleDueTime } from "./schedule-plan.ts";

@@ -5,7 +5,8 @@
  * older than `withinMs` runs, or older than a minute for `skip`.
  */
 
-import type { MisfirePolicy, TimerDefinition } from "../model/definition.ts";
+import type { MisfirePolicy } from "../model/definition.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import { Kind, type MissReason, type RunMissed, type RunSkippedOverlap } from "../model/record.ts";
 import { countOccurrences, isFixedDelay, nextOccurrence, previousOccurrence, type Recurrence } from "./recurrence.ts";
 

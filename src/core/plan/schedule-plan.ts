@@ -7,11 +7,12 @@
  */
 
 import { assert } from "../../primitives/assert.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { hasStaleDueTime } from "../apply/apply-clock.ts";
 import { hasPendingRun, unusedDueMs } from "../apply/apply-job.ts";
 import type { RecurrenceOf } from "../checks/verify-timers.ts";
-import { defaultMisfire, oneShotMisfire, type TimerDefinition } from "../model/definition.ts";
+import { defaultMisfire, oneShotMisfire } from "../model/definition.ts";
 import { definitionKey, ownDefinition } from "../model/definition-codec.ts";
 import { splitScopedId } from "../model/ids.ts";
 import {

@@ -5,7 +5,7 @@
  */
 
 import { stableHash } from "../../primitives/hash.ts";
-import type { TimerDefinition } from "../model/definition.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import { definitionKey, encodeDefinition, ownDefinition } from "../model/definition-codec.ts";
 import { isSameTags, noTags } from "../model/tags.ts";
 import { scheduleOptionsOf } from "../options/definition-options.ts";

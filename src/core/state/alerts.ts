@@ -1,9 +1,9 @@
 /** The notification state, apart from the notification jobs themselves. Only `apply` modifies it. See `apply-alerts.ts`. */
 
 import { stableHash } from "../../primitives/hash.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import type { HealthSeverity } from "../health/health.ts";
 import type { IssueReport } from "../health/issue-report.ts";
-import type { TimerDefinition } from "../model/definition.ts";
 import { decodeDefinition } from "../model/definition-codec.ts";
 import type { NotificationFacts, NotifiedTimer } from "../model/notification.ts";
 import type { NotifyRule } from "../model/record.ts";

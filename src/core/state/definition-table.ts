@@ -4,7 +4,7 @@
  */
 
 import { assert } from "../../primitives/assert.ts";
-import type { TimerDefinition } from "../model/definition.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import { decodeDefinition, definitionKey } from "../model/definition-codec.ts";
 
 /** The memory that a definition takes, besides its text. */

@@ -6,20 +6,9 @@
  */
 
 import { isFinishedStatus, Status } from "../model/outcome.ts";
+import { type DependentPhase, phases, type StoredDependent } from "../model/dependent.ts";
 import type { Run } from "../model/run.ts";
 import type { DependencyCondition } from "../options/depends-on.ts";
-
-/**
- * Where a dependent is in its life.
- *
- * - `blocked`: Its pending run can't start.
- * - `released`: It no longer waits for its dependencies, and hasn't finished.
- * - `finished`: It finished after its release.
- * - `failed`: It's dead because of a dependency, and retrying that one blocks it again.
- * - `withdrawn`: It was cancelled while blocked, or dismissed after it failed. Only its own retry blocks it again.
- */
-export type DependentPhase = (typeof phases)[number];
-const phases = ["blocked", "released", "finished", "failed", "withdrawn"] as const;
 
 /** What a dependent knows about one dependency. It's final once the dependency has completed, or the dependent has been released. */
 export interface Dependency {
@@ -46,14 +35,6 @@ export interface Dependent {
   doneCount: number;
   failedCount: number;
 }
-
-/** A dependent as it's stored in snapshots, history rows, and `TIMER_RESTORED`. */
-export type StoredDependent = readonly [
-  phase: DependentPhase,
-  on: DependencyCondition,
-  dueMs: number,
-  dependencies: readonly (readonly [id: string, status: number, row: number])[],
-];
 
 /** The approximate heap size of a dependency and its index entry, without its ID. */
 const dependencyBytes = 320;

@@ -1,7 +1,9 @@
 /** The state derived from the log. Only `apply` modifies it, so equal logs produce equal states on every node. */
 
 import { ChurnMap } from "../../primitives/churn-map.ts";
-import { isEnqueued, isOneTimeSchedule, type TimerDefinition } from "../model/definition.ts";
+import { isEnqueued, type TimerDefinition } from "../model/timer-definition.ts";
+import type { EncodedValue } from "../values/encoded-value.ts";
+import { isOneTimeSchedule } from "../model/definition.ts";
 import type { HistorySink } from "../model/history.ts";
 import { Status } from "../model/outcome.ts";
 import type { Run } from "../model/run.ts";
@@ -20,7 +22,6 @@ import { Restarts } from "./restarts.ts";
 import { RunTable } from "./run-table.ts";
 import { SessionTable } from "./session-table.ts";
 import type { Spill } from "./spill.ts";
-import type { Streak, StreakKey } from "./streaks.ts";
 import { SyncMarks } from "./sync-marks.ts";
 import { TimerTable } from "./timer-table.ts";
 import type { Token } from "./tokens.ts";
@@ -37,6 +38,24 @@ export interface StateLimits {
 
 /** Keeps 10,000 finished timers of each kind. */
 export const defaultStateLimits: StateLimits = { maxEvictable: 10_000 };
+
+/** Consecutive attempts that failed or snoozed. Times are in epoch milliseconds. The property names are stored in snapshots. */
+export interface Streak {
+  /** When the first and the latest attempts ended. */
+  readonly sinceMs: number;
+  readonly lastAtMs: number;
+  readonly failureCount: number;
+  readonly snoozeCount: number;
+  /** How many runs had their first setback during the streak. The retries of older runs say nothing about new work. */
+  readonly runCount: number;
+  /** When the latest of those runs started, or 0. */
+  readonly lastRunStartedAtMs: number;
+  /** The reference of the job or timer that made the latest attempt. */
+  readonly lastTimer: number;
+}
+
+/** The `queueKey` of a task, for its jobs, or else a timer's reference. */
+export type StreakKey = string | number;
 
 /** The replicated state, as of `appliedIndex`. */
 export class State {
@@ -423,4 +442,10 @@ export class QueueStarts {
     this.#byQueue.delete(queueKey);
     this.#byQueue.set(queueKey, starts);
   }
+}
+
+/** Returns a run's own payload, or else its timer's, which may have to be read from disk. Returns undefined if there's none. */
+export function payloadOfRun(state: State, { payload, timerIndex }: Run): EncodedValue | undefined {
+  if (payload === null) return state.timers.payloads.get(timerIndex);
+  return payload.length === 0 ? undefined : payload;
 }

@@ -5,25 +5,7 @@
 
 import { chargedInterruptionsOf, type Run } from "../model/run.ts";
 import { queueKey } from "../policy/queue.ts";
-import type { State } from "./state.ts";
-
-/** Consecutive attempts that failed or snoozed. Times are in epoch milliseconds. The property names are stored in snapshots. */
-export interface Streak {
-  /** When the first and the latest attempts ended. */
-  readonly sinceMs: number;
-  readonly lastAtMs: number;
-  readonly failureCount: number;
-  readonly snoozeCount: number;
-  /** How many runs had their first setback during the streak. The retries of older runs say nothing about new work. */
-  readonly runCount: number;
-  /** When the latest of those runs started, or 0. */
-  readonly lastRunStartedAtMs: number;
-  /** The reference of the job or timer that made the latest attempt. */
-  readonly lastTimer: number;
-}
-
-/** The `queueKey` of a task, for its jobs, or else a timer's reference. */
-export type StreakKey = string | number;
+import type { State, StreakKey } from "./state.ts";
 
 /** Beyond this many streaks, the least recently extended one is dropped. */
 const maxStreaks = 10_000;

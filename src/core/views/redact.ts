@@ -5,7 +5,8 @@
  * free-form, so they only get the best-effort treatment in `redact-text.ts`.
  */
 
-import type { CommandTarget, HttpTarget, TargetSpec, TimerDefinition } from "../model/definition.ts";
+import { type CommandTarget, type HttpTarget, type TargetSpec, isEnvReference } from "../model/definition.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import { isPlainObject, optionError } from "../options/option-parser.ts";
 import { isSecretName, redactCommandLine, redactedPlaceholder, redactText, redactUrls } from "./redact-text.ts";
 
@@ -16,11 +17,6 @@ export function redactDefinition(definition: TimerDefinition): TimerDefinition {
   if (notification !== undefined) return { ...definition, target: mapStrings(target, redactUrls) };
   if (heartbeat !== undefined) return { ...definition, target, heartbeat: redactUrls(heartbeat) };
   return target === definition.target ? definition : { ...definition, target };
-}
-
-/** Whether `text` is exactly one variable reference, such as `${env:HOOK}`. */
-export function isEnvReference(text: string): boolean {
-  return /^\$\{env:[A-Za-z_]\w*\}$/.test(text);
 }
 
 /** Hides environment, header and query values, and arguments that look like secrets. Variable references outside the URL stay visible. */

@@ -8,7 +8,7 @@ import {
   outcomeOf,
   Status,
 } from "../model/outcome.ts";
-import type { LoggedError } from "../model/record.ts";
+import type { LoggedError } from "../model/logged-error.ts";
 import { isBackingOff, type Run } from "../model/run.ts";
 import { jitterOf } from "../plan/recurrence.ts";
 import { isReboot } from "../state/definition-table.ts";

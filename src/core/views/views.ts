@@ -1,11 +1,13 @@
 /** The user-facing shapes of timers, runs, and history. Times are in epoch milliseconds. */
 
-import type { TargetSpec, TimerDefinition } from "../model/definition.ts";
+import type { TargetSpec } from "../model/definition.ts";
+import type { ScheduleOptions } from "../options/timer-options.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
+import type { WaitReason, ProcessName, LogLine } from "../model/run-details.ts";
+import type { LoggedDetails } from "../model/logged-error.ts";
 import type { HistoryGaps } from "../model/history.ts";
 import type { Tenant } from "../model/ids.ts";
 import type { AttemptOutcome, RunOutcome, Termination } from "../model/outcome.ts";
-import type { LoggedDetails } from "../model/record.ts";
-import type { ScheduleOptions } from "../options/options.ts";
 
 /**
  * A timer's current state.
@@ -122,33 +124,6 @@ export interface TimerRow {
   readonly timer: TimerView;
   /** The payload's encoded size, if it was left out for exceeding the request's `maxPayloadSize`. */
   readonly omittedPayloadBytes?: number;
-}
-
-/** A process that executes runs. */
-export interface ProcessName {
-  /** `KRON_PROCESS_NAME`, falling back to the PM2 app name, a custom `process.title`, or the package and script name. */
-  readonly name: string;
-  /** `KRON_HOST_NAME`, falling back to the hostname. If that's a container ID, the platform's service name is used when available. */
-  readonly host: string;
-  readonly pid: number;
-}
-
-/**
- * What a late run waited for: a free `slot`, a `process` with its handler, its queue's `limit`, its timer's previous `run`, the `runtime`
- * to start, or the end of a `pause`.
- */
-export type WaitReason = "slot" | "process" | "limit" | "run" | "runtime" | "pause";
-
-/** A line that a handler wrote with `context.log`. */
-export interface LogLine {
-  readonly atMs: number;
-  readonly attempt: number;
-  /** `debug` lines aren't stored with the run. */
-  readonly level: "debug" | "info" | "warn" | "error";
-  /** Truncated to 1,000 characters. */
-  readonly message: string;
-  /** The line's fields, after a round trip through JSON. Values whose names suggest a secret are `[redacted]`. */
-  readonly fields?: Readonly<Record<string, unknown>>;
 }
 
 /** A run's metadata. Unknown fields are absent. */

@@ -1,8 +1,8 @@
 /** Turns API calls such as `schedule`, `cancel`, and `trigger` into log records. */
 
 import { type Outcome, type Rejection, rejected } from "../../core/apply/applied.ts";
+import { isEnqueued } from "../../core/model/timer-definition.ts";
 import { wouldRedirectPayload } from "../../core/apply/apply-timer.ts";
-import { isEnqueued } from "../../core/model/definition.ts";
 import { definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { tenantOf } from "../../core/model/ids.ts";
 import { wellFormed } from "../../core/model/logged-error.ts";

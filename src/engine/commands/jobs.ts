@@ -1,10 +1,10 @@
 /** Enqueues jobs, singly or in atomic batches. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
+import { type TimerDefinition, withOwnPriority } from "../../core/model/timer-definition.ts";
 import { checkDependencies } from "../../core/apply/apply-dependencies.ts";
 import { tombstoneOf } from "../../core/apply/apply-eviction.ts";
 import { hasPendingRun } from "../../core/apply/apply-job.ts";
-import type { TimerDefinition } from "../../core/model/definition.ts";
 import { definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { parseGroup } from "../../core/model/group.ts";
 import { parseNewTimerId, scopedId, tenantOf } from "../../core/model/ids.ts";
@@ -16,7 +16,6 @@ import { parseDependsOn } from "../../core/options/depends-on.ts";
 import { toTimerOptions } from "../../core/options/job-options.ts";
 import { type JobSettings, mergeJobOptions } from "../../core/options/merge-job-options.ts";
 import { isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
-import { withOwnPriority } from "../../core/options/option-table.ts";
 import { planSchedule } from "../../core/plan/schedule-plan.ts";
 import { assert } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";

@@ -5,7 +5,8 @@
  * Remote workers' tasks contribute only their tags. Those are in the log, so the next leader has them too.
  */
 
-import type { CronSpec, TimerDefinition } from "../../core/model/definition.ts";
+import type { CronSpec } from "../../core/model/definition.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { Kind, type TimerOptionsInherited } from "../../core/model/record.ts";

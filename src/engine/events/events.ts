@@ -4,14 +4,13 @@ import type { Applied, Outcome } from "../../core/apply/applied.ts";
 import { type IssueReport, issueOf } from "../../core/health/issue-report.ts";
 import { type RunSubject, subjectOf } from "../../core/model/attempt-info.ts";
 import { splitScopedId, tenantOf } from "../../core/model/ids.ts";
-import { copyDetails } from "../../core/model/logged-error.ts";
+import { copyDetails, type LoggedError } from "../../core/model/logged-error.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import {
   durationUsOf,
   type Entry,
   Kind,
   kindName,
-  type LoggedError,
   type LogRecord,
   pausedGroupOf,
   type RecordOf,

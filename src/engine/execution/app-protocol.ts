@@ -35,10 +35,9 @@
 
 import { type AbortReason, abortRules } from "../../core/model/abort-reasons.ts";
 import type { TargetSpec } from "../../core/model/definition.ts";
-import { isLoggedDetails } from "../../core/model/logged-error.ts";
+import { isLoggedDetails, type LoggedError } from "../../core/model/logged-error.ts";
 import { isTermination } from "../../core/model/outcome.ts";
 import { encodeResult, maxResultBytes, type StoredResult } from "../../core/model/payload.ts";
-import type { LoggedError } from "../../core/model/record.ts";
 import { formatRunId, idempotencyKeyOf } from "../../core/model/run.ts";
 import { isNonNegativeInteger } from "../../core/options/option-parser.ts";
 import { type EncodedValue, parseEncodedValue } from "../../core/values/encoded-value.ts";

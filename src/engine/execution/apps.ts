@@ -18,6 +18,8 @@
  */
 
 import { outlivesRuntime } from "../../core/apply/apply.ts";
+import { checkIntervalMs, unresponsiveAfterChecks, type AppLink, type Session, App, type AppRoster } from "./app.ts";
+import type { Slot } from "../scheduling/slot.ts";
 import { type AbortReason, abortError } from "../../core/model/abort-reasons.ts";
 import { cursorRejectionCodes, maxCursorBytes, staleCursorError } from "../../core/model/cursor.ts";
 import { toLoggedError } from "../../core/model/logged-error.ts";
@@ -28,12 +30,12 @@ import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import { appLeaseMs, isAppId } from "../../core/state/worker-table.ts";
 import { type EncodedValue, parseEncodedValue } from "../../core/values/encoded-value.ts";
-import type { CancelWait, Clock, Link } from "../../ports.ts";
+import type { CancelWait, Clock } from "../../ports.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import { stallAllowanceMs } from "../../primitives/event-loop-stall.ts";
 import type { LogWriter } from "../log-writer.ts";
 import { canPrefetch, type PrefetchBuffer } from "../scheduling/prefetch.ts";
-import type { Slot, Slots } from "../scheduling/slots.ts";
+import type { Slots } from "../scheduling/slots.ts";
 import {
   type AttemptPools,
   FromApp,
@@ -51,9 +53,6 @@ import { type CallbackGroup, CallbackGroups } from "./callback-groups.ts";
 import { attemptAgeMs, type Lease, LeaseTable } from "./lease-table.ts";
 import type { ResultRecorder } from "./result-recorder.ts";
 
-const checkIntervalMs = 1_000;
-/** After this many checks without a message, a ping has gone unanswered for a second, and the app stops getting new runs. */
-const unresponsiveAfterChecks = 2;
 const leaseChecks = appLeaseMs / checkIntervalMs;
 /** A local process that's alive and idle but hasn't reconnected after this many checks has probably shut its Kron instance down. */
 const maxAbsentChecks = 30;
@@ -102,96 +101,8 @@ export interface AppsDeps extends ProcessProbe {
   readonly onCapacityAvailable: () => void;
 }
 
-/** One connection from an app. */
-export interface AppLink {
-  readonly link: Link;
-  readonly pid: number | undefined;
-  /** See `formatProcess`. Undefined if the app didn't report it. */
-  readonly process?: string | undefined;
-  /**
-   * True if this runtime spawned the app or shares its process. Its attempts then use this runtime's slots, and are stopped by its
-   * shutdown.
-   */
-  readonly isOwn: boolean;
-  /** Receives log lines and progress. */
-  output(spec: RunAttemptSpec, message: Message): void;
-  /** Closes the connection. `isBlocked` means that the process is stuck in a handler that should have stopped. */
-  close(error: KronError | undefined, isBlocked: boolean): void;
-}
-
-/** A connection, with its outgoing batches and outstanding pings. */
-interface Session {
-  readonly connection: AppLink;
-  readonly sender: MessageSender;
-  /** Callbacks for outstanding pings, oldest first. */
-  readonly pings: (() => void)[];
-  readonly finishedTokens: number[];
-  readonly freedIds: string[];
-  /** The fencing tokens of the abandoned handlers that haven't returned yet. */
-  readonly abandoned: Set<number>;
-  /** When the round trip was last measured, in monotonic time. */
-  measuredAtMs: number;
-  /** `Slots.poolsVersion` when the app was last told all of its attempts' pools. */
-  poolsVersion?: number;
-}
-
-/** An attached app. Only `Apps` mutates it, apart from `turn`. */
-export class App {
-  /** The app's ID in the log, which is stable across reconnects. */
-  readonly id: string;
-  /** The app's worker number, or 0 until its registration commits. */
-  worker = 0;
-  state: "absent" | "starting" | "ready" | "draining" = "absent";
-  session: Session | undefined;
-  isOwn = false;
-  /** The number of slots that the app contributes. */
-  concurrency = 0;
-  /** Whether queues with a `concurrency` count toward those slots too. */
-  isConcurrencyCeiling = false;
-  readonly tasks = new Set<string>();
-  /** The app's queue declarations, by name. */
-  readonly declarations = new Map<string, QueueDeclaration>();
-  /** The routes that it takes work from: its tasks and its callback groups. */
-  routes: readonly string[] = [];
-  /** Its running attempts, according to the log. */
-  runCount = 0;
-  /** Its starts that are proposed but not yet committed. */
-  startingCount = 0;
-  /** Those starts, plus the attempts that hold a slot. */
-  busyCount = 0;
-  /** Its round-robin position, which `Balancer` sets. */
-  turn = 0;
-  /** A moving average of how long it takes to answer a ping. */
-  roundTripMs = 0;
-  /** The number of checks since its last message. */
-  missedChecks = 0;
-  /** Whether its heartbeat thread has reported since that message. */
-  isCpuBound = false;
-  /** Whether the previous check found its process suspended. */
-  wasSuspended = false;
-  /** Whether the next check includes this app. We don't wake an idle local process with pings. */
-  isWatched = false;
-  isRegistering = false;
-  /** The callers of `whenStarted` that are waiting for it to reconnect or be lost. */
-  readonly startListeners: (() => void)[] = [];
-
-  constructor(id: string) {
-    this.id = id;
-  }
-
-  /** Roughly how long the app has been unresponsive, or 0 if it's responsive. */
-  get unresponsiveMs(): number {
-    return this.missedChecks > unresponsiveAfterChecks ? this.missedChecks * checkIntervalMs : 0;
-  }
-
-  /** Its free slots. Zero or negative for an app that uses the runtime's slots. */
-  get freeCount(): number {
-    return this.concurrency - this.busyCount;
-  }
-}
-
 /** Tracks an engine's attached apps, with their attempts and leases. */
-export class Apps {
+export class Apps implements AppRoster {
   readonly #deps: AppsDeps;
   readonly #state: State;
   readonly #byId = new Map<string, App>();

@@ -4,7 +4,7 @@
  * at most once, because its handler wasn't called. None of this is stored, so a new leader asks every process again.
  */
 
-import type { LoggedError } from "../../core/model/record.ts";
+import type { LoggedError } from "../../core/model/logged-error.ts";
 import { doubledMs, isSchemaMismatch } from "../../core/model/retry.ts";
 import type { Run } from "../../core/model/run.ts";
 

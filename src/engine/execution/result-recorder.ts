@@ -2,13 +2,12 @@
 
 import { type AbortReason, isCancellation } from "../../core/model/abort-reasons.ts";
 import { maskValues, summarizeMessage } from "../../core/model/error-fingerprint.ts";
-import { maxDetailsBytes } from "../../core/model/logged-error.ts";
+import { maxDetailsBytes, type LoggedError } from "../../core/model/logged-error.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import type { StoredResult } from "../../core/model/payload.ts";
 import {
   type CancelReason,
   Kind,
-  type LoggedError,
   type LogRecord,
   type RunCancelled,
   type RunFailed,

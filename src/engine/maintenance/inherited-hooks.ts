@@ -6,11 +6,11 @@
  */
 
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
+import { isEnvReference } from "../../core/model/definition.ts";
 import { isFinishedStatus } from "../../core/model/outcome.ts";
 import { Kind, type LogRecord, type NotifyRule } from "../../core/model/record.ts";
 import { planCancel } from "../../core/plan/change-plans.ts";
 import type { State } from "../../core/state/state.ts";
-import { isEnvReference } from "../../core/views/redact.ts";
 import type { Logger } from "../../ports.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";

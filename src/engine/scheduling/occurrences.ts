@@ -1,6 +1,6 @@
 /** Decides what happens to due occurrences: each becomes a run, or is recorded as missed or skipped. */
 
-import type { TimerDefinition } from "../../core/model/definition.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { Kind, type LogRecord } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { type DueSpan, fixedDelayDueMs, missedOrSkippedRecord, planMisfires } from "../../core/plan/misfire.ts";

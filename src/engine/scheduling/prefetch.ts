@@ -16,19 +16,18 @@
  * In this file, "job" means any run that passes `canPrefetch`.
  */
 
-import type { TimerDefinition } from "../../core/model/definition.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import type { App, AppRoster } from "../execution/app.ts";
+import { type Pool, type Pools, type Slot, maxPrefetchDepth } from "./slot.ts";
 import { Kind } from "../../core/model/record.ts";
 import { maxInterruptionsOf } from "../../core/model/retry.ts";
 import { chargedInterruptionsOf, type Run } from "../../core/model/run.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
-import type { App, Apps } from "../execution/apps.ts";
 import type { LogWriter } from "../log-writer.ts";
-import type { Pool, Pools, Slot, Slots } from "./slots.ts";
+import type { Slots } from "./slots.ts";
 
-/** The most jobs that a pool holds on top of its slots. */
-export const maxPrefetchDepth = 512;
 /** How much `Pool.maxDepth` recovers with each finished job. It's slow, so that few jobs are released for each one that runs. */
 const depthPerJob = 1 / 16;
 /** Prefetched jobs tend to finish together, and then one entry copies all of their payloads into the history. */
@@ -67,7 +66,7 @@ export function canPrefetchJob(definition: TimerDefinition, run: Run | undefined
 export interface PrefetchDeps {
   readonly logWriter: LogWriter;
   readonly clock: Clock;
-  readonly apps: Apps;
+  readonly apps: AppRoster;
   readonly slots: () => Slots;
   /** Checked when a start commits. If prefetching has been disabled since it was proposed, the job is released instead of buffered. */
   readonly canBuffer: () => boolean;

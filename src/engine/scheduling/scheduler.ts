@@ -13,47 +13,26 @@
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
+import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
+import type { Slot } from "./slot.ts";
 import { Kind, type LogRecord, runOf, timerOf } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import { dependencyProgressOf, formatDependencyProgress } from "../../core/views/dependency-progress.ts";
-import type { Logger } from "../../ports.ts";
-import type { PayloadRejections } from "../execution/payload-rejections.ts";
-import type { BlockedReason } from "../views.ts";
 import { closedProcessGates, describeDelay } from "./delay-reasons.ts";
 import { GroupRates } from "./group-rates.ts";
 import { type Lane, Lanes } from "./lanes.ts";
-import { type OccurrenceDeps, Occurrences } from "./occurrences.ts";
-import type { OrphanDeadlines } from "./orphan-deadlines.ts";
-import type { PrefetchBuffer } from "./prefetch.ts";
-import { type Slot, Slots, type SlotsDeps } from "./slots.ts";
+import { Occurrences } from "./occurrences.ts";
+import { Slots } from "./slots.ts";
 import { maxStepsPerPump, Starter } from "./starter.ts";
-import { isTaskRoute, TaskRouter, type TaskRouterDeps } from "./task-router.ts";
+import { isTaskRoute, TaskRouter } from "./task-router.ts";
 import { Timeline } from "./timeline.ts";
 import { WaitReasons } from "./wait-reasons.ts";
 
 const memoryDelay = "retrying jobs are using all of the available memory";
 
-/** The dependencies of `Scheduler`. */
-export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<SlotsDeps, "router" | "groupRates"> {
-  readonly prefetch: PrefetchBuffer;
-  readonly rejections: PayloadRejections;
-  readonly orphanDeadlines: OrphanDeadlines;
-  /** See `ClockMonitor.isInSync`. */
-  readonly isClockInSync: () => boolean;
-  /** See `HistorySource.catchingUp`. */
-  readonly isHistoryBehind: () => boolean;
-  readonly logger: Logger;
-}
-
-/** The components that the timeline and the starter share. */
-export interface SchedulerParts {
-  readonly tasks: TaskRouter;
-  readonly lanes: Lanes;
-  readonly slots: Slots;
-  readonly occurrences: Occurrences;
-  readonly waitReasons: WaitReasons;
-}
+/** Why a timer's runs aren't starting: no process can execute it, or a due run is waiting on a worker, slot, limit, or pause. */
+export type BlockedReason = "orphaned" | "unclaimed" | undefined;
 
 /** Starts due work, for one leader's term. */
 export class Scheduler implements SchedulerParts {

@@ -9,164 +9,28 @@
  */
 
 import type { LogRecord } from "../../core/model/record.ts";
+import type { AppRoster } from "../execution/app.ts";
+import { Pool, type Pools, Slot } from "./slot.ts";
 import type { Run } from "../../core/model/run.ts";
 import { wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap, ChurnSet, SortedIntMap } from "../../primitives/churn-map.ts";
 import type { BackPressure } from "../commands/back-pressure.ts";
-import type { Apps } from "../execution/apps.ts";
 import { CrashSuspects } from "./crash-suspects.ts";
 import type { GroupRates } from "./group-rates.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
-import { maxPrefetchDepth, type PrefetchBuffer } from "./prefetch.ts";
 import { type ConfirmStart, RateWindow, unconfirmedMs } from "./rate-window.ts";
 import { isTaskRoute, type LaneAddress, slotlessRoute, type TaskRouter } from "./task-router.ts";
 
 /** A limit that closes a whole queue to an executor. `payloads` is the size of its running jobs, and `slots` is its shared pool. */
 export type Gate = "globalConcurrency" | "rate" | "payloads" | "concurrency" | "slots";
 
-/** A fixed number of slots in one process. */
-export class Pool {
-  limit: number;
-  /** Includes prefetched jobs, so it can exceed `limit`. */
-  used = 0;
-  prefetched = 0;
-  /** The prefetched jobs that are on their way back to their lanes. */
-  recalled = 0;
-  /** The payload sizes of the attempts in `used`, and of those in `prefetched`. */
-  payloadBytes = 0;
-  prefetchedBytes = 0;
-  /** An exponential moving average, for `PrefetchBuffer`. Infinity means there is no sample, which turns prefetching off. */
-  averageJobMs = Number.POSITIVE_INFINITY;
-  /** Halves when prefetched jobs expire, and recovers as jobs finish. */
-  maxDepth = maxPrefetchDepth;
-  /** The fencing token of the latest attempt to start executing. */
-  lastToken = 0;
-
-  constructor(limit: number) {
-    this.limit = limit;
-  }
-
-  get freeCount(): number {
-    return this.limit - this.used;
-  }
-
-  /** Whether a prefetched job could execute now. */
-  get hasIdleSlot(): boolean {
-    return this.used - this.prefetched < this.limit;
-  }
-}
-
-/** The pools that one process's attempts in one queue count toward. */
-export interface Pools {
-  /** Unlimited if the queue has no `concurrency` in this process. */
-  readonly own: Pool;
-  /** Undefined if the queue stays out of the shared pool, and for an HTTP worker, which only asks for work that it has room for. */
-  shared: Pool | undefined;
-}
-
-/** One attempt's share of the limits. */
-export class Slot {
-  readonly address: LaneAddress;
-  /** -1 if the timer is still being created. */
-  readonly timerIndex: number;
-  readonly payloadBytes: number;
-  worker: number;
-  /** Undefined until the start commits. */
-  run: Run | undefined;
-  /** Undefined once the slot has been freed. */
-  group: GroupState | undefined;
-  own: Pool | undefined;
-  shared: Pool | undefined;
-  isPrefetched = false;
-  /** Whether the handler is still executing after its timeout and grace period. */
-  isOverdue = false;
-  /** The timer or run that the handler is waiting for in `finished()`. */
-  awaitedId: string | undefined;
-  /** For a prefetched job: its priority, and whether it must go back to its lane instead of executing. */
-  priority = 0;
-  isRecalled = false;
-  /** Set if the start counts toward a rate, and its time isn't known yet. */
-  confirmStart: ConfirmStart | undefined;
-  /** Called once when a prefetched job leaves its buffer, with whether it may have started. */
-  onUnbuffered: ((hasStarted: boolean) => void) | undefined;
-
-  constructor(address: LaneAddress, timerIndex: number, worker: number, payloadBytes = 0) {
-    this.payloadBytes = payloadBytes;
-    this.address = address;
-    this.timerIndex = timerIndex;
-    this.worker = worker;
-  }
-
-  /** The pool that limits the attempt most directly. */
-  get pool(): Pool | undefined {
-    return this.own?.limit === Number.POSITIVE_INFINITY ? (this.shared ?? this.own) : this.own;
-  }
-
-  /** Marks the attempt as prefetched: its start is logged before a slot is free. */
-  prefetch(priority: number): void {
-    this.priority = priority;
-    const queue = this.group?.queue;
-    if (queue !== undefined) queue.maxPrefetchedPriority = Math.max(queue.maxPrefetchedPriority, priority);
-    this.setPrefetched(true);
-  }
-
-  setPrefetched(isPrefetched: boolean): void {
-    this.count(-1);
-    this.isPrefetched = isPrefetched;
-    this.count(1);
-    if (!isPrefetched) this.notifyUnbuffered(true);
-  }
-
-  notifyUnbuffered(hasStarted: boolean): void {
-    const listener = this.onUnbuffered;
-    this.onUnbuffered = undefined;
-    listener?.(hasStarted);
-  }
-
-  markRecalled(): void {
-    this.count(-1);
-    this.isRecalled = true;
-    this.count(1);
-  }
-
-  /** Whether the attempt has left the shared pool. It still counts toward its queue's limits. */
-  get hasReleasedSharedSlot(): boolean {
-    return this.isOverdue || this.awaitedId !== undefined;
-  }
-
-  markOverdue(): void {
-    this.count(-1);
-    this.isOverdue = true;
-    this.count(1);
-  }
-
-  /** Adds the slot to its pools' counts, or subtracts it. */
-  count(delta: 1 | -1): void {
-    if (this.group === undefined) return;
-    this.#countIn(this.own, delta);
-    if (!this.hasReleasedSharedSlot) this.#countIn(this.shared, delta);
-  }
-
-  #countIn(pool: Pool | undefined, delta: 1 | -1): void {
-    if (pool === undefined) return;
-    pool.used += delta;
-    // A handler that's waiting for another job, or that hangs, must not keep the rest of its queue from starting.
-    if (!this.hasReleasedSharedSlot) pool.payloadBytes += delta * this.payloadBytes;
-    if (!this.isPrefetched) return;
-
-    pool.prefetched += delta;
-    if (this.isRecalled) pool.recalled += delta;
-    pool.prefetchedBytes += delta * this.payloadBytes;
-  }
-}
-
 /** The dependencies of `Slots`. */
 export interface SlotsDeps {
   readonly state: State;
   readonly clock: Clock;
-  readonly apps: Apps;
+  readonly apps: AppRoster;
   readonly backPressure: BackPressure;
   readonly router: TaskRouter;
   readonly groupRates: GroupRates;
@@ -374,7 +238,7 @@ export class Slots {
   }
 
   /** Sends the prefetched jobs of a lane's queue back to their lanes if they're less urgent than its first job. */
-  recallLessUrgent({ groupState, priority, route }: Lane, prefetch: PrefetchBuffer): void {
+  recallLessUrgent({ groupState, priority, route }: Lane, prefetch: { recall(slots: readonly Slot[]): void }): void {
     const { queue } = groupState;
     if (queue.maxPrefetchedPriority <= priority || (isTaskRoute(route) && !this.#deps.router.hasHandler(route))) return;
 

@@ -1,7 +1,8 @@
 /** Chooses each executor's next job from the lanes, takes a slot for it, and proposes the records that start it. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
-import type { TimerDefinition } from "../../core/model/definition.ts";
+import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { tenantOf } from "../../core/model/ids.ts";
 import { type LogRecord, payloadBytesOf, previousTimer, type TimerCreated } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
@@ -14,7 +15,6 @@ import type { Job } from "./job-table.ts";
 import type { Lane } from "./lanes.ts";
 import { hasTimerCapacity, overlapAllowsStart } from "./occurrences.ts";
 import { canPrefetchJob } from "./prefetch.ts";
-import type { SchedulerDeps, SchedulerParts } from "./scheduler.ts";
 import { claimRecord, dueRecord, startedRecord } from "./start-records.ts";
 import { type Executor, isTaskRoute, type LaneAddress } from "./task-router.ts";
 import type { Timeline } from "./timeline.ts";

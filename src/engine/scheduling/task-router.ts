@@ -5,14 +5,14 @@
  * have (see `callback-groups.ts`), `localRoute`, and `slotlessRoute`. All but the last share one unnamed queue.
  */
 
-import { bypassesConcurrencyLimit } from "../../core/model/definition.ts";
+import { bypassesConcurrencyLimit } from "../../core/model/timer-definition.ts";
+import type { AppRoster } from "../execution/app.ts";
 import type { GroupAddress } from "../../core/model/group.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import type { Queue, QueuePause } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";
 import type { TaskDefaults } from "../commands/task-defaults.ts";
-import type { Apps } from "../execution/apps.ts";
 import type { Settle } from "../log-writer.ts";
 import type { QueueRegistry } from "../queue-registry.ts";
 
@@ -65,7 +65,7 @@ export interface Executor {
 export interface TaskRouterDeps {
   readonly state: State;
   readonly runner: Runner;
-  readonly apps: Apps;
+  readonly apps: AppRoster;
   readonly queues: QueueRegistry;
   readonly defaults: TaskDefaults;
   readonly signals: WorkerSignals;

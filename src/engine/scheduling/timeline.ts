@@ -6,6 +6,7 @@
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
+import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
 import { awaitsTrustedClock } from "../../core/apply/apply-clock.ts";
 import { Status } from "../../core/model/outcome.ts";
 import type { Run } from "../../core/model/run.ts";
@@ -19,7 +20,6 @@ import { describeDelay } from "./delay-reasons.ts";
 import { type DueRun, isDelayedByRun, orphanSweepMs, overlapAllowsStart } from "./occurrences.ts";
 import { canPrefetchJob } from "./prefetch.ts";
 import { BlockedRuns, DueRunQueue } from "./run-queue.ts";
-import type { SchedulerDeps, SchedulerParts } from "./scheduler.ts";
 import { dueRecord } from "./start-records.ts";
 import { localRoute } from "./task-router.ts";
 

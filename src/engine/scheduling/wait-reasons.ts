@@ -1,10 +1,10 @@
 /** Tracks what's delaying a run's first attempt. If the attempt starts late, its start record includes the reason. */
 
-import { waitCode } from "../../core/model/run-details.ts";
+import { waitCode, type WaitReason } from "../../core/model/run-details.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import { byteColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
-import { minLateMs, type WaitReason } from "../../core/views/views.ts";
+import { minLateMs } from "../../core/views/views.ts";
 import type { Lane } from "./lanes.ts";
 import { isTaskRoute, type TaskRouter } from "./task-router.ts";
 

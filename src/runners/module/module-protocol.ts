@@ -6,15 +6,14 @@
  */
 
 import { availableParallelism } from "node:os";
-import { toLoggedError } from "../../core/model/logged-error.ts";
+import { toLoggedError, type LoggedError } from "../../core/model/logged-error.ts";
 import type { StoredResult } from "../../core/model/payload.ts";
-import type { LoggedError } from "../../core/model/record.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
-import type { OutputFile } from "../../ports.ts";
+import type { OutputFile, ContextSpec } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { pathOf } from "../../system/file-path.ts";
 import { packageFile } from "../../system/process/package-files.ts";
-import type { ContextSpec, LogLevel } from "../callback-context.ts";
+import type { LogLevel } from "../callback-context.ts";
 
 /** The most threads that a pool can have. */
 export const maxThreads = 256;

@@ -17,10 +17,11 @@ import type {
   Logger,
   OutputFile,
   TargetRunner,
+  ContextSpec,
 } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
-import type { ContextSpec, OutputSink } from "../callback-context.ts";
+import type { OutputSink } from "../callback-context.ts";
 import type { DependencyReader } from "../dependencies.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
 import type { Call, EngineRequest, Execution, ExecutionPool, ExecutionResult, PoolMessage } from "./module-protocol.ts";

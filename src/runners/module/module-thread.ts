@@ -6,6 +6,7 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import type { ContextSpec } from "../../ports.ts";
 import { spawnSync } from "node:child_process";
 import { createRequire } from "node:module";
 import { join } from "node:path";
@@ -27,7 +28,6 @@ import {
   asRunContext,
   type Callback,
   CallbackContext,
-  type ContextSpec,
   clonableFields,
   type LogLevel,
   type OutputSink,

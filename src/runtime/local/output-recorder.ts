@@ -1,10 +1,11 @@
 /** Passes attempts' log lines, progress, and cursors to the engine, which stores them with their runs. */
 
 import { staleCursorError } from "../../core/model/cursor.ts";
+import type { ContextSpec } from "../../ports.ts";
 import { parseRunId, type Run } from "../../core/model/run.ts";
 import { toStoredLine } from "../../core/model/run-details.ts";
 import type { Engine } from "../../engine/engine.ts";
-import type { ContextSpec, OutputSink } from "../../runners/callback-context.ts";
+import type { OutputSink } from "../../runners/callback-context.ts";
 import type { AppAttempts } from "../attached/app-attempts.ts";
 
 /** Creates a sink that records output and then forwards it to `next`. Debug lines and output from finished attempts are only forwarded. */

@@ -1,18 +1,14 @@
 /** A server: an `EngineNode`, plus an HTTP API for remote clients and workers. */
 
 import type { EventEmitter } from "node:events";
+import { clusterWideStatus } from "../../api/handlers/leader-reads.ts";
 import { rmSync } from "node:fs";
 import type { RequestListener } from "node:http";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { openApi, type ServerApi } from "../../api/handlers/engine-api.ts";
 import { createLocalCaller } from "../../api/handlers/local-caller.ts";
-import {
-  clusterOf,
-  clusterWideStatus,
-  type RuntimePhase,
-  type ServedRuntime,
-} from "../../api/handlers/served-runtime.ts";
+import { clusterOf, type RuntimePhase, type ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import type { Replay } from "../../api/telemetry/event-feeds.ts";
 import type { ApiStatus } from "../../api/telemetry/server-stats.ts";
 import type { ClusterSettings } from "../../cluster/membership.ts";

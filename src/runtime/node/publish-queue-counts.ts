@@ -1,4 +1,4 @@
-import type { QueryContext } from "../../api/handlers/reads.ts";
+import type { QueryContext } from "../../api/handlers/query-context.ts";
 import { summarizeQueues } from "../../api/queues/queue-handlers.ts";
 import type { QueueRow } from "../../postgres/tables/queue-counts-table.ts";
 import { systemClock } from "../../system/system.ts";

@@ -14,10 +14,11 @@ import type {
   TaskDefinition,
   TaskList,
 } from "../../api/contract/define-task.ts";
+import type { ScheduleOptions } from "../../core/options/timer-options.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { type EnqueuedJob, type FinishedOptions, type RunResult, toEnqueuedJob } from "../../api/contract/finished.ts";
 import type { TaskChoice } from "../../config/schedule-call.ts";
 import type { OutboxSettings } from "../../config/store-options.ts";
-import type { TimerDefinition } from "../../core/model/definition.ts";
 import { parseNewTimerId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import type { StandardSchema } from "../../core/model/payload-schema.ts";
 import {
@@ -28,7 +29,6 @@ import {
   schemaOfJob,
 } from "../../core/options/job-options.ts";
 import { optionError, rejectOptions } from "../../core/options/option-parser.ts";
-import type { ScheduleOptions } from "../../core/options/options.ts";
 import type { Storable } from "../../core/options/storable.ts";
 import { isOneShot, isSameRecurrence } from "../../core/plan/recurrence.ts";
 import type { TimerRow } from "../../core/views/views.ts";

@@ -26,8 +26,7 @@ import { type Pause, pauseOf } from "../../core/state/pauses.ts";
 import type { QueueLists } from "../../core/state/queue-table.ts";
 import type { Restart } from "../../core/state/restarts.ts";
 import type { SessionLists } from "../../core/state/session-table.ts";
-import type { AppliedRequest, Starts, State } from "../../core/state/state.ts";
-import type { Streak, StreakKey } from "../../core/state/streaks.ts";
+import type { AppliedRequest, Starts, State, Streak, StreakKey } from "../../core/state/state.ts";
 import {
   buildGroups,
   entryBytes,

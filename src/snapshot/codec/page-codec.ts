@@ -11,11 +11,12 @@
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
 
-import { type Attachment, Failures } from "../../core/model/failures.ts";
+import { type Attachment, Failures, type AttemptRecord } from "../../core/model/failures.ts";
+import type { LoggedError } from "../../core/model/logged-error.ts";
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import { attemptOutcomeCode, attemptOutcomeOf, isTermination } from "../../core/model/outcome.ts";
-import type { CancelReason, LoggedError } from "../../core/model/record.ts";
-import type { AttemptRecord, Run, RunState } from "../../core/model/run.ts";
+import type { CancelReason } from "../../core/model/record.ts";
+import type { Run, RunState } from "../../core/model/run.ts";
 import { timersPerPage } from "../../core/state/changes.ts";
 import { isStoredDependent } from "../../core/state/dependency-table.ts";
 import type { State } from "../../core/state/state.ts";

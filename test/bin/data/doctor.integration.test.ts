@@ -1,8 +1,8 @@
 import { execFileSync } from "node:child_process";
+import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
 import { chmodSync, mkdirSync, rmSync, statfsSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import type { TimerDefinition } from "../../../src/core/model/definition.ts";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { type Entry, Kind } from "../../../src/core/model/record.ts";
 import { listHistory } from "../../../src/history/history-files.ts";

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import type { TimerDefinition } from "../../../src/core/model/definition.ts";
+import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { outcomeOf, Status } from "../../../src/core/model/outcome.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
-import type { TimerDefinition } from "../../../src/core/model/definition.ts";
+import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { outcomeOf, Status } from "../../../src/core/model/outcome.ts";
 import { JobIntent, Kind, type LogRecord, previousTimer } from "../../../src/core/model/record.ts";

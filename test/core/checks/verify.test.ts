@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { LogVerifier, RunVerifier } from "../../../src/core/checks/verify.ts";
+import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
 import { Findings, maxFindings, type RecurrenceOf, TimerVerifier } from "../../../src/core/checks/verify-timers.ts";
-import type { TimerDefinition } from "../../../src/core/model/definition.ts";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";

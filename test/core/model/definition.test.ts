@@ -1,4 +1,5 @@
 import { Packr } from "msgpackr";
+import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
 import * as assert from "uvu/assert";
 import {
   backoffs,
@@ -9,7 +10,6 @@ import {
   misfireModes,
   overlapPolicies,
   type ScheduleSpec,
-  type TimerDefinition,
 } from "../../../src/core/model/definition.ts";
 import {
   decodeDefinition,

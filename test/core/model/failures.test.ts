@@ -1,9 +1,12 @@
 import { deepStrictEqual } from "node:assert";
 import * as assert from "uvu/assert";
-import { Failures } from "../../../src/core/model/failures.ts";
-import { wellFormed } from "../../../src/core/model/logged-error.ts";
-import type { LoggedError } from "../../../src/core/model/record.ts";
-import { type AttemptRecord, maxStoredFailures, retainedFirstFailures } from "../../../src/core/model/run.ts";
+import {
+  Failures,
+  type AttemptRecord,
+  maxStoredFailures,
+  retainedFirstFailures,
+} from "../../../src/core/model/failures.ts";
+import { wellFormed, type LoggedError } from "../../../src/core/model/logged-error.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 

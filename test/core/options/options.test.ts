@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
 import { type CronSpec, defaultMisfire, type ScheduleSpec } from "../../../src/core/model/definition.ts";
+import type { ScheduleOptions, TimerOptions } from "../../../src/core/options/timer-options.ts";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { maxPayloadBytes } from "../../../src/core/model/payload.ts";
 import { defaultMaxInterruptions, defaultRetry, maxInterruptionsOf, noRetry } from "../../../src/core/model/retry.ts";
@@ -7,8 +8,6 @@ import { scheduleOptionsOf } from "../../../src/core/options/definition-options.
 import {
   type ParsedScheduleOptions,
   parseScheduleOptions,
-  type ScheduleOptions,
-  type TimerOptions,
   withTaskOptions,
 } from "../../../src/core/options/options.ts";
 import { parseRetention } from "../../../src/core/options/policy-options.ts";

@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
-import { defaultMisfire, type MisfirePolicy, type TimerDefinition } from "../../../src/core/model/definition.ts";
+import { defaultMisfire, type MisfirePolicy } from "../../../src/core/model/definition.ts";
+import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
 import {
   fixedDelayDueMs,
   lateGraceMs,

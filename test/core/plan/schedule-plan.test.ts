@@ -1,5 +1,6 @@
 import * as assert from "uvu/assert";
-import type { ScheduleSpec, TimerDefinition } from "../../../src/core/model/definition.ts";
+import type { ScheduleSpec } from "../../../src/core/model/definition.ts";
+import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
 import { definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { maxFormat } from "../../../src/core/model/format.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";

@@ -1,8 +1,9 @@
 /** Tests `planSync` with examples, and with a property test against a model that applies each plan. */
 
 import * as assert from "uvu/assert";
-import type { TimerDefinition } from "../../../src/core/model/definition.ts";
-import { parseScheduleOptions, type ScheduleOptions } from "../../../src/core/options/options.ts";
+import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
+import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
+import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import {
   type DeclaredTimer,
   fingerprint,

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
-import { Failures } from "../../../src/core/model/failures.ts";
+import { Failures, type AttemptRecord } from "../../../src/core/model/failures.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import type { AttemptRecord, Run } from "../../../src/core/model/run.ts";
+import type { Run } from "../../../src/core/model/run.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { fc } from "../../support/fast-check.ts";

@@ -1,7 +1,7 @@
 /** Calls that race with records that have been proposed, but haven't committed yet. */
 
 import * as assert from "uvu/assert";
-import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import type { KronError } from "../../../src/primitives/errors.ts";

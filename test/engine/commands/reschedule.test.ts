@@ -1,7 +1,7 @@
 /** Rescheduling a timer: which call wins, and how earlier runs affect the new schedule. */
 
 import * as assert from "uvu/assert";
-import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";

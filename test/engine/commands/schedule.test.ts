@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { maxWakeMs } from "../../../src/engine/engine.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";

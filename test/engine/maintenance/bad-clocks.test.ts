@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
-import type { ScheduleOptions } from "../../../src/core/options/options.ts";
+import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { planPromote } from "../../../src/core/plan/change-plans.ts";
 import { EngineRig, rigStart } from "../../support/engine-rig.ts";
 import { roundsOf, Seeded, seedFromEnvironment } from "../../support/seeded.ts";

@@ -4,8 +4,9 @@
  */
 
 import type { ReadState } from "../../../src/raft/core/message.ts";
+import type { Seeded } from "../../support/seeded.ts";
+import type { Timeline } from "./timeline.ts";
 import type { SimNode } from "./node.ts";
-import type { World } from "./world.ts";
 
 const retryIntervalMs = 300;
 /** Longer than a client's read context, so the two can be told apart. */
@@ -17,14 +18,22 @@ interface Damaged {
   readonly incarnation: number;
 }
 
+/** The part of `World` that damage affects. */
+interface DamagedWorld {
+  readonly nodes: ReadonlyMap<number, SimNode>;
+  readonly seeded: Seeded;
+  readonly timeline: Timeline;
+  runOn(node: SimNode, command: (node: SimNode) => void): void;
+}
+
 /** Tracks damaged nodes until they recover. */
 export class Damage {
-  readonly #world: World;
+  readonly #world: DamagedWorld;
   /** The nodes waiting for a response, by request number. */
   readonly #requests = new Map<number, Damaged>();
   #lastNumber = 0;
 
-  constructor(world: World) {
+  constructor(world: DamagedWorld) {
     this.#world = world;
   }
 

@@ -1,0 +1,17 @@
+import type { HistorySource } from "../../core/model/history.ts";
+import type { EventHub } from "../../engine/events/event-hub.ts";
+import type { Engine } from "../../engine/engine.ts";
+import type { Call } from "../../engine/commands/sessions.ts";
+import type { Commands } from "../../engine/commands/commands.ts";
+
+/** What an operation's handler works with. The engine may be live or loaded offline. */
+export interface QueryContext {
+  readonly engine: Engine;
+  readonly commands: Commands;
+  readonly history: HistorySource;
+  readonly events: EventHub;
+  /** Set while executing a change that may be resent. */
+  readonly call?: Call;
+  /** The tenant that an HTTP request is confined to, which has its own sessions. */
+  readonly callerTenant?: string;
+}

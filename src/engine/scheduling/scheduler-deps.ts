@@ -1,0 +1,32 @@
+import type { Logger } from "../../ports.ts";
+import type { Apps } from "../execution/apps.ts";
+import { WaitReasons } from "./wait-reasons.ts";
+import { TaskRouter, type TaskRouterDeps } from "./task-router.ts";
+import { Slots, type SlotsDeps } from "./slots.ts";
+import type { PrefetchBuffer } from "./prefetch.ts";
+import type { OrphanDeadlines } from "./orphan-deadlines.ts";
+import { type OccurrenceDeps, Occurrences } from "./occurrences.ts";
+import { Lanes } from "./lanes.ts";
+import type { PayloadRejections } from "../execution/payload-rejections.ts";
+
+/** The dependencies of `Scheduler`. */
+export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<SlotsDeps, "router" | "groupRates"> {
+  readonly apps: Apps;
+  readonly prefetch: PrefetchBuffer;
+  readonly rejections: PayloadRejections;
+  readonly orphanDeadlines: OrphanDeadlines;
+  /** See `ClockMonitor.isInSync`. */
+  readonly isClockInSync: () => boolean;
+  /** See `HistorySource.catchingUp`. */
+  readonly isHistoryBehind: () => boolean;
+  readonly logger: Logger;
+}
+
+/** The components that the timeline and the starter share. */
+export interface SchedulerParts {
+  readonly tasks: TaskRouter;
+  readonly lanes: Lanes;
+  readonly slots: Slots;
+  readonly occurrences: Occurrences;
+  readonly waitReasons: WaitReasons;
+}
