@@ -4,7 +4,7 @@ import { fork } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { isKronError, Kron, type KronOptions } from "../test/support/shipped.ts";
+import { isKronError, Kron, type KronOptions } from "kron-scheduler";
 import { createPayload } from "./peers/peer.ts";
 import { rssMb } from "./workload.ts";
 
@@ -13,7 +13,9 @@ type Methods = ReturnType<typeof defineMethods>;
 export interface Replica {
   /** Calls a method in the app. Only one call can be in flight. */
   call<Name extends keyof Methods>(name: Name, ...args: Parameters<Methods[Name]>): ReturnType<Methods[Name]>;
-  kill(): void;
+  readonly pid: number;
+  /** Resolves once the process has exited. */
+  kill(): Promise<void>;
 }
 
 /** Resolves once the app has started. The first one to start is the leader. */
@@ -26,7 +28,10 @@ export async function startReplica(options: KronOptions): Promise<Replica> {
       child.send([name, ...args]);
       return response() as never;
     },
-    kill: () => child.kill("SIGKILL"),
+    pid: child.pid as number,
+    async kill() {
+      if (child.kill("SIGKILL")) await once(child, "exit");
+    },
   };
 }
 
@@ -35,6 +40,10 @@ function defineMethods(kron: Kron) {
   let jobMs = 0;
   return {
     enqueue: async () => void (await kron.enqueue("work")),
+    async runJob() {
+      const { id } = await kron.enqueue("work");
+      await kron.finished(id);
+    },
     async fill(count: number) {
       const batch = Array.from({ length: 1_000 }, () => ({ task: "work" }));
       for (let done = 0; done < count; done += batch.length) await kron.enqueueMany(batch);

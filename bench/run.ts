@@ -9,6 +9,7 @@
  */
 
 import { spawn } from "node:child_process";
+import { repositoryPath } from "../scripts/harness/repository-path.ts";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -16,8 +17,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { killOnExit } from "../test/support/processes.ts";
-import { repositoryPath } from "../test/tooling/source-files.ts";
+import { killOnExit } from "../scripts/harness/processes.ts";
 import { preparePeer } from "./peers/peers.ts";
 import { Services } from "./peers/services.ts";
 import { writeReport } from "./report/report.ts";

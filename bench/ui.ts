@@ -20,7 +20,7 @@ import { monitorEventLoopDelay } from "node:perf_hooks";
 import { setTimeout as wait } from "node:timers/promises";
 import { Kron } from "../src/index.ts";
 import { dashboard } from "../src/ui.ts";
-import { chromiumPath, startChromium } from "../test/browser/chromium.ts";
+import { chromiumPath, startChromium } from "../scripts/harness/chromium.ts";
 import { formatNumber, median, printTable } from "./stats.ts";
 
 const [timers = 1_000_000, runs = 10_000_000, pairs = 5] = process.argv.slice(2, 5).map(Number);

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
-import { until } from "./support/deadline.ts";
+import { until } from "../scripts/harness/deadline.ts";
 import { deploy, modes, skipReasonOf } from "./support/modes.ts";
 import { codeOf, createKron } from "./support/runtimes.ts";
 import type { Kron } from "./support/shipped.ts";

@@ -6,8 +6,8 @@ import type { Disk } from "../src/ports.ts";
 import type { KronError } from "../src/primitives/errors.ts";
 import { yieldToEventLoop } from "../src/system/system.ts";
 import { copyDirectory } from "./support/copy-directory.ts";
-import { until } from "./support/deadline.ts";
-import { quiet } from "./support/quiet.ts";
+import { until } from "../scripts/harness/deadline.ts";
+import { quiet } from "../scripts/harness/quiet.ts";
 import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 

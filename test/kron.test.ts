@@ -10,7 +10,7 @@ import defaultExport, {
   type RunContext,
 } from "../src/index.ts";
 import { LocalRuntime } from "../src/runtime/local/local-runtime.ts";
-import { quiet } from "./support/quiet.ts";
+import { quiet } from "../scripts/harness/quiet.ts";
 import { codeOf, freshDirectory, nextRun, noop, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { maxPayloadBytes, maxResultBytes } from "../src/core/model/payload.ts";
-import { until } from "./support/deadline.ts";
+import { until } from "../scripts/harness/deadline.ts";
 import { deploy, skipReasonOf } from "./support/modes.ts";
 import { codeOf } from "./support/runtimes.ts";
 import type { Kron } from "./support/shipped.ts";

@@ -16,9 +16,9 @@ import { ReplicatedLog } from "../src/raft/log/replicated-log.ts";
 import { systemClock, systemRandom } from "../src/system/system.ts";
 import { entryOf, TestSink } from "./journal/harness.ts";
 import { freshLogTable } from "./postgres/log-tables.ts";
-import { until } from "./support/deadline.ts";
+import { until } from "../scripts/harness/deadline.ts";
 import { openJournal, openReplica } from "./support/open-journal.ts";
-import { PostgresServer, postgresMissing } from "./support/postgres-server.ts";
+import { PostgresServer, postgresMissing } from "../scripts/harness/postgres-server.ts";
 import { freshDirectory, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 

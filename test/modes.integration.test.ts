@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { kronAsync } from "./bin/kron-process.ts";
 import { collect, module, resumable } from "./runners/module/task-handlers.ts";
-import { until } from "./support/deadline.ts";
+import { until } from "../scripts/harness/deadline.ts";
 import { type Deployment, deploy, type Mode, modes, skipReasonOf } from "./support/modes.ts";
 import { codeOf, freshDirectory } from "./support/runtimes.ts";
 import type { RunContext } from "./support/shipped.ts";

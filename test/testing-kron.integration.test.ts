@@ -10,7 +10,7 @@ import { mock } from "node:test";
 import { promisify } from "node:util";
 import * as assert from "uvu/assert";
 import { VirtualClock } from "../src/testing.ts";
-import { quiet } from "./support/quiet.ts";
+import { quiet } from "../scripts/harness/quiet.ts";
 import { Kron } from "./support/shipped.ts";
 import { suite } from "./support/suite.ts";
 

@@ -4,10 +4,11 @@
  */
 
 import { existsSync, readFileSync } from "node:fs";
+import { repositoryPath } from "../scripts/harness/repository-path.ts";
 import { dirname, posix } from "node:path";
 import * as assert from "uvu/assert";
 import { suite } from "./support/suite.ts";
-import { importedModules, repositoryFiles, repositoryPath, type SourceFile } from "./tooling/source-files.ts";
+import { importedModules, repositoryFiles, type SourceFile } from "./tooling/source-files.ts";
 
 const test = suite("repository conventions");
 

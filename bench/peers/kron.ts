@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { Kron } from "../../test/support/shipped.ts";
+import { Kron } from "kron-scheduler";
 import type { OpenPeer, Payload } from "./peer.ts";
 
 export function openKron(storage: "disk" | "postgres"): OpenPeer {

@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { quiet as logger } from "../../test/support/quiet.ts";
+import { quiet as logger } from "../../scripts/harness/quiet.ts";
 import { concurrency, type OpenPeer, type Payload } from "./peer.ts";
 
 /** The subset of plainjob's API that we use. */

@@ -4,9 +4,9 @@ import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { until } from "../../test/support/deadline.ts";
-import { freePort } from "../../test/support/free-port.ts";
-import { findProgram, isListening, PostgresServer } from "../../test/support/postgres-server.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
+import { findProgram, isListening, PostgresServer } from "../../scripts/harness/postgres-server.ts";
 import type { Context } from "../workload.ts";
 
 export class Services {

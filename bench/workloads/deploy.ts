@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { Kron } from "../../test/support/shipped.ts";
+import { Kron } from "kron-scheduler";
 import { startReplica } from "../replica.ts";
 import { median } from "../stats.ts";
 import { timeMs, type Workload } from "../workload.ts";
@@ -36,7 +36,7 @@ have 2 KB payloads. Each replica gets up to a minute to shut down, which the lea
     for (const old of replicas) {
       await startReplica(options);
       shutdownsMs.push(await timeMs(() => old.call("shutdown")));
-      old.kill();
+      await old.kill();
     }
     deployed.abort();
 

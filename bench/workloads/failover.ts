@@ -1,6 +1,6 @@
 import { join } from "node:path";
-import { EmbeddedLab } from "../../test/cluster/embedded-lab.ts";
-import type { KronOptions } from "../../test/support/shipped.ts";
+import { startApp, startCluster, waitUntilHealthy } from "../cluster.ts";
+import type { KronOptions } from "kron-scheduler";
 import { startReplica } from "../replica.ts";
 import { type Sample, timeMs, type Workload } from "../workload.ts";
 
@@ -20,7 +20,7 @@ suspended leader looks like a machine that has lost power. On PostgreSQL, that c
   budgetSeconds: 45,
   measure(row, { directory, postgresUrl, scale }) {
     const count = Math.ceil(5 * scale);
-    if (row === "killed" || row === "suspended") return measureCluster(row, count);
+    if (row === "killed" || row === "suspended") return measureCluster(directory, row, count);
     return measureReplicas(row === "postgres" ? { store: postgresUrl } : { dataDir: join(directory, "data") }, count);
   },
 };
@@ -31,30 +31,31 @@ async function measureReplicas(options: KronOptions, count: number): Promise<Sam
   while (samples.length < count) {
     const follower = await startReplica(options);
     await follower.call("enqueue");
-    leader.kill();
+    process.kill(leader.pid, "SIGKILL");
     samples.push({ failover: await timeMs(() => follower.call("enqueue")) });
     leader = follower;
   }
   return samples;
 }
 
-async function measureCluster(fault: "killed" | "suspended", count: number): Promise<Sample[]> {
-  const lab = await EmbeddedLab.start();
+async function measureCluster(directory: string, fault: "killed" | "suspended", count: number): Promise<Sample[]> {
+  const nodes = await startCluster(directory);
   const samples: Sample[] = [];
   while (samples.length < count) {
-    await lab.checkProgress();
-    const { leader, others } = await lab.roles();
+    const leader = await waitUntilHealthy(nodes);
+    const others = nodes.filter((node) => node !== leader);
+
     const failover = await timeMs(async () => {
-      if (fault === "killed") await leader.stop();
-      else leader.child?.kill("SIGSTOP");
-      const ids = await Promise.all(others.map((app) => app.call("enqueue")));
-      if (ids.includes(undefined)) throw new Error("A job wasn't acknowledged");
+      if (fault === "killed") await leader.app.kill();
+      else process.kill(leader.app.pid, "SIGSTOP");
+      await Promise.all(others.map(({ app }) => app.call("enqueue")));
     });
     samples.push({ failover });
-    if (fault === "killed") await lab.restart([leader]);
-    else leader.child?.kill("SIGCONT");
-    await lab.waitUntilHealthy();
+
+    if (fault === "killed") leader.app = await startApp(leader.options);
+    else process.kill(leader.app.pid, "SIGCONT");
   }
-  await lab.close();
+
+  await Promise.all(nodes.map(({ app }) => app.kill()));
   return samples;
 }

@@ -3,7 +3,7 @@
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import { Kron } from "../../test/support/shipped.ts";
+import { Kron } from "kron-scheduler";
 import { createPayload } from "../peers/peer.ts";
 import { type Sample, timeMs, type Workload } from "../workload.ts";
 

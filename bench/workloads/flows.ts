@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { Kron } from "../../test/support/shipped.ts";
+import { Kron } from "kron-scheduler";
 import type { BullMq } from "../peers/bullmq.ts";
 import { concurrency } from "../peers/peer.ts";
 import { loaderOf, peers } from "../peers/peers.ts";

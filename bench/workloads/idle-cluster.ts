@@ -1,8 +1,8 @@
 import { execFileSync } from "node:child_process";
+import { startCluster, waitUntilHealthy } from "../cluster.ts";
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { EmbeddedLab } from "../../test/cluster/embedded-lab.ts";
 import type { Workload } from "../workload.ts";
 
 /** Long enough for startup activity to die down, and for V8 to shrink its heaps. */
@@ -20,21 +20,23 @@ export const workload: Workload = {
   rows: { node: "Each node" },
   maxRounds: 1,
   budgetSeconds: 30,
-  async measure(_, { scale }) {
+  async measure(_, { directory, scale }) {
     const script = "setTimeout(() => console.log(process.memoryUsage().rss / 2 ** 20), 500)";
     const bareMb = Number(execFileSync(process.execPath, ["--input-type=module", "-e", script]));
-    const lab = await EmbeddedLab.start();
-    await lab.checkProgress();
+
+    const nodes = await startCluster(directory);
+    await waitUntilHealthy(nodes);
     await sleep(settleMs * scale);
     const sinceMs = Date.now();
     await sleep(idleMs * scale);
-    const samples = lab.apps.map(({ child, dataDir }) => ({
-      memory: Number(execFileSync("ps", ["-o", "rss=", "-p", `${child?.pid}`])) / 1_024 - bareMb,
+    const samples = nodes.map(({ app, options: { dataDir } }) => ({
+      memory: Number(execFileSync("ps", ["-o", "rss=", "-p", `${app.pid}`])) / 1_024 - bareMb,
       files: readdirSync(dataDir, { recursive: true, encoding: "utf8" }).filter(
         (name) => statSync(join(dataDir, name)).mtimeMs >= sinceMs,
       ).length,
     }));
-    await lab.close();
+
+    await Promise.all(nodes.map(({ app }) => app.kill()));
     return samples;
   },
 };

@@ -3,7 +3,7 @@ import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { Piscina } from "piscina";
-import { Kron } from "../../test/support/shipped.ts";
+import { Kron } from "kron-scheduler";
 import { timeMs, type Workload } from "../workload.ts";
 
 /** Runs `count` jobs, and resolves once they've all finished. */

@@ -1,4 +1,4 @@
-import { Kron } from "../../test/support/shipped.ts";
+import { Kron } from "kron-scheduler";
 import { startReplica } from "../replica.ts";
 import type { Workload } from "../workload.ts";
 

@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Kron, type QueueOptions } from "../../test/support/shipped.ts";
+import { Kron, type QueueOptions } from "kron-scheduler";
 import { type Context, timeMs, type Workload } from "../workload.ts";
 
 type JobOptions = (n: number) => {

@@ -1,8 +1,6 @@
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
-import { libraryPath } from "../../test/support/library-path.ts";
-import { Kron } from "../../test/support/shipped.ts";
+import { Kron } from "kron-scheduler";
 import { formatNumber } from "../stats.ts";
 import type { Sample, Workload } from "../workload.ts";
 
@@ -10,7 +8,7 @@ const starts = 5;
 const report = `const start = performance.now();
   await new Promise((resolve) => setTimeout(resolve, 200));
   console.log(JSON.stringify({ start, memory: process.memoryUsage().rss / 2 ** 20 }));`;
-const app = `const { Kron } = await import(${JSON.stringify(pathToFileURL(libraryPath))});
+const app = `const { Kron } = await import(${JSON.stringify(import.meta.resolve("kron-scheduler"))});
   const kron = new Kron({ dataDir: process.argv[1] });
   kron.task("work", () => {});
   await kron.start();

@@ -6,7 +6,7 @@
  */
 
 import { writeSync } from "node:fs";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 
 const [dataDir = "", snapshot = "auto"] = process.argv.slice(2);

@@ -3,7 +3,7 @@
  * for shutdown and exit. Exits after a shutdown or when stdin closes.
  */
 
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron, NonRetriableError } from "../support/shipped.ts";
 
 const [dataDir, count = "0"] = process.argv.slice(2);

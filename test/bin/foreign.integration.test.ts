@@ -2,7 +2,7 @@ import { copyFileSync, existsSync, readdirSync, rmSync, writeFileSync } from "no
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { copyDirectory } from "../support/copy-directory.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { isKronError, Kron, type KronOptions } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { kron, scratchDirectory } from "./command-line.ts";

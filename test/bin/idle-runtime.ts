@@ -3,7 +3,7 @@
  * keeps the process alive.
  */
 
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 
 const [dataDir] = process.argv.slice(2);

@@ -4,7 +4,7 @@
  */
 
 import { readSync, writeSync } from "node:fs";
-import { repositoryPath } from "../tooling/source-files.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { type BatchRequest, requestFd, responseFd } from "./kron-batch.ts";
 
 // The bundle loads twice as fast, but coverage needs the unbundled build.

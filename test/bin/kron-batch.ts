@@ -5,6 +5,7 @@
  */
 
 import { spawn, spawnSync } from "node:child_process";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import {
   closeSync,
   mkdtempSync,
@@ -19,7 +20,6 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 /** A command's exit code and output. */
 export interface Result {

@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import * as assert from "uvu/assert";
 import { CommandError, ExitCode, exitCodeOf, hintOf } from "../../bin/exit-codes.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 import { exampleDirectory, kron } from "./command-line.ts";
 
 const test = suite("CLI basics");

@@ -5,7 +5,7 @@
  * checkpoints and deletes segments constantly.
  */
 
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 
 const [dataDir, mode] = process.argv.slice(2);

@@ -1,6 +1,7 @@
 /** Tests runtime-wide commands, first against a runtime in another process and then with Kron stopped. */
 
 import { spawn } from "node:child_process";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { renameSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
@@ -8,7 +9,6 @@ import { IpcClient } from "../../src/ipc/client.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 import { kron, kronJson, scratchDirectory } from "./command-line.ts";
 import { LiveProcess, spawnKron, spawnKronAndWait, startRuntime } from "./live-process.ts";
 

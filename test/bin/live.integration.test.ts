@@ -1,9 +1,9 @@
 import { type ChildProcess, spawn } from "node:child_process";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { once } from "node:events";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 import { kron, kronJson, scratchDirectory } from "./command-line.ts";
 
 const test = suite("reading a live data directory");

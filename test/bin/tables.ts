@@ -1,6 +1,7 @@
 /** Sample data and helpers for the golden table tests. */
 
 import { optionsTable, type ResolvedOption } from "../../bin/commands/config/config-print.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { stepsTable } from "../../bin/commands/config/sync.ts";
 import { pendingTable } from "../../bin/commands/data/doctor.ts";
@@ -13,7 +14,6 @@ import { parseRegistration } from "../../src/engine/commands/registration.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { StateLab } from "../support/state-lab.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 /** The terminal widths to render. Undefined means a pipe, where nothing is truncated. */
 export const widths: readonly (number | undefined)[] = [40, 60, 80, 120, 200, undefined];

@@ -12,11 +12,11 @@ import { VirtualClock } from "../../src/testing.ts";
 import { dashboard } from "../../src/ui.ts";
 import { type Scenario, scenarios, summarize } from "../api/health/scenarios.ts";
 import { Stores } from "../postgres/stores.ts";
-import { postgresMissing } from "../support/postgres-server.ts";
-import { quiet } from "../support/quiet.ts";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { chromiumPath, inBerlin, startChromium } from "./chromium.ts";
+import { chromiumPath, inBerlin, startChromium } from "../../scripts/harness/chromium.ts";
 
 const test = suite("health on the dashboard", 120_000);
 const stores = new Stores(test);

@@ -8,11 +8,11 @@ import { dashboard } from "../../src/ui.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
 import { send } from "../server/http/http-rig.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { createKron, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { portOf } from "../ui/browser-rig.ts";
-import { chromiumPath, startChromium } from "./chromium.ts";
+import { chromiumPath, startChromium } from "../../scripts/harness/chromium.ts";
 
 const browserSuite = suite("dashboard behind proxies", 240_000);
 const test = (name: string, body: () => Promise<void>): void =>

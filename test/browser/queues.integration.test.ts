@@ -12,12 +12,12 @@ import { jobStates } from "../../src/api/contract/job-views.ts";
 import { type JobOptions, Kron, type KronOptions, SnoozeError } from "../../src/index.ts";
 import { type DashboardAccess, dashboard } from "../../src/ui.ts";
 import { Stores } from "../postgres/stores.ts";
-import { until } from "../support/deadline.ts";
-import { postgresMissing } from "../support/postgres-server.ts";
-import { quiet } from "../support/quiet.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { chromiumPath, startChromium } from "./chromium.ts";
+import { chromiumPath, startChromium } from "../../scripts/harness/chromium.ts";
 import { PageRig } from "./page-rig.ts";
 
 const browserSuite = suite("queue and job screens", 240_000);

@@ -11,10 +11,10 @@ import { sleep } from "../../src/system/waiting.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
 import { send } from "../server/http/http-rig.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { createKron, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { chromiumPath, startChromium } from "./chromium.ts";
+import { chromiumPath, startChromium } from "../../scripts/harness/chromium.ts";
 import { PageRig } from "./page-rig.ts";
 import { Shop } from "./shop.ts";
 

@@ -10,11 +10,11 @@ import { dashboard } from "../../src/ui.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { killApplication, startApplication } from "../postgres/applications.ts";
 import { Stores } from "../postgres/stores.ts";
-import { until } from "../support/deadline.ts";
-import { postgresMissing } from "../support/postgres-server.ts";
-import { quiet } from "../support/quiet.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { suite } from "../support/suite.ts";
-import { chromiumPath, inBerlin, startChromium } from "./chromium.ts";
+import { chromiumPath, inBerlin, startChromium } from "../../scripts/harness/chromium.ts";
 
 const test = suite("dashboard on PostgreSQL", 240_000);
 const skipReason = postgresMissing ?? (chromiumPath === undefined ? "Chromium is not installed" : undefined);

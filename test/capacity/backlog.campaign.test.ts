@@ -6,6 +6,7 @@
  */
 
 import { equal, ok } from "node:assert/strict";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -13,13 +14,12 @@ import { join } from "node:path";
 import { scratchDirectory } from "../../src/system/disk-space.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { clusterSecret } from "../cluster/node-network.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { allocatePeers } from "../support/modes.ts";
-import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
-import { killOnExit } from "../support/processes.ts";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { killOnExit } from "../../scripts/harness/processes.ts";
 import type { KronOptions } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 import type { Command } from "./backlog-app.ts";
 
 const backlogBytes = Number(process.env.KRON_BACKLOG_MB ?? 1_000) * 1e6;

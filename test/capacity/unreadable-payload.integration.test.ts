@@ -1,9 +1,9 @@
 /** A spilled payload can be needed almost anywhere. If it can't be read, the state is loaded again, and no job suffers. */
 
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
-import { until } from "../support/deadline.ts";
-import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
-import { quiet } from "../support/quiet.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { createKron, freshDirectory } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { SpillDisk } from "../support/spill-disk.ts";

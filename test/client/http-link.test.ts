@@ -1,4 +1,5 @@
 import { once } from "node:events";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { readFileSync } from "node:fs";
 import { createServer as createHttpServer } from "node:http";
 import { createServer as createSecureServer } from "node:https";
@@ -11,10 +12,9 @@ import { isKronError, type KronError } from "../../src/primitives/errors.ts";
 import { HttpConnections } from "../../src/system/net/http-connections.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { until } from "../support/deadline.ts";
-import { freePort } from "../support/free-port.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 import { HttpDouble, type Reply } from "./http-double.ts";
 
 const test = suite("HTTP client retries and failover");

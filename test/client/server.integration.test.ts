@@ -17,7 +17,7 @@ import {
 } from "../../src/client.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { module, resumable } from "../runners/module/task-handlers.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { codeOf } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { receivedValue, sentValue } from "../support/typed-values.ts";

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { equal, is, ok, throws } from "uvu/assert";
 import { createMessage } from "../../src/raft/core/message.ts";
 import { entryOf } from "../journal/harness.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { TcpNode } from "./tcp-rig.ts";
 

@@ -11,7 +11,7 @@ import { systemClock } from "../../src/system/system.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { checkRaces } from "../races/check-races.ts";
 import { Ledger } from "../races/ledger.ts";
-import { Deadline, until } from "../support/deadline.ts";
+import { Deadline, until } from "../../scripts/harness/deadline.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { Seeded } from "../support/seeded.ts";
 import type { KronOptions } from "../support/shipped.ts";

@@ -4,7 +4,7 @@
  */
 
 import { equal } from "uvu/assert";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
 import { ClusterLab } from "./cluster-lab.ts";

@@ -2,7 +2,7 @@
 
 import { is, ok } from "uvu/assert";
 import { isKronError } from "../../src/client.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import type { ClusterLab } from "./cluster-lab.ts";
 import { leaderOf, nodesOf, type ServerProcess, startServer, waitForVoters, waitMs } from "./server-cluster.ts";
 

@@ -1,7 +1,7 @@
 /** Stopping every node of a cluster while jobs are running. */
 
 import { equal } from "uvu/assert";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { allocatePeers, createNode, stopAll } from "../support/modes.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import type { Kron } from "../support/shipped.ts";

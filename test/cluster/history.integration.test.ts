@@ -2,8 +2,8 @@
 
 import { equal, is, ok } from "uvu/assert";
 import { Client, Worker } from "../../src/client.ts";
-import { until } from "../support/deadline.ts";
-import { quiet } from "../support/quiet.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { suite } from "../support/suite.ts";
 import { leaderOf, nodesOf, type ServerProcess, startCluster, token } from "./server-cluster.ts";
 

@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { is, match } from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
-import { until } from "../support/deadline.ts";
-import { freePort } from "../support/free-port.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { addTimer, type ServerProcess, startCluster, token, waitForTimer, waitForVoters } from "./server-cluster.ts";
 

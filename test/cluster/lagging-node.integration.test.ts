@@ -1,7 +1,7 @@
 /** A node that falls behind the compacted journal catches up from a snapshot, without restarting its process. */
 
 import { is, ok } from "uvu/assert";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { addTimer, leaderOf, type ServerProcess, startCluster, waitForTimer } from "./server-cluster.ts";
 

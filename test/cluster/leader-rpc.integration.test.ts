@@ -7,7 +7,7 @@ import { equal, is } from "uvu/assert";
 import { callLeaderAsNonMember, discoverClusterId } from "../../src/cluster/leader-rpc.ts";
 import type { Clock } from "../../src/ports.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
-import { freePort } from "../support/free-port.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { silent, TcpNode, testKey } from "./tcp-rig.ts";
 

@@ -11,7 +11,7 @@ import type { Clock } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { timings } from "../../src/raft/log/node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
-import { freePort } from "../support/free-port.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { silent, TcpNode, testKey } from "./tcp-rig.ts";
 

@@ -14,7 +14,7 @@ import type { KronError } from "../../src/primitives/errors.ts";
 import { bootstrapNodeId, loadMembers } from "../../src/raft/log/members.ts";
 import type { Timing } from "../../src/raft/log/node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
-import { freePort } from "../support/free-port.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { openReplica } from "../support/open-journal.ts";
 
 const clock = systemClock();

@@ -1,8 +1,8 @@
 /** Parses the package's exports from its published type declarations. */
 
 import { readFileSync } from "node:fs";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { eventTypes } from "../../src/engine/events/event-types.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 /** An exported name. For an interface or class, `members` maps each member's name to its declared type. */
 export interface Declaration {

@@ -1,6 +1,7 @@
 /** Checks the Prometheus alert rules and Grafana dashboard against the real metrics, and validates all three with promtool. */
 
 import { spawnSync } from "node:child_process";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
@@ -8,10 +9,9 @@ import { VirtualClock } from "../../src/testing.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { spawnKronAndWait } from "../bin/live-process.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
-import { findProgram } from "../support/postgres-server.ts";
+import { findProgram } from "../../scripts/harness/postgres-server.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("docs/operations/metrics.md");
 const read = (name: string): string => readFileSync(repositoryPath(`docs/${name}`), "utf8");

@@ -4,7 +4,7 @@
  */
 
 import type * as Package from "../../src/index.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 
 /** The built package, as samples import it. */
 const shipped = (await import(repositoryPath("dist/lib/index.js"))) as typeof Package;

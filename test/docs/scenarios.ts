@@ -8,7 +8,7 @@ import type { Disk } from "../../src/ports.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { fastSyncDisk, scratchDirectory } from "../bin/command-line.ts";
 import { leaderOf, type ServerProcess, startCluster } from "../cluster/server-cluster.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { nextRun } from "../support/runtimes.ts";
 
 /** A running scenario. Commands run in `directory`, against the data directory `dataDir`. */

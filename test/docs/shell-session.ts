@@ -4,8 +4,8 @@
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { until } from "../support/deadline.ts";
-import { killOnExit } from "../support/processes.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { killOnExit } from "../../scripts/harness/processes.ts";
 import { escapeRegExp } from "./output.ts";
 
 /** A command and its documented output lines. */

@@ -2,8 +2,8 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { until } from "../support/deadline.ts";
-import { killOnExit } from "../support/processes.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { killOnExit } from "../../scripts/harness/processes.ts";
 import { suite } from "../support/suite.ts";
 import { assertHealthy, assertRetriedOnce, createApp } from "./app.ts";
 

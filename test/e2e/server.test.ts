@@ -3,7 +3,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
-import { freePort } from "../support/free-port.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { assertHealthy } from "./app.ts";
 

@@ -4,9 +4,9 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import * as assert from "uvu/assert";
 import { programPath, scratchDirectory } from "../bin/command-line.ts";
-import { until } from "../support/deadline.ts";
-import { killOnExit } from "../support/processes.ts";
-import { quiet } from "../support/quiet.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { killOnExit } from "../../scripts/harness/processes.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 

@@ -4,6 +4,7 @@
  */
 
 import { strict as assert } from "node:assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -13,10 +14,9 @@ import { httpLimits } from "../../src/server/http/http-limits.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { send } from "../server/http/http-rig.ts";
-import { until } from "../support/deadline.ts";
-import { freePort } from "../support/free-port.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import type { Seeded } from "../support/seeded.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 const roundLimitMs = 15_000;
 const heapLimitMb = 96;

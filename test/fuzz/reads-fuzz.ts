@@ -13,7 +13,7 @@ import { IpcClient } from "../../src/ipc/client.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import type { Seeded } from "../support/seeded.ts";
 import type { Step } from "./sandbox.ts";
 

@@ -7,7 +7,7 @@ import { fork } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { Deadline } from "../support/deadline.ts";
+import { Deadline } from "../../scripts/harness/deadline.ts";
 import type { Seeded } from "../support/seeded.ts";
 
 const maxHeapMb = 256;

@@ -22,7 +22,7 @@ import { parseNodeFlags } from "../../src/runtime/modes/node-options.ts";
 import { ServerNode } from "../../src/runtime/modes/server-node.ts";
 import { adminToken } from "../client/server-rig.ts";
 import { listAll } from "../support/list-all.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import type { Seeded } from "../support/seeded.ts";
 import type { Step } from "./sandbox.ts";
 

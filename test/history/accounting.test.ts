@@ -7,8 +7,8 @@ import * as assert from "uvu/assert";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { kron as command, kronJson, scratchDirectory } from "../bin/command-line.ts";
-import { until } from "../support/deadline.ts";
-import { quiet } from "../support/quiet.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("history accounting");

@@ -3,11 +3,11 @@
  */
 
 import { readFileSync } from "node:fs";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { equal, is } from "uvu/assert";
 import { FRAME_KIND } from "../../src/journal/format/frame.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 import { epoch, framesIn, newClient, newServer } from "./session-rig.ts";
 
 const test = suite("IPC protocol example");

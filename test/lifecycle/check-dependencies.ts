@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { isKronError } from "../../src/index.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { Seeded } from "../support/seeded.ts";
 import { changes, DependencyModel } from "./dependency-model.ts";
 import type { Deployment } from "./deployments.ts";

@@ -1,7 +1,7 @@
 /** Runs random operations on a queue with priorities, groups, and limits, and checks every start against `QueueModel`. */
 
 import { isDeepStrictEqual } from "node:util";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { Seeded } from "../support/seeded.ts";
 import type { Deployment } from "./deployments.ts";
 import { task } from "./driver.ts";

@@ -2,7 +2,7 @@
 
 import { inspect, isDeepStrictEqual } from "node:util";
 import { defaultStateLimits } from "../../src/core/state/state.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import type { Deployment } from "./deployments.ts";
 import { Driver } from "./driver.ts";
 import { Ledger } from "./ledger.ts";

@@ -4,7 +4,7 @@ import { renameSync, rmSync } from "node:fs";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { checkWithDoctor } from "../torture/doctor-check.ts";
 import { type Api, task } from "./driver.ts";

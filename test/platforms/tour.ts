@@ -6,6 +6,7 @@
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { once } from "node:events";
 import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { request } from "node:http";
@@ -13,10 +14,9 @@ import { join, resolve } from "node:path";
 import { text as textOf } from "node:stream/consumers";
 import * as assert from "uvu/assert";
 import { blocksOf, hasLines, stepsOf } from "../docs/shell-session.ts";
-import { until } from "../support/deadline.ts";
-import { freePort } from "../support/free-port.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("platform smoke test");
 

@@ -5,7 +5,7 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { is, ok } from "uvu/assert";
 import type { HistoryEntry } from "../../src/index.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 
 const applicationPath = fileURLToPath(new URL("./application.js", import.meta.url));
 

@@ -7,7 +7,7 @@ import { ExitCode } from "../../bin/exit-codes.ts";
 import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
 import { allCommands, resolveCommand } from "../bin/command-tree.ts";
 import { KronProcess } from "../bin/kron-process.ts";
-import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

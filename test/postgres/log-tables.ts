@@ -5,7 +5,7 @@ import { Database } from "../../src/postgres/database.ts";
 import { LogTable } from "../../src/postgres/tables/log-table.ts";
 import { migrate } from "../../src/postgres/tables/schema.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
-import type { PostgresServer } from "../support/postgres-server.ts";
+import type { PostgresServer } from "../../scripts/harness/postgres-server.ts";
 
 let schemaCount = 0;
 

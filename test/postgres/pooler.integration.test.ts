@@ -2,7 +2,7 @@
 
 import { is, match } from "uvu/assert";
 import { poolerMissing, startPooler } from "../support/pooler.ts";
-import { PostgresServer } from "../support/postgres-server.ts";
+import { PostgresServer } from "../../scripts/harness/postgres-server.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

@@ -18,8 +18,8 @@ import { findSnapshot, uploadSnapshot } from "../../src/postgres/tables/snapshot
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { entryOf, TestSink } from "../journal/harness.ts";
-import { until } from "../support/deadline.ts";
-import { PostgresServer, postgresMissing } from "../support/postgres-server.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { codeOf } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { type Fault, faultyLogTable, freshLogTable } from "./log-tables.ts";

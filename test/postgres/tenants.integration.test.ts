@@ -1,9 +1,9 @@
 /** Tenants on PostgreSQL. They all share one log, so limits and pauses apply across them. */
 
 import { equal, is, match } from "uvu/assert";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { listAll } from "../support/list-all.ts";
-import { postgresMissing } from "../support/postgres-server.ts";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { type Application, checkNoDuplicateRuns, killApplication, startApplication } from "./applications.ts";

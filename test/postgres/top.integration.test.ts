@@ -1,8 +1,8 @@
 /** `kron tui --store`: the terminal UI on PostgreSQL. */
 
 import { match } from "uvu/assert";
-import { until } from "../support/deadline.ts";
-import { postgresMissing } from "../support/postgres-server.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "../tui/tmux.ts";
 import { Stores } from "./stores.ts";

@@ -4,6 +4,7 @@
  */
 
 import { spawnSync } from "node:child_process";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
@@ -11,7 +12,6 @@ import { scratchDirectory } from "../bin/command-line.ts";
 import { runQuickStart } from "../docs/quick-start.ts";
 import { blocksOf, ShellSession } from "../docs/shell-session.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 const deadlineMs = 600_000;
 const test = suite("README commands in a fresh clone", deadlineMs);

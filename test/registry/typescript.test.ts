@@ -1,12 +1,12 @@
 /** Runs timers whose `module` is a `.ts` file, under tsx and under Node.js versions that strip types. */
 
 import { execFileSync } from "node:child_process";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("TypeScript modules", 600_000);
 

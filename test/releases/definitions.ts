@@ -1,7 +1,7 @@
 /** Two releases of one app, with every kind of change to a task's queue between them. */
 
 import { existsSync } from "node:fs";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import type { Kron, RunContext } from "../support/shipped.ts";
 
 /** Which version of the app a process runs. */

@@ -2,7 +2,7 @@
 
 import { once } from "node:events";
 import { Worker } from "../../src/client.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 import { define, type Release } from "./definitions.ts";
 

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { Client } from "../../src/client.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { deploy, modes, skipReasonOf } from "../support/modes.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import type { Kron } from "../support/shipped.ts";

@@ -4,8 +4,8 @@ import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { KronError } from "../../src/primitives/errors.ts";
-import { until } from "../support/deadline.ts";
-import { isAlive } from "../support/processes.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { isAlive } from "../../scripts/harness/processes.ts";
 import { suite } from "../support/suite.ts";
 import { createCommandRunner, createTargetRig, failureOf, resultOf, specOf, start } from "./target-rig.ts";
 

@@ -6,9 +6,9 @@ import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-o
 import type { AttemptHandle, AttemptResult, AttemptSpec, Heartbeat } from "../../src/ports.ts";
 import { createBody, detectFormat, Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("webhooks and heartbeats");

@@ -1,4 +1,5 @@
 import { once } from "node:events";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { readFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
 import { createServer as createSecureServer } from "node:https";
@@ -10,11 +11,10 @@ import { Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
 import { HttpRunner } from "../../src/runners/http.ts";
 import { OutboundHttp } from "../../src/runners/outbound-http.ts";
 import { systemClock } from "../../src/system/system.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 import { failureOf, resultOf, specOf, start } from "./target-rig.ts";
 
 const test = suite("HTTP proxies");

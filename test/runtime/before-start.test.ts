@@ -9,7 +9,7 @@ import { KronError } from "../../src/primitives/errors.ts";
 import { BeforeStart } from "../../src/runtime/before-start.ts";
 import { yieldToEventLoop } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
 import { definitionOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";

@@ -1,6 +1,7 @@
 /** Kron as CommonJS, both bundled into an app by esbuild and loaded the way Jest loads it. */
 
 import { execFileSync } from "node:child_process";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
@@ -8,7 +9,6 @@ import { buildSync } from "esbuild";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("bundled application", 60_000);
 

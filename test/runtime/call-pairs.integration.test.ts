@@ -11,9 +11,9 @@ import { defineTask, type KronError } from "../../src/index.ts";
 import type { TenantTimers } from "../../src/kron.ts";
 import { parseNodeFlags } from "../../src/runtime/modes/node-options.ts";
 import { ServerNode } from "../../src/runtime/modes/server-node.ts";
-import { freePort } from "../support/free-port.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { deploy, modes, skipReasonOf } from "../support/modes.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

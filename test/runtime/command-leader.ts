@@ -3,7 +3,7 @@
  * child's to the file.
  */
 
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 
 const [dataDir, file = ""] = process.argv.slice(2);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
 import { type Kron, type KronOptions, NonRetriableError, type RunContext } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";

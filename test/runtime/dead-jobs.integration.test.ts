@@ -7,7 +7,7 @@ import type { BulkResult } from "../../src/api/contract/job-handle.ts";
 import type { JobDetails, JobPage, QueueDetails } from "../../src/api/contract/job-views.ts";
 import type * as Ui from "../../src/ui.ts";
 import { kronAsync } from "../bin/kron-process.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { libraryPath } from "../support/library-path.ts";
 import { deploy, modes, skipReasonOf } from "../support/modes.ts";
 import { createKron, freshDirectory, removeDirectories } from "../support/runtimes.ts";

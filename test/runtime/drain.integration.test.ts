@@ -1,6 +1,7 @@
 /** Calls made by handlers and HTTP requests during a graceful shutdown. */
 
 import { once } from "node:events";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { readFileSync } from "node:fs";
 import { createServer, get, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import https from "node:https";
@@ -12,12 +13,11 @@ import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
 import { yieldToEventLoop } from "../../src/system/system.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { listAll } from "../support/list-all.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 import { startHeldJob } from "./held-job.ts";
 
 const test = suite("calls during shutdown");

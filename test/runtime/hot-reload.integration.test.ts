@@ -1,4 +1,5 @@
 import { mkdirSync, writeFileSync } from "node:fs";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -7,7 +8,6 @@ import { scratchDirectory } from "../bin/command-line.ts";
 import { codeOf } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("hot reload");
 

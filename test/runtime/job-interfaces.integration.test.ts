@@ -6,7 +6,7 @@ import { pathToFileURL } from "node:url";
 import { equal, is } from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { kronAsync } from "../bin/kron-process.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { libraryPath } from "../support/library-path.ts";
 import { deploy } from "../support/modes.ts";
 import { codeOf, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";

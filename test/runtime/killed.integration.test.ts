@@ -5,8 +5,8 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import * as assert from "uvu/assert";
-import { until } from "../support/deadline.ts";
-import { isAlive } from "../support/processes.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { isAlive } from "../../scripts/harness/processes.ts";
 import { createKron, freshDirectory, nextRun, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

@@ -6,7 +6,7 @@ import * as assert from "uvu/assert";
 import type { DeadJob, Kron, Notification } from "../../src/index.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { kronAsync } from "../bin/kron-process.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
 import { listAll } from "../support/list-all.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";

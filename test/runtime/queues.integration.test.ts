@@ -3,7 +3,7 @@
 import { equal, is } from "uvu/assert";
 import { Client, Worker } from "../../src/client.ts";
 import { adminToken, ServerRig, silent } from "../client/server-rig.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { deploy, modes, skipReasonOf } from "../support/modes.ts";
 import { codeOf } from "../support/runtimes.ts";
 import type { Callback, Kron } from "../support/shipped.ts";

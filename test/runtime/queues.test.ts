@@ -3,7 +3,7 @@
 import { equal, is, ok } from "uvu/assert";
 import type { Kron } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

@@ -14,7 +14,7 @@ Object.assign(fs, { readlinkSync: (path: string) => (path === "/proc/self/ns/pid
 syncBuiltinESMExports();
 
 const { Kron } = await import("../support/shipped.ts");
-const { quiet } = await import("../support/quiet.ts");
+const { quiet } = await import("../../scripts/harness/quiet.ts");
 const [options, start] = process.argv.slice(2).map((text) => JSON.parse(text));
 const { poolWith } = await import("../postgres/pools.ts");
 const { poolOption, ...plain } = options;

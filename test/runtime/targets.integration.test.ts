@@ -4,8 +4,8 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { startTestServer, type TestServer } from "../runners/http-server.ts";
-import { until } from "../support/deadline.ts";
-import { isAlive } from "../support/processes.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { isAlive } from "../../scripts/harness/processes.ts";
 import { codeOf, createKron, freshDirectory, nextRun, removeDirectories } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";

@@ -5,9 +5,9 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { equal, is, ok, throws } from "uvu/assert";
 import type { Callback } from "../../src/index.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { listAll } from "../support/list-all.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { createKron, freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

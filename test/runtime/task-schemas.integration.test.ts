@@ -5,7 +5,7 @@ import * as assert from "uvu/assert";
 import * as v from "valibot";
 import { z } from "zod";
 import type { Kron, KronError, RunResult } from "../../src/index.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { listAll } from "../support/list-all.ts";
 import { codeOf, createKron, freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";

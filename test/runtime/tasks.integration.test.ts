@@ -9,7 +9,7 @@ import { findTimer } from "../../src/engine/commands/find-timer.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { readDirectory } from "../../src/runtime/storage/read-directory.ts";
 import { systemClock } from "../../src/system/system.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { codeOf, createKron, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
 import { type Kron, KronError, type RunContext, type RunResult } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";

@@ -2,7 +2,7 @@
 
 import * as assert from "uvu/assert";
 import type { Kron, RunContext, RunEvent, TenantTimers } from "../../src/index.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

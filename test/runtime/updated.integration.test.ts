@@ -1,12 +1,12 @@
 /** An app that keeps running while an upgrade replaces Kron's files. */
 
 import { execFileSync } from "node:child_process";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { cpSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { is } from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("package upgrade in a running app");
 

@@ -1,17 +1,17 @@
 /** Real-world deployments: apps started by npm, apps with child processes, symlinked releases, and service managers. */
 
 import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { snapshotPath } from "../../src/snapshot/backends/snapshot-files.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { kronAsync } from "../bin/kron-process.ts";
-import { until } from "../support/deadline.ts";
-import { freePort } from "../support/free-port.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { libraryPath } from "../support/library-path.ts";
-import { isAlive } from "../support/processes.ts";
+import { isAlive } from "../../scripts/harness/processes.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 import { killAllSupervisors, nextEvent, Supervised } from "./supervised.ts";
 
 const test = suite("supervised deployments", 120_000);

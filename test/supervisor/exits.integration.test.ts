@@ -5,7 +5,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { markAsCopy } from "../../src/runtime/storage/origin-file.ts";
 import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
-import { isAlive } from "../support/processes.ts";
+import { isAlive } from "../../scripts/harness/processes.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { killAllSupervisors, Supervised } from "./supervised.ts";

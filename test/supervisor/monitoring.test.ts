@@ -9,7 +9,7 @@ import { AppOutput, type AppOutputOptions, colorVariables } from "../../src/supe
 import { cooldownMs, MemoryGuard, minChecksOverLimit, residentBytes } from "../../src/supervisor/memory-guard.ts";
 import { supervisionVariable, takeSupervision } from "../../src/supervisor/supervision.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("app monitoring");

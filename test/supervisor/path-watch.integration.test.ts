@@ -8,7 +8,7 @@ import { createIgnoreMatcher, PathWatcher } from "../../src/supervisor/path-watc
 import { systemClock } from "../../src/system/system.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("file watching");

@@ -11,9 +11,9 @@ import { AppSockets } from "../../src/supervisor/app-sockets.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { kronAsync } from "../bin/kron-process.ts";
-import { until } from "../support/deadline.ts";
-import { freePort } from "../support/free-port.ts";
-import { isAlive } from "../support/processes.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
+import { isAlive } from "../../scripts/harness/processes.ts";
 import { suite } from "../support/suite.ts";
 import { killAllSupervisors, Supervised } from "./supervised.ts";
 

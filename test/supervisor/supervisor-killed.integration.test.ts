@@ -2,8 +2,8 @@
 
 import * as assert from "uvu/assert";
 import { kronJson } from "../bin/command-line.ts";
-import { until } from "../support/deadline.ts";
-import { isAlive } from "../support/processes.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { isAlive } from "../../scripts/harness/processes.ts";
 import { suite } from "../support/suite.ts";
 import { killAllSupervisors, Supervised } from "./supervised.ts";
 

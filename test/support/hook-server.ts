@@ -4,7 +4,7 @@ import { createServer, type IncomingHttpHeaders, type ServerResponse } from "nod
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import type { Notification } from "../../src/index.ts";
-import { until } from "./deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 
 export interface HookCall {
   /** The method and URL, such as `POST /s3cret/start?rid=…`. */

@@ -1,4 +1,4 @@
-import { repositoryPath } from "../tooling/source-files.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 
 /**
  * The path from which child processes load Kron. Normally this is the published bundle, since loading the hundreds of files in `dist/src`

@@ -2,11 +2,11 @@
 
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { clusterSecret } from "../cluster/node-network.ts";
-import { until } from "./deadline.ts";
-import { freePort } from "./free-port.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { startRequestedPooler } from "./pooler.ts";
-import { PostgresServer, postgresMissing } from "./postgres-server.ts";
-import { quiet } from "./quiet.ts";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { createKron, freshDirectory } from "./runtimes.ts";
 import { type ClusterOptions, Kron, type KronOptions } from "./shipped.ts";
 

@@ -1,6 +1,6 @@
 /** An app that's killed by any job with the payload "poison". The arguments are a flag and a value that say where Kron is. */
 
-import { quiet } from "./quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron } from "./shipped.ts";
 
 const [flag, location] = process.argv.slice(2) as [string, string];

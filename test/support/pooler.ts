@@ -2,9 +2,14 @@ import { spawn } from "node:child_process";
 import { chmodSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { until } from "./deadline.ts";
-import { freePort } from "./free-port.ts";
-import { findProgram, isListening, type PostgresServer, postgresMissing } from "./postgres-server.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
+import {
+  findProgram,
+  isListening,
+  type PostgresServer,
+  postgresMissing,
+} from "../../scripts/harness/postgres-server.ts";
 
 const program = findProgram("pgbouncer", ["/usr/sbin"]);
 

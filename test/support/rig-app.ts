@@ -11,7 +11,7 @@ import type { Link } from "../../src/ports.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
 import { AppAttempts } from "../../src/runtime/attached/app-attempts.ts";
 import type { EngineRig } from "./engine-rig.ts";
-import { quiet } from "./quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 
 export interface RigAppOptions {
   readonly concurrency?: number;

@@ -7,7 +7,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
-import { Deadline } from "./deadline.ts";
+import { Deadline } from "../../scripts/harness/deadline.ts";
 import { isForRegistry, tierOf } from "./find-test-files.ts";
 import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport } from "./report.ts";
 

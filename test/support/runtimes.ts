@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { quiet } from "./quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron, type KronError, type KronOptions } from "./shipped.ts";
 
 const root = mkdtempSync(join(tmpdir(), "kron-test-"));

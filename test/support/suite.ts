@@ -10,7 +10,7 @@
 import { writeSync } from "node:fs";
 import { inspect } from "node:util";
 import { suite as uvuSuite } from "uvu";
-import { Deadline } from "./deadline.ts";
+import { Deadline } from "../../scripts/harness/deadline.ts";
 import { windowsSkipReason } from "./not-on-windows.ts";
 import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport } from "./report.ts";
 

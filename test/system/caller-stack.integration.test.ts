@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -10,7 +11,6 @@ import { dashboard } from "../../src/ui.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { libraryPath } from "../support/library-path.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 const test = suite("stack traces");
 const { Client, Kron, Worker } = (await import(libraryPath)) as typeof Package;

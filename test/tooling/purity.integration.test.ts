@@ -1,12 +1,12 @@
 /** Checks that `tsconfig.pure.json` rejects the APIs that the pure core must not use. */
 
 import { spawnSync } from "node:child_process";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "./source-files.ts";
 
 const test = suite("purity");
 

@@ -1,17 +1,9 @@
 /** Lists and reads the repository's files, for checks over the source. */
 
 import { readdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 
-// The repository root, relative to dist/test/tooling/.
-const repositoryRoot = fileURLToPath(new URL("../../../", import.meta.url));
 const ignoredDirectories = new Set(["node_modules", "dist", "coverage", ".git", ".kron", ".bench"]);
-
-/** Resolves `path` against the repository root. */
-export function repositoryPath(path: string): string {
-  return join(repositoryRoot, path);
-}
 
 /** A text file in the repository. `path` is relative to the root and uses forward slashes. */
 export interface SourceFile {

@@ -4,8 +4,8 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { LiveProcess } from "../bin/live-process.ts";
-import { until } from "../support/deadline.ts";
-import { isAlive } from "../support/processes.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { isAlive } from "../../scripts/harness/processes.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux } from "../tui/tmux.ts";
 

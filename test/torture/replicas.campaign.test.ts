@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { postgresMissing } from "../support/postgres-server.ts";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
 import { formatFailure, torture } from "./rounds.ts";

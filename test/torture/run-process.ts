@@ -3,7 +3,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import { Deadline } from "../support/deadline.ts";
+import { Deadline } from "../../scripts/harness/deadline.ts";
 import type { Fact } from "./facts.ts";
 import type { ProcessPlan } from "./process-plan.ts";
 

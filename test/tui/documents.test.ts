@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from "node:fs";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { equal, ok } from "uvu/assert";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 import { renderScreenshot, screenshotPath, screenshots } from "./picture.ts";
 import { goldenPath } from "./screens.ts";
 

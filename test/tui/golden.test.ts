@@ -1,10 +1,10 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import * as assert from "uvu/assert";
 import { displayWidth } from "../../src/text/format.ts";
 import { layout } from "../../src/tui/layout/layout.ts";
 import { rowText } from "../../src/tui/layout/row.ts";
 import { suite } from "../support/suite.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 import { after, clusteredStats, connected, keys, modelOf } from "./example.ts";
 import { goldenPath, screens, screenText, sizes } from "./screens.ts";
 

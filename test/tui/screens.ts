@@ -1,10 +1,10 @@
 /** Defines the golden screens. */
 
 import { layout } from "../../src/tui/layout/layout.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { type Row, rowText } from "../../src/tui/layout/row.ts";
 import type { Model, TuiEvent } from "../../src/tui/model/model.ts";
 import { timelineBuckets } from "../../src/tui/model/update.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 import {
   after,
   clusteredStats,

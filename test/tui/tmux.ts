@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { programPath, scratchDirectory } from "../bin/command-line.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 
 const kronProgram: readonly string[] = [process.execPath, programPath];
 let terminals = 0;

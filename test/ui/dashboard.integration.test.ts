@@ -12,7 +12,7 @@ import type { Session } from "../../src/ui/browser-protocol.ts";
 import { allowedOperations } from "../../src/ui/handler.ts";
 import { type DashboardAccess, dashboard } from "../../src/ui.ts";
 import { send } from "../server/http/http-rig.ts";
-import { quiet } from "../support/quiet.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { codeOf, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { Page, portOf } from "./browser-rig.ts";

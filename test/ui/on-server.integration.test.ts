@@ -10,7 +10,7 @@ import type { Session } from "../../src/ui/browser-protocol.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
 import { send } from "../server/http/http-rig.ts";
-import { until } from "../support/deadline.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { Page } from "./browser-rig.ts";
 

@@ -4,12 +4,12 @@
  */
 
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { join } from "node:path";
 import { copyDirectory } from "../support/copy-directory.ts";
-import { PostgresServer } from "../support/postgres-server.ts";
+import { PostgresServer } from "../../scripts/harness/postgres-server.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 import { frozenOptions, releasesPath, runCli, writeFrozenData } from "./frozen-data.ts";
 
 const version = process.argv[2] ?? "";

@@ -7,11 +7,11 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { kronAsync } from "../bin/kron-process.ts";
-import { until } from "../support/deadline.ts";
-import { quiet } from "../support/quiet.ts";
+import { until } from "../../scripts/harness/deadline.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { type Kron, type KronOptions, SnoozeError } from "../support/shipped.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 /** Has a subdirectory for each release. */
 export const releasesPath = repositoryPath("test/golden/releases");

@@ -2,11 +2,11 @@
 
 import assert from "node:assert/strict";
 import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { join } from "node:path";
 import { maxFormat } from "../../src/core/model/format.ts";
 import { optionalPolicies } from "../../src/core/options/option-table.ts";
 import { freshDirectory } from "../support/runtimes.ts";
-import { repositoryPath } from "../tooling/source-files.ts";
 
 /** The next build's leader writes this record once a second, as soon as the format allows it. */
 export const newRecord = "RUNTIME_NOTED";

@@ -5,9 +5,9 @@ import { equal, is, match } from "uvu/assert";
 import { Client, Worker } from "../../../src/client.ts";
 import { kronAsync } from "../../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { listAll } from "../../support/list-all.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { codeOf, createKron } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -4,7 +4,7 @@ import * as assert from "uvu/assert";
 import type { HealthIssue } from "../../../src/core/health/health.ts";
 import { Kron, type KronOptions, SnoozeError } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { assertHas, brokenHandler, jobs, type Lab, scenarios, summarize } from "./scenarios.ts";

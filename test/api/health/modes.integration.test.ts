@@ -6,7 +6,7 @@ import { Client } from "../../../src/client.ts";
 import type { Health } from "../../../src/core/health/health.ts";
 import { kronAsync } from "../../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { allocatePeers, createNode, deploy, modes, skipReasonOf, stopAll } from "../../support/modes.ts";
 import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";

@@ -7,7 +7,7 @@ import { LogWriter } from "../../../src/engine/log-writer.ts";
 import { Starter } from "../../../src/engine/scheduling/starter.ts";
 import { Kron, type KronOptions, type Notification } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { assertHas, brokenHandler, jobs } from "./scenarios.ts";

@@ -15,7 +15,7 @@ import { lazyMethods } from "../../../src/runtime/local/serve.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -3,7 +3,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import { kron, kronJson, scratchDirectory } from "../command-line.ts";

@@ -5,7 +5,7 @@ import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, symlink
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
 import { copyDirectory, filesUnder } from "../../support/copy-directory.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kron, type KronOptions } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import {

@@ -16,7 +16,7 @@ import { encodeMeta, type SnapshotMeta } from "../../../src/snapshot/codec/meta.
 import { readMeta } from "../../../src/snapshot/load.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { copyDirectory } from "../../support/copy-directory.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import { fingerprint, kronJson, scratchDirectory } from "../command-line.ts";

@@ -1,13 +1,13 @@
 /** Tests `kron journal compact`, and the other journal commands on a compacted directory. */
 
 import { spawn } from "node:child_process";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { appendFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
-import { repositoryPath } from "../../tooling/source-files.ts";
 import { fingerprint, kron, kronJson, scratchDirectory } from "../command-line.ts";
 import {
   busyRuns,

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { Kron } from "../../../src/kron.ts";
 import { copyDirectory } from "../../support/copy-directory.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { suite } from "../../support/suite.ts";
 import { exampleDirectory, fingerprint, kron, kronJson, programPath, scratchDirectory } from "../command-line.ts";
 

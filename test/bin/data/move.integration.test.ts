@@ -3,10 +3,10 @@
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { once } from "node:events";
 import { ExitCode } from "../../../bin/exit-codes.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { allocatePeers, createNode, isLeader, stopAll } from "../../support/modes.ts";
-import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
-import { quiet } from "../../support/quiet.ts";
+import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { Kron, SnoozeError } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";

@@ -1,10 +1,10 @@
 import { readdirSync, readFileSync } from "node:fs";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import * as assert from "uvu/assert";
 import { printable } from "../../../bin/format/printable.ts";
 import { type Column, tableLines } from "../../../bin/format/table.ts";
 import { displayWidth, wrapText } from "../../../src/text/format.ts";
 import { suite } from "../../support/suite.ts";
-import { repositoryPath } from "../../tooling/source-files.ts";
 import { goldenPath, goldenText, tables } from "../tables.ts";
 
 const test = suite("tables");

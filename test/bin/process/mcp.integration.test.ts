@@ -5,7 +5,7 @@ import { StdioClientTransport } from "@modelcontextprotocol/client/stdio";
 import { equal, is, match, ok } from "uvu/assert";
 import { maxResultChars } from "../../../bin/commands/process/mcp-results.ts";
 import { operations } from "../../../src/api/contract/operations.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { programPath } from "../command-line.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { NotifyReceiver, receiverSkipReason } from "../../supervisor/notify-receiver.ts";
 import { libraryPath } from "../../support/library-path.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import { kron, kronJson, scratchDirectory } from "../command-line.ts";

@@ -1,6 +1,7 @@
 /** Tests `kron audit` against a golden audit log, both as is and while it grows. */
 
 import { appendFileSync, copyFileSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { readRecordsAfter } from "../../../bin/commands/server/audit.ts";
@@ -13,9 +14,8 @@ import {
   nextRecord,
 } from "../../../src/server/audit/audit-record.ts";
 import { eventOf } from "../../server/audit/audit-rig.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
-import { repositoryPath } from "../../tooling/source-files.ts";
 import { scratchDirectory } from "../command-line.ts";
 import { KronBatch } from "../kron-batch.ts";
 import { KronProcess } from "../kron-process.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import * as assert from "uvu/assert";
 import type { AuditRecord } from "../../../src/server/audit/audit-record.ts";
 import { send } from "../../server/http/http-rig.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { scratchDirectory } from "../command-line.ts";
 import { KronBatch } from "../kron-batch.ts";

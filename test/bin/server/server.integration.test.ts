@@ -1,12 +1,12 @@
 /** Tests `kron server` as a real process: its output, files, and shutdown. */
 
 import { chmodSync, existsSync, readFileSync, writeFileSync } from "node:fs";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { follow, send } from "../../server/http/http-rig.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
-import { repositoryPath } from "../../tooling/source-files.ts";
 import { kron, scratchDirectory } from "../command-line.ts";
 import { KronProcess, kronAsync } from "../kron-process.ts";
 

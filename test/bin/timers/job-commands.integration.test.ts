@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import { equal, is, match } from "uvu/assert";
 import { ExitCode } from "../../../bin/exit-codes.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import { hasTmux, Terminal } from "../../tui/tmux.ts";

@@ -5,7 +5,7 @@ import * as assert from "uvu/assert";
 import type { IpcMethod } from "../../../src/ipc/methods.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { serve } from "../../ipc/ipc-rig.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { kron, kronJson, scratchDirectory } from "../command-line.ts";
 import { KronProcess } from "../kron-process.ts";

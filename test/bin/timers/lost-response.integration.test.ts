@@ -3,7 +3,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { kronJson, scratchDirectory } from "../command-line.ts";
 import { KronProcess, kronAsync } from "../kron-process.ts";

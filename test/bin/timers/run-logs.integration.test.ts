@@ -9,7 +9,7 @@ import { Output } from "../../../bin/format/output.ts";
 import { TerminalSanitizer } from "../../../bin/format/printable.ts";
 import { encodeMarker, type RunLogMarker } from "../../../src/logs/run-log-format.ts";
 import { runLogPath } from "../../../src/logs/run-log-paths.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { createKron, freshDirectory, nextRun, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { exampleDirectory, kron, programPath } from "../command-line.ts";

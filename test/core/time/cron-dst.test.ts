@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { compileCron, type DstPolicy } from "../../../src/core/time/cron.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
-import { repositoryPath } from "../../tooling/source-files.ts";
 import { dueByBruteForce, type LocalMinute } from "./cron-oracle.ts";
 
 const test = suite("cron across DST transitions");

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { fieldsKey, parseCron, rejectOpenWeekdayStep } from "../../../src/core/time/cron-parse.ts";
 import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
-import { repositoryPath } from "../../tooling/source-files.ts";
 
 const test = suite("cron parsing");
 

@@ -1,7 +1,7 @@
 /** Provides a sample audit log for docs/internals/audit-format.md. */
 
 import { readFileSync } from "node:fs";
-import { repositoryPath } from "../../tooling/source-files.ts";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import type { PageSetup } from "../page-setup.ts";
 
 export const setup: PageSetup = {

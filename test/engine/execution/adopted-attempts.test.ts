@@ -4,7 +4,7 @@ import { equal, is } from "uvu/assert";
 import { parseResultMessage, resultMessage } from "../../../src/engine/execution/app-protocol.ts";
 import { AttemptTimeouts, killTimeoutMs, type StoppableSpec } from "../../../src/engine/execution/attempt.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("adopted attempts");

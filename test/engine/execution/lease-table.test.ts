@@ -7,7 +7,7 @@ import { PayloadRejections } from "../../../src/engine/execution/payload-rejecti
 import { type LostKind, ResultRecorder, type ResultReport } from "../../../src/engine/execution/result-recorder.ts";
 import type { RunOutput } from "../../../src/engine/execution/run-output.ts";
 import { VirtualClock } from "../../../src/testing.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -10,9 +10,9 @@ import { Kron } from "../../../src/index.ts";
 import type { PgPool } from "../../../src/ports.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
-import { until } from "../../support/deadline.ts";
-import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
-import { quiet } from "../../support/quiet.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { createKron, freshDirectory, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -6,7 +6,7 @@ import { HistoryWriter } from "../../../src/history/history-writer.ts";
 import { HistoryTable, readLastSeqs } from "../../../src/postgres/tables/history-table.ts";
 import type { LogTable } from "../../../src/postgres/tables/log-table.ts";
 import { HistoryLab, readAll, toExpectedRows } from "../../history/history-lab.ts";
-import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
+import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import { suite } from "../../support/suite.ts";
 import { faultyLogTable, freshLogTable } from "../log-tables.ts";
 

@@ -4,9 +4,9 @@
  */
 
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";
-import { repositoryPath } from "../../tooling/source-files.ts";
 import { replay } from "./transcript.ts";
 
 const test = suite("raft transcripts");

@@ -1,9 +1,9 @@
 /** Keeps the mutants in sync with the core's source. */
 
 import { readFileSync } from "node:fs";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { equal } from "uvu/assert";
 import { suite } from "../../support/suite.ts";
-import { repositoryPath } from "../../tooling/source-files.ts";
 import { mutants } from "./mutants.ts";
 
 const test = suite("mutants");

@@ -7,7 +7,7 @@ import { parseTarget } from "../../../src/core/options/target-options.ts";
 import { killTimeoutMs } from "../../../src/engine/execution/attempt.ts";
 import type { AttemptResult, Clock } from "../../../src/ports.ts";
 import { systemClock } from "../../../src/system/system.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { formatResult, ModuleFiles, type RigPool, startAttempt, timeout } from "../module-rig.ts";
 

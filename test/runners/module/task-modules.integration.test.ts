@@ -8,9 +8,9 @@ import { clusterTokenName, httpFileName } from "../../../src/runtime/storage/ser
 import { createTestKron, runTask } from "../../../src/testing.ts";
 import { KronProcess } from "../../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { deploy } from "../../support/modes.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { createKron, freshDirectory, noop, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { module } from "./task-handlers.ts";

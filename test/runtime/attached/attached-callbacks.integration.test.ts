@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { equal, is } from "uvu/assert";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -8,9 +8,9 @@ import { fileURLToPath } from "node:url";
 import { equal, is } from "uvu/assert";
 import type { Kron, KronOptions } from "../../../src/index.ts";
 import { programPath } from "../../bin/command-line.ts";
-import { until } from "../../support/deadline.ts";
-import { freePort } from "../../support/free-port.ts";
-import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { freePort } from "../../../scripts/harness/free-port.ts";
+import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import { codeOf, createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -7,7 +7,7 @@ import type { State } from "../../../src/core/state/state.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import type { IpcClient } from "../../../src/ipc/client.ts";
 import { RemoteEvents } from "../../../src/runtime/attached/remote-events.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { createKron, freshDirectory, noop, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

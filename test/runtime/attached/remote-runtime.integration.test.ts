@@ -8,9 +8,9 @@ import * as assert from "uvu/assert";
 import { maxValueDepth, maxValueObjects } from "../../../src/core/values/plain-data.ts";
 import { isKronError, Kron, type RunEvent } from "../../../src/index.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { listAll } from "../../support/list-all.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { skewedClock } from "../../support/skewed-clock.ts";
 import { suite } from "../../support/suite.ts";
 

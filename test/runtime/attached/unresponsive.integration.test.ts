@@ -8,9 +8,9 @@ import { equal, is } from "uvu/assert";
 import { appLeaseMs } from "../../../src/core/state/worker-table.ts";
 import type { Kron, KronOptions } from "../../../src/index.ts";
 import { LiveProcess } from "../../bin/live-process.ts";
-import { until } from "../../support/deadline.ts";
-import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
-import { quiet } from "../../support/quiet.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

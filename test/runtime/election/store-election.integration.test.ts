@@ -10,9 +10,9 @@ import { ElectedRuntime } from "../../../src/runtime/election/elected-runtime.ts
 import { StoreElection } from "../../../src/runtime/election/store-election.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
-import { until } from "../../support/deadline.ts";
-import { PostgresServer, postgresMissing } from "../../support/postgres-server.ts";
-import { quiet } from "../../support/quiet.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { codeOf, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

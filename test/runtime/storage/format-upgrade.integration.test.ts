@@ -11,10 +11,10 @@ import { kron, scratchDirectory } from "../../bin/command-line.ts";
 import { open, rawEntry } from "../../journal/harness.ts";
 import { Stores } from "../../postgres/stores.ts";
 import { copyDirectory } from "../../support/copy-directory.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { importNext, nextFormat, steppableClock } from "../../support/next-version.ts";
-import { postgresMissing } from "../../support/postgres-server.ts";
-import { quiet } from "../../support/quiet.ts";
+import { postgresMissing } from "../../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("format upgrades");

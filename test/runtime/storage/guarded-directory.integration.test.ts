@@ -15,9 +15,9 @@ import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import type { FileJournal } from "../../../src/journal/journal.ts";
 import { type DirectoryEvent, GuardedDirectory } from "../../../src/runtime/storage/guarded-directory.ts";
 import { entryOf, TestClock, TestSink, testRandom } from "../../journal/harness.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { openJournal } from "../../support/open-journal.ts";
-import { quiet } from "../../support/quiet.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

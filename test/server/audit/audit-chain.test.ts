@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/primitives/errors.ts";
@@ -14,7 +15,6 @@ import {
 } from "../../../src/server/audit/audit-record.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
-import { repositoryPath } from "../../tooling/source-files.ts";
 import { currentPath, eventOf, readAll } from "./audit-rig.ts";
 
 const test = suite("audit chain");

@@ -1,11 +1,11 @@
 import { readFileSync } from "node:fs";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { auditBytes, auditPaths } from "../../../src/server/audit/audit-record.ts";
 import { verifyAudit } from "../../../src/server/audit/read-audit.ts";
 import { type SectorFate, SimDisk, simSectorBytes } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
-import { repositoryPath } from "../../tooling/source-files.ts";
 import { currentPath, directory, eventOf, openLog, readAll, reasonsOf } from "./audit-rig.ts";
 
 const test = suite("audit writer");

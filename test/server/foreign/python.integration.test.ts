@@ -5,13 +5,13 @@
  */
 
 import { execFile } from "node:child_process";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";
-import { repositoryPath } from "../../tooling/source-files.ts";
 import { startRig } from "../http/http-rig.ts";
 
 const test = suite("Kron for Python clients");

@@ -5,7 +5,7 @@ import { connect } from "node:net";
 import { equal, is, match } from "uvu/assert";
 import { maxPipelinedRequests } from "../../../src/server/http/connection-limits.ts";
 import { type HttpLimits, httpLimits } from "../../../src/server/http/http-limits.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { openIdleSockets } from "../../support/idle-sockets.ts";
 import { suite } from "../../support/suite.ts";
 import { follow, type HttpRig, startRig } from "./http-rig.ts";

@@ -3,7 +3,7 @@
 import * as assert from "uvu/assert";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { TcpNode } from "../../cluster/tcp-rig.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
 

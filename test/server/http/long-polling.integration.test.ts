@@ -1,6 +1,7 @@
 /** Long polls and event streams, including callers that disconnect or lose their token while waiting. */
 
 import { once } from "node:events";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { readFileSync } from "node:fs";
 import { request } from "node:http";
 import { connect } from "node:net";
@@ -10,9 +11,8 @@ import type { ServerApi } from "../../../src/api/handlers/engine-api.ts";
 import type { Authenticator } from "../../../src/server/auth/identity.ts";
 import { WaitingCallers } from "../../../src/server/http/call.ts";
 import { VirtualClock } from "../../../src/testing.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
-import { repositoryPath } from "../../tooling/source-files.ts";
 import { byName, follow, type HttpResponse, type HttpRig, startRig } from "./http-rig.ts";
 
 const test = suite("long polling");

@@ -1,6 +1,7 @@
 /** Checks the server against its own OpenAPI document, by generating requests from the document and validating the responses. */
 
 import { readFileSync } from "node:fs";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { Ajv, type ValidateFunction } from "ajv";
 import * as assert from "uvu/assert";
 import { type Operation as ListedOperation, operations } from "../../../src/api/contract/operations.ts";
@@ -9,7 +10,6 @@ import { roles } from "../../../src/core/state/tokens.ts";
 import { fc } from "../../support/fast-check.ts";
 import { seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
-import { repositoryPath } from "../../tooling/source-files.ts";
 import { type HttpResponse, type HttpRig, startRig } from "./http-rig.ts";
 import { valuesOf } from "./schema-values.ts";
 

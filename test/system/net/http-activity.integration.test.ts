@@ -5,7 +5,7 @@ import { createServer, type Server, type ServerResponse } from "node:http";
 import { type AddressInfo, connect, createServer as createTcpServer, type Socket } from "node:net";
 import { createHttpServer } from "../../../src/server/http/node-server.ts";
 import { listeningServers, openRequests, trackHttpActivity } from "../../../src/system/net/http-activity.ts";
-import { until } from "../../support/deadline.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { codeOf, createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

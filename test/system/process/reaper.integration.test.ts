@@ -6,9 +6,9 @@ import * as assert from "uvu/assert";
 import { Reaper } from "../../../src/system/process/reaper.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
 import { VirtualClock } from "../../../src/testing.ts";
-import { until } from "../../support/deadline.ts";
-import { isAlive } from "../../support/processes.ts";
-import { quiet } from "../../support/quiet.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { isAlive } from "../../../scripts/harness/processes.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("reaper");

@@ -1,6 +1,7 @@
 /** A throwaway PostgreSQL server on a free local port, with its files in a temporary directory. */
 
 import { type ChildProcess, execFile, execFileSync, spawn } from "node:child_process";
+import { repositoryPath } from "./repository-path.ts";
 import { once } from "node:events";
 import {
   chmodSync,
@@ -18,7 +19,6 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { delimiter, dirname, join } from "node:path";
 import { promisify } from "node:util";
-import { repositoryPath } from "../tooling/source-files.ts";
 import { until } from "./deadline.ts";
 import { freePort } from "./free-port.ts";
 
