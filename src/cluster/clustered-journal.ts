@@ -121,13 +121,13 @@ export class ClusteredJournal implements RuntimeJournal {
       random,
       sink: engine.logWriter,
       members: loadMembers(this.#replica, snapshot.index, snapshotMembers),
-      format: () => engine.data.format,
-      logTimeMs: () => engine.data.atMs,
-      unsetBeforeMs: () => engine.data.clockHistory.unsetBeforeMs,
-      isLost: (name) => engine.data.lostNodes.has(name),
+      format: () => engine.state.format,
+      logTimeMs: () => engine.state.atMs,
+      unsetBeforeMs: () => engine.state.clockHistory.unsetBeforeMs,
+      isLost: (name) => engine.state.lostNodes.has(name),
       roles: {
         leading: () => {
-          const fields = { ...this.logFields, term: engine.data.appliedTerm, interruptedRuns: engine.localRunCount };
+          const fields = { ...this.logFields, term: engine.state.appliedTerm, interruptedRuns: engine.localRunCount };
           this.#settings.logger.info(fields, "This node is now the cluster leader and is running the timers");
           lead();
         },
@@ -151,9 +151,9 @@ export class ClusteredJournal implements RuntimeJournal {
     log.start();
     this.#monitor = new NodeMonitor({
       cluster: log,
-      lostNodes: engine.data.lostNodes,
+      lostNodes: engine.state.lostNodes,
       propose: (record) => engine.logWriter.propose(record),
-      notifier: new QuorumNotifier({ alerts: engine.data.alerts, runner, clock, logger: this.#settings.logger }),
+      notifier: new QuorumNotifier({ alerts: engine.state.alerts, runner, clock, logger: this.#settings.logger }),
       clock,
       logger: this.#settings.logger,
     });

@@ -1,5 +1,5 @@
 /**
- * The engine's lifecycle as a pure, exhaustive state × event table. Each cell holds the next state, followed by the actions that
+ * The engine's lifecycle as a pure, exhaustive phase × event table. Each cell holds the next phase, followed by the actions that
  * `Engine.step` performs in order.
  *
  * ```
@@ -8,14 +8,14 @@
  *                  ▲     │                 ▲
  *            yield │     │ leadPaused      │ resume
  *                  │     │                 │
- *     any leading state  └─────────▶ paused
+ *     any leading phase  └─────────▶ paused
  * ```
  *
- * `stop` and `fail` can occur in any state.
+ * `stop` and `fail` can occur in any phase.
  */
 
-/** The engine's lifecycle states. */
-export type EngineState =
+/** The engine's lifecycle phases. */
+export type EnginePhase =
   /** Not opened yet. Used for replaying entries, and for offline changes. */
   | "new"
   /** Applies and reports the entries that another engine writes, without making decisions. */
@@ -50,7 +50,7 @@ export type EngineEvent =
   | "stop"
   | "fail";
 
-/** The side effects of a state transition. */
+/** The side effects of a phase transition. */
 export type EngineAction =
   /** Writes the first record, rebuilds the queues from the state, and records the attempts that died with the previous leader as lost. */
   | "becomeLeader"
@@ -70,8 +70,8 @@ export type EngineAction =
   | "closeLogWriter"
   | "cancelWakeUp";
 
-/** The next state, and the actions to perform on entering it. */
-export type EngineStep = readonly [state: EngineState, ...actions: EngineAction[]];
+/** The next phase, and the actions to perform on entering it. */
+export type EngineStep = readonly [phase: EnginePhase, ...actions: EngineAction[]];
 
 type Row = Readonly<Record<EngineEvent, EngineStep>>;
 
@@ -84,8 +84,8 @@ const stop: EngineStep = ["stopped", "recordStop", "closeDispatcher", "closeApps
 const stopWithoutRecord: EngineStep = ["stopped", "closeDispatcher", "closeApps", "closeLogWriter", "cancelWakeUp"];
 const fail: EngineStep = ["failed", "closeScheduler", "cancelWakeUp", "abortAttempts"];
 
-/** The transition for every state and event. */
-export const engineTable: Readonly<Record<EngineState, Row>> = {
+/** The transition for every phase and event. */
+export const engineTable: Readonly<Record<EnginePhase, Row>> = {
   new: {
     open: ["following"],
     lead: ["new"],
@@ -178,7 +178,7 @@ export const engineTable: Readonly<Record<EngineState, Row>> = {
   },
 };
 
-/** Whether an engine in this state is leading and hasn't started draining. */
-export function isInService(state: EngineState): boolean {
-  return state === "running" || state === "paused" || state === "retiring";
+/** Whether an engine in this phase is leading and hasn't started draining. */
+export function isInService(phase: EnginePhase): boolean {
+  return phase === "running" || phase === "paused" || phase === "retiring";
 }

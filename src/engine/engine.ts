@@ -23,7 +23,7 @@ import { type BacklogLimits, BackPressure } from "./commands/back-pressure.ts";
 import { MergesInFlight } from "./commands/merges-in-flight.ts";
 import { Sessions } from "./commands/sessions.ts";
 import { TaskDefaults } from "./commands/task-defaults.ts";
-import { type EngineAction, type EngineEvent, type EngineState, engineTable, isInService } from "./engine-table.ts";
+import { type EngineAction, type EngineEvent, type EnginePhase, engineTable, isInService } from "./engine-table.ts";
 import { type EventSink, emitRecord } from "./events/events.ts";
 import { Apps, type ProcessProbe } from "./execution/apps.ts";
 import type { Attempt, InterruptedRun } from "./execution/attempt.ts";
@@ -122,9 +122,9 @@ export class Engine implements LogWriterListener {
   readonly taskDefaults: TaskDefaults;
   readonly queues: QueueRegistry;
   readonly #rejections: PayloadRejections = new PayloadRejections(({ timerIndex }, workers) => {
-    const { tasks } = this.scheduler;
-    const address = tasks.addressOf(timerIndex);
-    return this.apps.isExpecting(address.route) || tasks.workersFor(address).some((worker) => !workers.has(worker));
+    const { router } = this.scheduler;
+    const address = router.addressOf(timerIndex);
+    return this.apps.isExpecting(address.route) || router.workersFor(address).some((worker) => !workers.has(worker));
   });
   /** Builds the records for attempt results. */
   readonly results: ResultRecorder;
@@ -146,7 +146,7 @@ export class Engine implements LogWriterListener {
   readonly #misfires: MisfireLog;
   readonly #dependencyFailures: DependencyFailures;
   readonly #stranded: StrandedAttempts;
-  #state: EngineState = "new";
+  #phase: EnginePhase = "new";
   readonly #maxWakeMs: number;
   readonly #removeJumpListener: (() => void) | undefined;
   #cancelWake: CancelWait | undefined;
@@ -172,11 +172,11 @@ export class Engine implements LogWriterListener {
       requireWritable: () => this.requireWritable(),
       isChanging: (timerIndex) =>
         !this.admission.isIdle &&
-        this.admission.lastTicketOf(this.data.timers.idOf(timerIndex) as string) !== undefined,
-      isStarting: () => this.#state === "paused",
+        this.admission.lastTicketOf(this.state.timers.idOf(timerIndex) as string) !== undefined,
+      isStarting: () => this.#phase === "paused",
       hasDueWork: ({ runs }) =>
         this.dispatcher.activeCount > this.dispatcher.executingCount ||
-        this.scheduler.hasDueWork(this.data.atMs) ||
+        this.scheduler.hasDueWork(this.state.atMs) ||
         runs.some(({ state }) => state === "running"),
       free: (timerIndex, reference) => {
         options.runner.free?.(timerIndex, reference);
@@ -227,7 +227,7 @@ export class Engine implements LogWriterListener {
       results: this.results,
       notificationContext: this.notificationContext,
       slots: () => this.scheduler.slots,
-      mayPrefetch: () => this.#state === "running",
+      mayPrefetch: () => this.#phase === "running",
       onOverdue: (run) => this.#onOverdue(run),
     });
     this.#workerRegistry = new WorkerRegistry(
@@ -273,26 +273,26 @@ export class Engine implements LogWriterListener {
     return this.#workerRegistry;
   }
 
-  get state(): EngineState {
-    return this.#state;
+  get phase(): EnginePhase {
+    return this.#phase;
   }
 
   /** Whether the engine is leading and hasn't started draining. */
   get isInService(): boolean {
-    return isInService(this.#state);
+    return isInService(this.#phase);
   }
 
   /** Whether this process has stopped starting runs, after `drain` or `retire`. */
   get isWindingDown(): boolean {
-    return this.#state === "draining" || this.#state === "retiring";
+    return this.#phase === "draining" || this.#phase === "retiring";
   }
 
   /** The number of running runs that aren't leased to another process. A crash would interrupt them. */
   get localRunCount(): number {
-    return this.data.runningCount - this.data.leasedCount;
+    return this.state.runningCount - this.state.leasedCount;
   }
 
-  get data(): State {
+  get state(): State {
     return this.#options.state;
   }
 
@@ -322,12 +322,12 @@ export class Engine implements LogWriterListener {
   }
 
   /**
-   * Performs a transition from `engineTable`. `whenIdle` is called once, when the new state has no more attempts to wait for (see
+   * Performs a transition from `engineTable`. `whenIdle` is called once, when the new phase has no more attempts to wait for (see
    * `#isIdle`). It replaces any earlier callback.
    */
   step(event: EngineEvent, whenIdle?: () => void): void {
-    const [state, ...actions] = engineTable[this.#state][event];
-    this.#state = state;
+    const [phase, ...actions] = engineTable[this.#phase][event];
+    this.#phase = phase;
     for (const action of actions) this.#perform(action);
     if (this.isWindingDown) {
       this.#stranded.watchAll();
@@ -399,14 +399,14 @@ export class Engine implements LogWriterListener {
     this.logWriter.propose(this.#startedRecord());
     // Declare the notification rules first, so that they apply to the runs that we're about to record as lost.
     this.#alerts = new AlertScheduler(this.logWriter, this.#options);
-    const { data } = this;
+    const { state } = this;
     this.clockMonitor.onBecomeLeader(this.scheduler);
     this.healthSchedule.reset();
     this.workerRegistry.start();
     this.apps.lead();
-    for (const run of data.runs.values()) {
+    for (const run of state.runs.values()) {
       this.scheduler.timeline.onRunChanged(run);
-      if (run.state === "running" && run.worker === 0 && !outlivesRuntime(data, run)) this.#recordLost(run);
+      if (run.state === "running" && run.worker === 0 && !outlivesRuntime(state, run)) this.#recordLost(run);
       else this.#stop(run);
 
       const confirm = run.worker === 0 ? undefined : this.scheduler.slots.inheritUnconfirmed(run);
@@ -415,7 +415,7 @@ export class Engine implements LogWriterListener {
     this.scheduler.onQueuesChanged();
     this.orphanDeadlines.startAll();
     // After a failover, other processes' calls are waiting.
-    if (this.#state === "running") this.scheduler.timeline.startArming();
+    if (this.#phase === "running") this.scheduler.timeline.startArming();
     else this.scheduler.timeline.armAll();
     this.#upgradeFormatAtMonotonicMs = this.clock.monotonicMs() + formatUpgradeDelayMs;
     this.wakeSoon();
@@ -504,7 +504,7 @@ export class Engine implements LogWriterListener {
 
   /** Returns the error that a change would be rejected with right now, if any. A draining engine still accepts changes. */
   checkWritable(): KronError | undefined {
-    return this.#state === "following" ? this.#logInfo.notLeaderError?.() : this.logWriter.checkWritable();
+    return this.#phase === "following" ? this.#logInfo.notLeaderError?.() : this.logWriter.checkWritable();
   }
 
   /** Throws the error from `checkWritable`, if any. Call it before proposing or reserving anything. */
@@ -515,14 +515,14 @@ export class Engine implements LogWriterListener {
 
   /** Call when a timer's callback has been registered. */
   onCallbackRegistered(timerIndex: number): void {
-    if (this.#state === "following") return;
+    if (this.#phase === "following") return;
     this.scheduler.timeline.onCallbackRegistered(timerIndex);
     this.wakeSoon();
   }
 
   /** Call when processes gain or lose these timers' callbacks. A timer left with none starts its orphan countdown. */
   onRunnersChanged(timerIndexes: Iterable<number>): void {
-    if (this.#state === "following") return;
+    if (this.#phase === "following") return;
     for (const timerIndex of timerIndexes) this.scheduler.timeline.onRunnersChanged(timerIndex);
     this.healthSchedule.onActivity();
     this.rearm();
@@ -536,7 +536,7 @@ export class Engine implements LogWriterListener {
 
   applied(entry: Entry, applied: Applied): void {
     const { events } = this.#options;
-    const isFollowing = this.#state === "following";
+    const isFollowing = this.#phase === "following";
     this.dispatcher.prefetch.pause();
     // 1. Free the slots of attempts whose result is now durable, so that step 4 can reuse them. Don't filter by worker: a `RUNTIME_STARTED`
     //    that the log initially rejected assigns these runs to the previous process.
@@ -557,9 +557,9 @@ export class Engine implements LogWriterListener {
         this.workerRegistry.applied(record);
       }
       if (!isFollowing && record[0] === Kind.RUN_MISSED && outcome.kind === "timer")
-        this.#misfires.onMissed(this.data, record, outcome.timerIndex);
+        this.#misfires.onMissed(this.state, record, outcome.timerIndex);
       if (record[0] === Kind.RUN_LOST || record[0] === Kind.RUN_LEASE_EXPIRED) this.#onLost(record, outcome);
-      emitRecord(events, this.data, entry[0], record, outcome);
+      emitRecord(events, this.state, entry[0], record, outcome);
     }
     // 3. Evict old timers. This must reach the log before the results of the runs that step 4 starts.
     this.finishedTimers.applied(applied, this.isInService);
@@ -593,7 +593,7 @@ export class Engine implements LogWriterListener {
 
     const [, reason] = error;
     const fields = {
-      timerId: this.data.timers.idOf(outcome.timerIndex),
+      timerId: this.state.timers.idOf(outcome.timerIndex),
       runId: formatRunId(outcome.id),
       attempt: outcome.attempt,
     };
@@ -666,7 +666,7 @@ export class Engine implements LogWriterListener {
   }
 
   leadingRecord(): LogRecord | undefined {
-    return this.#state === "following" ? undefined : this.clockMonitor.leadingRecord();
+    return this.#phase === "following" ? undefined : this.clockMonitor.leadingRecord();
   }
 
   readableFormat(): number {
@@ -675,7 +675,7 @@ export class Engine implements LogWriterListener {
 
   rejected(entry: Entry): void {
     // The proposal predates a failover, so its scheduler no longer exists.
-    if (this.#state === "following") return;
+    if (this.#phase === "following") return;
     // No wake-up is needed. A log that rejects entries will either settle others or become writable again, and both wake the engine.
     for (let i = 1; i < entry.length; i++) this.scheduler.onSettled(entry[i] as LogRecord, undefined);
     this.#checkIdle();
@@ -746,10 +746,10 @@ export class Engine implements LogWriterListener {
     this.#wakeAtMonotonicMs = Number.POSITIVE_INFINITY;
     const monotonicMs = this.clock.monotonicMs();
     this.scheduler.timeline.expireOrphanDeadlines(monotonicMs);
-    if (this.data.format < maxFormat && this.isInService) this.#upgradeFormat(monotonicMs);
+    if (this.state.format < maxFormat && this.isInService) this.#upgradeFormat(monotonicMs);
     if (this.isInService) this.finishedTimers.syncWithHistory();
     this.dispatcher.expire(monotonicMs);
-    if (this.#state !== "following") this.workerRegistry.expire(monotonicMs);
+    if (this.#phase !== "following") this.workerRegistry.expire(monotonicMs);
     this.#pump();
     if (this.isInService) this.healthSchedule.pump(monotonicMs);
   }
@@ -758,7 +758,7 @@ export class Engine implements LogWriterListener {
   #upgradeFormat(monotonicMs: number): void {
     if (monotonicMs < this.#upgradeFormatAtMonotonicMs) return;
     const format = this.readableFormat();
-    if (format <= this.data.format) return;
+    if (format <= this.state.format) return;
     this.#upgradeFormatAtMonotonicMs = monotonicMs + formatUpgradeDelayMs;
     this.logWriter.propose([Kind.FORMAT_RAISED, format], (outcome) => {
       if (outcome !== undefined)
@@ -767,7 +767,7 @@ export class Engine implements LogWriterListener {
   }
 
   #pump(): void {
-    if (this.#state !== "following" && this.clockMonitor.check(this.scheduler)) this.healthSchedule.reset();
+    if (this.#phase !== "following" && this.clockMonitor.check(this.scheduler)) this.healthSchedule.reset();
     const nowMs = this.clock.nowMs();
     this.#activeAlerts?.pump(nowMs);
     if (this.isInService) this.queues.pump(nowMs);
@@ -788,13 +788,13 @@ export class Engine implements LogWriterListener {
 
   /** Sets the wake-up to the earliest deadline. Call it whenever a component's deadline moves earlier. */
   rearm(): void {
-    if (this.#state === "following") {
+    if (this.#phase === "following") {
       // Attempts from before the failover still have grace periods to enforce.
       const deadlineInMs = this.dispatcher.nextDeadlineMs() - this.clock.monotonicMs();
       if (deadlineInMs !== Number.POSITIVE_INFINITY) this.#wakeIn(Math.max(0, Math.min(deadlineInMs, this.#maxWakeMs)));
       return;
     }
-    if (!this.isInService && this.#state !== "draining") return;
+    if (!this.isInService && this.#phase !== "draining") return;
     const alertMs = this.#activeAlerts?.nextWakeMs() ?? Number.POSITIVE_INFINITY;
     const resumeMs = this.isInService ? this.queues.nextWakeMs() : Number.POSITIVE_INFINITY;
     const jobExpiryMs = this.#canTrustDeadlines ? this.finishedTimers.nextWakeMs() : Number.POSITIVE_INFINITY;
@@ -836,8 +836,8 @@ export class Engine implements LogWriterListener {
    */
   #isIdle(): boolean {
     const { dispatcher } = this;
-    const isWriting = this.logWriter.failure === undefined && this.#state !== "following";
-    if (!isWriting || this.#state === "retiring") return dispatcher.executingCount === 0;
+    const isWriting = this.logWriter.failure === undefined && this.#phase !== "following";
+    if (!isWriting || this.#phase === "retiring") return dispatcher.executingCount === 0;
     return this.scheduler.startsProposed === 0 && dispatcher.activeCount === 0;
   }
 }

@@ -22,11 +22,11 @@ import type { Engine } from "./engine.ts";
 import { errorInfo } from "./events/events.ts";
 
 /** Builds the view of an unfinished run. */
-export function viewRun({ data, workerRegistry, clock, output }: Engine, run: Run): RunView {
-  const { retry, target } = data.definitionOf(run.timerIndex);
-  const { name, tenant } = splitScopedId(data.timers.idOf(run.timerIndex) ?? "");
+export function viewRun({ state, workerRegistry, clock, output }: Engine, run: Run): RunView {
+  const { retry, target } = state.definitionOf(run.timerIndex);
+  const { name, tenant } = splitScopedId(state.timers.idOf(run.timerIndex) ?? "");
   const lease = workerRegistry.leases.get(run.id);
-  const worker = lease === undefined ? undefined : data.workers.get(run.worker);
+  const worker = lease === undefined ? undefined : state.workers.get(run.worker);
   const metadata = output.metadataOf(run);
   const remainingMs = lease === undefined ? 0 : lease.renewedMs + (worker?.leaseMs ?? 0) - clock.monotonicMs();
   return {
@@ -77,21 +77,21 @@ export function nextDueMs({ timers, dependencies }: State, timerIndex: number): 
 }
 
 /** Like `statusOf`, but knows about prefetched jobs, which are running in the log while they still wait for a slot. */
-export function liveStatusOf({ data, dispatcher }: Engine, timerIndex: number, nowMs: number): TimerStatus {
-  const status = statusOf(data, timerIndex, nowMs);
-  const run = status[0] === "running" ? currentRunOf(data, timerIndex) : undefined;
+export function liveStatusOf({ state, dispatcher }: Engine, timerIndex: number, nowMs: number): TimerStatus {
+  const status = statusOf(state, timerIndex, nowMs);
+  const run = status[0] === "running" ? currentRunOf(state, timerIndex) : undefined;
   return run !== undefined && dispatcher.prefetch.has(run) ? ["waiting", waitingSinceMs(run)] : status;
 }
 
 /** Returns the state in a `TimerView`. For a task's job, that's its status. Other timers also show that they need attention. */
 export function timerStateOf(engine: Engine, timerIndex: number): TimerState {
-  const { data, scheduler, clock } = engine;
+  const { state: engineState, scheduler, clock } = engine;
   const [state] = liveStatusOf(engine, timerIndex, clock.nowMs());
-  const isJob = data.isJob(timerIndex);
-  if (isFinishedState(state) || (isJob && data.definitionOf(timerIndex).target.kind === "task")) return state;
+  const isJob = engineState.isJob(timerIndex);
+  if (isFinishedState(state) || (isJob && engineState.definitionOf(timerIndex).target.kind === "task")) return state;
 
   // Even while its last run is still going. Otherwise nothing would show that it needs to be resumed.
-  if (!isJob && data.timers.status.get(timerIndex) === Status.PAUSED) return "paused";
+  if (!isJob && engineState.timers.status.get(timerIndex) === Status.PAUSED) return "paused";
   if (state === "running" || state === "paused") return state;
   return scheduler.blockedReasonOf(timerIndex) === "orphaned" ? "orphaned" : state;
 }

@@ -232,12 +232,12 @@ export class PostgresJournal implements RuntimeJournal {
       isSynced: options.durability.kind !== "everysec",
     });
     this.#log = log;
-    const skipped = numbersToSkip(leaderTerm, engine.data.recordCount);
+    const skipped = numbersToSkip(leaderTerm, engine.state.recordCount);
     snapshots.recordSkipped(skipped);
     engine.open({ log, runtimeId, skipped, notLeaderError });
 
     // Step down instead of failing, since the next leader loads the state afresh, even if that's this process.
-    const { spill } = engine.data;
+    const { spill } = engine.state;
     if (spill !== undefined) spill.onFailed = (error) => this.lease.lose(error.message);
 
     if (this.lease.lost === undefined) lead();

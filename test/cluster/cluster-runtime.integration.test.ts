@@ -113,11 +113,11 @@ class Node {
   }
 
   get isLeading(): boolean {
-    return this.host.engine.state === "running";
+    return this.host.engine.phase === "running";
   }
 
   get digest(): string {
-    return digest(this.host.engine.data);
+    return digest(this.host.engine.state);
   }
 }
 
@@ -156,12 +156,12 @@ test("an embedded data directory can seed a cluster, which continues without the
   ]);
   const nodes = [first, second, third];
   await until(() => new Set(nodes.map((node) => node.digest)).size === 1, "all nodes have the same state");
-  ok(second.host.engine.data.timers.indexOf("old") !== undefined);
+  ok(second.host.engine.state.timers.indexOf("old") !== undefined);
   equal(await third.rows(), ["1 old"]);
 
   await first.schedule("read", { every: "1h" });
   await third.host.cluster?.catchUp(10_000);
-  ok(third.host.engine.data.timers.indexOf("read") !== undefined, "a follower sees acknowledged writes");
+  ok(third.host.engine.state.timers.indexOf("read") !== undefined, "a follower sees acknowledged writes");
 
   const view = third.host.cluster?.view();
   equal([view?.nodeId, view?.leaderId, view?.nodes.map(({ role }) => role)], [3, 1, ["leader", "voter", "voter"]]);
@@ -204,7 +204,7 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
   await until(() => first.journal.membership?.members.confState.voters.length === 3, "all nodes are voters");
   await first.run("seen");
   await until(() => third.host.history.count === 1, "node 3 has a history row");
-  const firstMissedIndex = third.host.engine.data.appliedIndex + 1;
+  const firstMissedIndex = third.host.engine.state.appliedIndex + 1;
   await third.host.close(5_000);
   await until(() => first.isLeading || second.isLeading, "there is a leader");
   const leader = first.isLeading ? first : second;
@@ -218,7 +218,7 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
   await until(isInactive, "the leader considers node 3 inactive");
   for (const node of [first, second]) {
     const { host } = node;
-    await until(() => host.engine.data.timers.size === 14, "the node has all the timers");
+    await until(() => host.engine.state.timers.size === 14, "the node has all the timers");
     await host.snapshots.compact();
   }
   await third.start();
@@ -231,7 +231,7 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
   await until(() => third.digest === leader.digest, "node 3 has the leader's state");
   // An event subscriber that resumes on this node must learn that the snapshot skipped some entries.
   const replayed: JournalEvent[] = [];
-  const { appliedIndex } = third.host.engine.data;
+  const { appliedIndex } = third.host.engine.state;
   const range = { types: ["timer"], firstIndex: firstMissedIndex, lastIndex: appliedIndex };
   const replay = replayInChildProcess({ dataDir: third.directory });
   await replay(range, (event) => void replayed.push(event), new AbortController().signal);
@@ -243,7 +243,7 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
   for (const id of ["acknowledged", "later"]) {
     await leader.schedule(id, { every: "1h" });
     await until(() => third.digest === leader.digest, "node 3 has the timer");
-    const index = leader.host.engine.data.appliedIndex;
+    const index = leader.host.engine.state.appliedIndex;
     await third.host.close(5_000);
     markBehind(third.directory, nodeDisk);
     await third.start();
@@ -284,7 +284,7 @@ test("the leader upgrades the format only once all members support it, then reje
   const paths = ["cluster/open-node.js", "runtime/local/engine-host.js", "cluster/clustered-journal.js"];
   const next: typeof thisVersion = Object.assign({}, ...(await Promise.all(paths.map((path) => importNext(path)))));
   const leader = await Node.create([]);
-  await until(() => leader.host.engine.data.isRunning, "this version has started the log");
+  await until(() => leader.host.engine.state.isRunning, "this version has started the log");
   await leader.host.close(1_000);
   leader.version = next;
   await leader.start();
@@ -299,9 +299,9 @@ test("the leader upgrades the format only once all members support it, then reje
     await until(
       () => hasRun,
       () =>
-        `${id} has run (the engine is ${leader.host.engine.state}). Recent log lines:\n${infoLines.slice(-20).join("\n")}`,
+        `${id} has run (the engine is ${leader.host.engine.phase}). Recent log lines:\n${infoLines.slice(-20).join("\n")}`,
     );
-    return leader.host.engine.data.format;
+    return leader.host.engine.state.format;
   };
   stepClock();
   is(await formatAfterWake("mixed"), nextFormat - 1);

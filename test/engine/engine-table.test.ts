@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { Kind } from "../../src/core/model/record.ts";
-import { type EngineEvent, type EngineState, engineTable } from "../../src/engine/engine-table.ts";
+import { type EngineEvent, type EnginePhase, engineTable } from "../../src/engine/engine-table.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../support/engine-rig.ts";
 import { suite } from "../support/suite.ts";
@@ -22,7 +22,7 @@ const events: readonly EngineEvent[] = [
 ];
 
 /** The next state for each event, in the order of `events`. "-" means no change. */
-const expected: Readonly<Record<EngineState, string>> = {
+const expected: Readonly<Record<EnginePhase, string>> = {
   new: "      following -       -      -         -       -        -        stopped failed",
   following: "-         running paused -         -       -        -        stopped failed",
   paused: "   -         -       -      following running retiring draining stopped failed",
@@ -34,7 +34,7 @@ const expected: Readonly<Record<EngineState, string>> = {
 };
 
 /** The events that take a new engine to each state. */
-const pathTo: Readonly<Record<EngineState, readonly EngineEvent[]>> = {
+const pathTo: Readonly<Record<EnginePhase, readonly EngineEvent[]>> = {
   new: [],
   following: ["open"],
   paused: ["open", "leadPaused"],
@@ -53,7 +53,7 @@ async function send(rig: EngineRig, event: EngineEvent): Promise<void> {
   if (event === "retire") rig.callbacks.leave(0);
   if (event === "open") rig.engine.open({ log: rig.log, runtimeId: "boot", notLeaderError });
   // A new engine isn't listening for log failures yet, so it gets the event directly.
-  else if (event === "fail" && rig.engine.state !== "new")
+  else if (event === "fail" && rig.engine.phase !== "new")
     rig.engine.logWriter.failed(new KronError("KRON_STORE_FAILED", "The log has failed"));
   else rig.engine.step(event);
   await rig.clock.settle();
@@ -63,7 +63,7 @@ function countOf(rig: EngineRig, kind: number): number {
   return rig.store.entries().flatMap(([, ...records]) => records.filter(([found]) => found === kind)).length;
 }
 
-for (const state of Object.keys(engineTable) as EngineState[]) {
+for (const state of Object.keys(engineTable) as EnginePhase[]) {
   test(`handles every event in the ${state} state as the table specifies`, async () => {
     assert.deepEqual(Object.keys(engineTable[state]), events);
     const first = new EngineRig();
@@ -77,13 +77,13 @@ for (const state of Object.keys(engineTable) as EngineState[]) {
       const work = new Work(rig, 0);
       rig.runner.register(0, work.run);
       for (const earlier of pathTo[state]) await send(rig, earlier);
-      assert.equal(rig.engine.state, state, cell);
+      assert.equal(rig.engine.phase, state, cell);
       const stopCount = countOf(rig, Kind.RUNTIME_STOPPED);
       const entryCount = rig.store.length;
 
       await send(rig, event);
       const next = expected[state].trim().split(/ +/)[column]?.replace("-", state) ?? "";
-      assert.equal(rig.engine.state, next, cell);
+      assert.equal(rig.engine.phase, next, cell);
       const isStopRecorded = event === "stop" && leading.has(state);
       assert.equal(countOf(rig, Kind.RUNTIME_STOPPED) - stopCount, isStopRecorded ? 1 : 0, cell);
       if (next === "stopped" || next === "failed") assert.equal(rig.clock.pendingTimeouts, 0, cell);

@@ -78,7 +78,7 @@ test("disk full at startup: timers run once the start record can be written", as
   assert.equal(rig.historySummary("boot"), []);
   rig.log.isFull = false;
   await rig.clock.advance("5s");
-  assert.is(rig.engine.data.runtimeId, "boot-2");
+  assert.is(rig.engine.state.runtimeId, "boot-2");
   assert.equal(
     rig.history("boot").map(({ outcome }) => outcome),
     ["SUCCEEDED"],
@@ -101,7 +101,7 @@ test("disk full: a lost worker is recorded once space frees up", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   await work.claim("gone");
-  const isLost = () => rig.engine.data.workers.withId("gone")?.isLost;
+  const isLost = () => rig.engine.state.workers.withId("gone")?.isLost;
   rig.log.isFull = true;
   await rig.clock.advance("2m");
   assert.is(isLost(), false);
@@ -170,7 +170,7 @@ test("failed log: rejects all callers, reports the error, and stops running work
   await rig.clock.settle();
   rig.log.fail();
   assert.equal(await Promise.all(waiting), ["KRON_JOURNAL_FAILED", "KRON_JOURNAL_FAILED"]);
-  assert.is(rig.engine.state, "failed");
+  assert.is(rig.engine.phase, "failed");
   assert.equal(
     rig.eventsOf("error").map(({ code }) => code),
     ["KRON_JOURNAL_FAILED"],

@@ -17,7 +17,7 @@ test("a follower applies the leader's entries and emits their events without pro
   await leader.clock.advance(180_000);
   await follower.clock.advance(600_000);
   follower.replicate(leader);
-  assert.equal(digest(follower.engine.data), digest(leader.engine.data));
+  assert.equal(digest(follower.engine.state), digest(leader.engine.state));
   assert.equal(follower.store.length, leader.store.length);
   assert.deepEqual(follower.runEvents("beat"), leader.runEvents("beat"));
   assert.equal(follower.engine.dispatcher.activeCount, 0);
@@ -66,7 +66,7 @@ test("stepping down aborts running attempts, and the next term retries them", as
   rig.log.proposeError = undefined;
   rig.engine.step("lead");
   await rig.clock.advance(15_000);
-  assert.equal(rig.engine.data.runs.size, 1, "the lost attempt is retried");
+  assert.equal(rig.engine.state.runs.size, 1, "the lost attempt is retried");
   assert.equal(work.startedAt.length, 2);
 });
 
@@ -74,7 +74,7 @@ test("a stopped engine ignores an election that its node wins before the log clo
   const rig = new EngineRig({ isFollower: true });
   rig.engine.step("stop");
   rig.engine.step("lead");
-  assert.equal(rig.engine.state, "stopped");
+  assert.equal(rig.engine.phase, "stopped");
   assert.equal(rig.clock.pendingTimeouts, 0, "a pending wait would keep the process alive");
 });
 

@@ -37,7 +37,7 @@ test("an invalid record is rejected, and the rest of its entry is written", asyn
 
 test("records that belong together are rejected together", async () => {
   const rig = new EngineRig();
-  const { logWriter, data } = rig.engine;
+  const { logWriter, state } = rig.engine;
   logWriter.propose(pause("before"));
   logWriter.inSameEntry(undefined, () => {
     logWriter.propose(pause("first"));
@@ -46,7 +46,7 @@ test("records that belong together are rejected together", async () => {
   });
   logWriter.propose(pause("after"));
   await rig.clock.settle();
-  const paused = ["before", "first", "bad", "last", "after"].filter((tenant) => data.pauses.get(tenant));
+  const paused = ["before", "first", "bad", "last", "after"].filter((tenant) => state.pauses.get(tenant));
   assert.equal(paused, ["before", "after"]);
 });
 
@@ -59,7 +59,7 @@ test("a run finishes even if its result record is invalid", async () => {
   for (const [outcome, resultOf] of Object.entries(results)) {
     const rig = new EngineRig();
     await rig.add("job", { after: 0 }, () => new Promise(() => undefined));
-    for (const { id, token } of rig.engine.data.runs.values()) rig.engine.logWriter.propose(resultOf(id, token));
+    for (const { id, token } of rig.engine.state.runs.values()) rig.engine.logWriter.propose(resultOf(id, token));
     await rig.clock.settle();
     rig.restart();
     assert.is(rig.history("job")[0]?.outcome, outcome);

@@ -149,7 +149,7 @@ class Simulation implements WorkersHost {
         void rig.once(`${random.int(0, 20)}`, (call) => this.#runs.retry(id, call)).catch(ignore);
         return;
       case 20:
-        for (const { id } of rig.engine.data.runs.values()) void this.#runs.cancel(formatRunId(id)).catch(ignore);
+        for (const { id } of rig.engine.state.runs.values()) void this.#runs.cancel(formatRunId(id)).catch(ignore);
         return;
       case 10:
         rig.clock.suspend(random.int(1, 120_000));
@@ -254,7 +254,7 @@ class Simulation implements WorkersHost {
   }
 
   #knownIds(): string[] {
-    const { timers } = this.rig.engine.data;
+    const { timers } = this.rig.engine.state;
     return [...this.#options.keys()].filter((id) => timers.indexOf(id) !== undefined);
   }
 
@@ -366,7 +366,7 @@ test(`random histories account for every occurrence (${rounds} rounds from seed 
       for (const token of simulation.tokens)
         assert.ok(tally.tokens.has(token), "every executed attempt has a start record");
       compareStates(rig, tally.state);
-      assert.equal(checkState(rig.engine.data), []);
+      assert.equal(checkState(rig.engine.state), []);
       const { state: _state, tokens: _tokens, ...counts } = tally;
       assert.equal(assertLogVerifies(rig.store.entries()), counts, "the model and the verifier agree");
       countTerminations(rig, terminations);
@@ -391,18 +391,18 @@ function countTerminations(rig: EngineRig, terminations: Record<string, number>)
 }
 
 /** Asserts that replaying the log reproduces the live state. */
-function compareStates(rig: EngineRig, replayed: EngineRig["engine"]["data"]): void {
-  const { data } = rig.engine;
-  for (let timerIndex = 0; timerIndex < data.timers.indexCount; timerIndex++) {
-    assert.equal(replayed.timers.numbers(timerIndex), data.timers.numbers(timerIndex));
+function compareStates(rig: EngineRig, replayed: EngineRig["engine"]["state"]): void {
+  const { state } = rig.engine;
+  for (let timerIndex = 0; timerIndex < state.timers.indexCount; timerIndex++) {
+    assert.equal(replayed.timers.numbers(timerIndex), state.timers.numbers(timerIndex));
   }
-  assert.equal([...replayed.runs.values()], [...data.runs.values()]);
+  assert.equal([...replayed.runs.values()], [...state.runs.values()]);
 }
 
 /** Asserts that nothing is stuck after five quiet minutes: due work has started, and every waiting run has a reason to wait. */
 function checkLiveness(rig: EngineRig): void {
-  const { data, scheduler } = rig.engine;
-  const { timers } = data;
+  const { state: engineState, scheduler } = rig.engine;
+  const { timers } = engineState;
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
     const id = timers.idOf(timerIndex) ?? "";
     const view = rig.view(id);
@@ -411,12 +411,12 @@ function checkLiveness(rig: EngineRig): void {
     if (schedule.kind === "cron" && schedule.expression === "@reboot") continue;
     assert.ok(view.nextRunAtMs !== undefined, `${id} has a next due time: ${JSON.stringify(view)}`);
     // After a backward clock step, the round may end with the clock still distrusted. Cron timers scheduled since then have to wait.
-    if (scheduler.hasFreeSlot && !awaitsTrustedClock(data, timerIndex))
+    if (scheduler.hasFreeSlot && !awaitsTrustedClock(engineState, timerIndex))
       assert.ok(view.nextRunAtMs >= rig.clock.nowMs(), `${id} is not overdue: ${JSON.stringify(view)}`);
   }
   if (scheduler.hasFreeSlot) {
-    for (const run of data.runs.values()) {
-      const others = [...data.runs.values()].filter(
+    for (const run of engineState.runs.values()) {
+      const others = [...engineState.runs.values()].filter(
         ({ timerIndex, state }) => timerIndex === run.timerIndex && state === "running",
       );
       if (run.state === "waiting")

@@ -25,7 +25,7 @@ async function drainUntilBehind(outcome: "succeed" | "fail") {
     await resumed;
     if (outcome === "fail") throw new Error("EIO");
   };
-  rig.runHistory = new History({ state: rig.engine.data, archive, retention: defaultRetention, clock: rig.clock });
+  rig.runHistory = new History({ state: rig.engine.state, archive, retention: defaultRetention, clock: rig.clock });
   const writer = new HistoryWriter(rig.runHistory, () => undefined);
 
   for (let n = 0; n < jobCount; n++) await rig.add(`job-${n}`, { task: "work", after: 0, payload });

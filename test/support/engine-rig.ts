@@ -291,7 +291,7 @@ export class EngineRig {
 
   /** Simulates the exit of the process that holds these timers' callbacks. */
   leave(...ids: string[]): void {
-    const timerIndexes = ids.map((id) => findTimer(this.engine.data, id));
+    const timerIndexes = ids.map((id) => findTimer(this.engine.state, id));
     for (const timerIndex of timerIndexes) this.callbacks.leave(timerIndex);
     for (const timerIndex of timerIndexes) this.callbacks.lose(timerIndex);
     this.engine.onRunnersChanged(timerIndexes);
@@ -300,7 +300,7 @@ export class EngineRig {
   /** Undoes `leave`. */
   rejoin(...ids: string[]): void {
     for (const id of ids) {
-      const timerIndex = findTimer(this.engine.data, id);
+      const timerIndex = findTimer(this.engine.state, id);
       this.callbacks.rejoin(timerIndex);
       this.engine.onCallbackRegistered(timerIndex);
     }
@@ -329,14 +329,14 @@ export class EngineRig {
   }
 
   row(id: string): TimerRow {
-    const timerIndex = findTimer(this.engine.data, id);
-    return createTimerViewer(this.engine.data)(timerIndex, timerStateOf(this.engine, timerIndex));
+    const timerIndex = findTimer(this.engine.state, id);
+    return createTimerViewer(this.engine.state)(timerIndex, timerStateOf(this.engine, timerIndex));
   }
 
   history(id: string): HistoryEntry[] {
-    const { data } = this.engine;
-    findTimer(data, id);
-    return recentRows(data, { timerId: id })
+    const { state } = this.engine;
+    findTimer(state, id);
+    return recentRows(state, { timerId: id })
       .slice(0, 1_000)
       .map((row) => viewRow(id, row));
   }

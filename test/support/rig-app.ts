@@ -89,7 +89,7 @@ export class RigApp {
       },
     });
     for (const [name, { callback, limit }] of this.#tasks) this.#addTask(name, callback, limit);
-    for (const id of this.callbacks.keys()) engine.apps.addCallback(this.app, engine.data.timers.indexOf(id) ?? -1);
+    for (const id of this.callbacks.keys()) engine.apps.addCallback(this.app, engine.state.timers.indexOf(id) ?? -1);
     await this.#rig.settle(
       engine.apps.markReady(this.app, this.#options.concurrency ?? 64, this.#options.concurrency !== undefined),
     );

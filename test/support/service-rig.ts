@@ -99,7 +99,7 @@ export class ServiceRig {
       commands: rig.commands,
       disk: nodeDisk,
       realClock: systemClock(),
-      history: new History({ state: rig.engine.data, retention, clock: rig.clock }),
+      history: new History({ state: rig.engine.state, retention, clock: rig.clock }),
       snapshots: {
         snapshotIndex: 0,
         compact: async () => {

@@ -19,7 +19,7 @@ export const upgradeDelayMs = 15_000;
 
 const nextFormat = maxFormat + 1;
 const writeRecord = `
-  if (this.data.format >= ${nextFormat} && this.isInService && !(this.notedAtMs > monotonicMs - 1000)) {
+  if (this.state.format >= ${nextFormat} && this.isInService && !(this.notedAtMs > monotonicMs - 1000)) {
     this.notedAtMs = monotonicMs;
     this.logWriter.propose([Kind.${newRecord}]);
   }`;
@@ -34,7 +34,7 @@ const patches: readonly (readonly [find: RegExp, replacement: string])[] = [
     shapesByFormat[${maxFormat}] = Object.assign([...shapesByFormat.at(-1)], parseShapes({ ${newRecord}: [] }));`,
   ],
   [/case Kind\.RUNTIME_STOPPED:(?=\s+state\.isRunning)/, `case Kind.${newRecord}: return accepted; $&`],
-  [/if \(this\.data\.format < maxFormat/, `${writeRecord} $&`],
+  [/if \(this\.state\.format < maxFormat/, `${writeRecord} $&`],
   [/var formatUpgradeDelayMs = .*;/, `var formatUpgradeDelayMs = ${upgradeDelayMs};`],
 ];
 

@@ -126,20 +126,20 @@ interface UnfinishedScan {
 /** Counts by the minute, so that one scan serves every range. */
 function scanUnfinished(context: DashboardContext, tenant: TenantFilter): Promise<UnfinishedScan> {
   const { engine, history } = context;
-  const { data, clock } = engine;
+  const { state, clock } = engine;
   return cachedScan(engine, tenant ?? null, ["activity", tenant === undefined], async () => {
     const atMs = clock.nowMs();
     const historyCount = history.count;
     const ledgers = new TaskLedgers(tenant, minuteMs, windowOf("7d", atMs).fromMs);
     await scanAllTimers(context, (timerIndex) => {
-      const isUnfinished = isAlive(data, timerIndex);
-      if (!isUnfinished && data.timers.lastRow.get(timerIndex) <= historyCount) return;
-      const owner = data.timers.tenantOf(timerIndex);
+      const isUnfinished = isAlive(state, timerIndex);
+      if (!isUnfinished && state.timers.lastRow.get(timerIndex) <= historyCount) return;
+      const owner = state.timers.tenantOf(timerIndex);
       if (tenant !== undefined && owner !== tenant) return;
-      const { target } = data.definitionOf(timerIndex);
+      const { target } = state.definitionOf(timerIndex);
       const ledger = ledgers.of(owner, target.kind === "task" ? target.task : undefined);
-      if (isUnfinished) ledger.addUnfinished(data, timerIndex, atMs);
-      else ledger.addJustFinished(data, timerIndex, atMs);
+      if (isUnfinished) ledger.addUnfinished(state, timerIndex, atMs);
+      else ledger.addJustFinished(state, timerIndex, atMs);
     });
     return { atMs, historyCount, ledgers };
   });
@@ -177,7 +177,7 @@ async function loadRange(
   const { prunedUntilMs = 0 } = await history.gaps({ sinceMs: fromMs });
   // If older history is missing, start at the first whole bucket, since a partial one would look like a dip.
   const cutMs = Math.max(aggregate.sinceMs, prunedUntilMs, isComplete ? 0 : aggregate.oldestMs);
-  const [, , firstStartMs = 0, previousStopMs] = engine.data.restarts.all[0] ?? [];
+  const [, , firstStartMs = 0, previousStopMs] = engine.state.restarts.all[0] ?? [];
   const coveredSinceMs = Math.max(Math.ceil(cutMs / stepMs) * stepMs, previousStopMs === 0 ? firstStartMs : 0);
   const down = downtimes(context);
   const coveredMs = (startMs: number, endMs: number): number => {
@@ -258,8 +258,8 @@ function findBursts({ fromMs, stepMs }: BucketWindow, tallies: readonly (Tally |
 
 /** Returns the events whose timestamps the scheduler state records. */
 function recordedEvents(context: DashboardContext, tenant: Tenant, queue: string | undefined): ActivityEvent[] {
-  const { data, queues } = context.engine;
-  const events: ActivityEvent[] = startsOf(data, tenant).map(({ atMs, name }) => ({
+  const { state, queues } = context.engine;
+  const events: ActivityEvent[] = startsOf(state, tenant).map(({ atMs, name }) => ({
     kind: "restart",
     atMs,
     process: name,
@@ -268,14 +268,14 @@ function recordedEvents(context: DashboardContext, tenant: Tenant, queue: string
     const isRelevant = queue === undefined || tasks.some((task) => queues.of(task, tenant).name === queue);
     if (atMs !== undefined && isRelevant) events.push({ kind: "unresponsive", atMs, process: name });
   }
-  const pause = data.pauses.of(tenant);
+  const pause = state.pauses.of(tenant);
   if (pause !== undefined) events.push({ kind: "pause", atMs: pause.sinceMs });
   const addChange = (kind: "pause" | "limits", key: string, atMs: number, by: string | undefined): void => {
     const { tenant: owner, name } = splitScopedId(key);
     if ((owner !== null && owner !== tenant) || (queue !== undefined && name !== queue)) return;
     events.push(asSeenBy(tenant, owner, { kind, atMs, queue: name, by }));
   };
-  for (const [key, { sinceMs, by }] of data.queues.pauses) addChange("pause", key, sinceMs, by);
-  for (const [key, { atMs, by }] of data.queues.overrides) addChange("limits", key, atMs, by);
+  for (const [key, { sinceMs, by }] of state.queues.pauses) addChange("pause", key, sinceMs, by);
+  for (const [key, { atMs, by }] of state.queues.overrides) addChange("limits", key, atMs, by);
   return events;
 }

@@ -81,7 +81,7 @@ export function cachedScan<Result>(
   scan: () => Promise<Result>,
   maxTtlMs = Number.POSITIVE_INFINITY,
 ): Promise<Result> {
-  if (engine.data.timers.size < minTimersToCacheScans) return scan();
+  if (engine.state.timers.size < minTimersToCacheScans) return scan();
   const entry = cached<{ result?: Promise<Result>; staleAtMs: number }>(engine, tenant, ["scan", ...key], () => ({
     staleAtMs: 0,
   }));
@@ -114,7 +114,7 @@ export function withFirstRequestDeadline<Result>(
   pendingScan: Promise<Result>,
   deadline: Deadline,
 ): Promise<Result | undefined> {
-  if (engine.data.timers.size < minTimersToCacheScans) return pendingScan;
+  if (engine.state.timers.size < minTimersToCacheScans) return pendingScan;
   const requests = cached(engine, tenant, ["requests", ...key], () => ({ count: 0 }));
   return requests.count++ === 0 ? deadline.race(pendingScan, scanGraceMs) : pendingScan;
 }

@@ -103,23 +103,23 @@ export class DueCounts {
   }
 
   add(timerIndex: number): void {
-    const { data, recurrences } = this.#engine;
-    const dueMs = expectedDueMs(data, timerIndex);
+    const { state, recurrences } = this.#engine;
+    const dueMs = expectedDueMs(state, timerIndex);
     if (dueMs === undefined) return;
-    const jitter = jitterOf(data, timerIndex, dueMs);
+    const jitter = jitterOf(state, timerIndex, dueMs);
     this.#nextAtMs = Math.min(this.#nextAtMs, dueMs + jitter);
     if (Math.max(this.#firstMs, dueMs + jitter) >= this.#untilMs) return;
-    const { schedule } = data.definitionOf(timerIndex);
-    if (data.runsLeftOf(timerIndex) <= maxListedRuns) {
+    const { schedule } = state.definitionOf(timerIndex);
+    if (state.runsLeftOf(timerIndex) <= maxListedRuns) {
       for (const atMs of dueTimes(this.#engine, timerIndex, this.#firstMs, this.#untilMs, maxListedRuns) ?? [])
         this.#addAt(atMs, atMs >= this.#firstMs && atMs < this.#untilMs ? 1 : 0);
     } else if (schedule.kind === "every")
-      this.#addInterval(dueMs + jitter, periodOf(data, timerIndex, schedule.everyMs));
+      this.#addInterval(dueMs + jitter, periodOf(state, timerIndex, schedule.everyMs));
     else if (schedule.kind !== "cron") this.#addAt(dueMs + jitter, dueMs + jitter >= this.#firstMs ? 1 : 0);
     else {
       const key =
-        data.timers.definition.get(timerIndex) * (this.#steps.steps + 1) + Math.max(-1, this.#stepOf(dueMs + jitter));
-      const group = this.#crons.get(key) ?? { recurrence: recurrences.of(data, timerIndex), dueMs, jitter, count: 0 };
+        state.timers.definition.get(timerIndex) * (this.#steps.steps + 1) + Math.max(-1, this.#stepOf(dueMs + jitter));
+      const group = this.#crons.get(key) ?? { recurrence: recurrences.of(state, timerIndex), dueMs, jitter, count: 0 };
       group.count += 1;
       if (group.count > 1) return;
       if (this.#crons.size < maxCronGroups) this.#crons.set(key, group);
@@ -182,22 +182,22 @@ export class DueCounts {
 
 /** Returns a timer's due times in `[fromMs, untilMs)`, including jitter, or undefined if there are more than `max`. */
 export function dueTimes(
-  { data, recurrences }: Engine,
+  { state, recurrences }: Engine,
   timerIndex: number,
   fromMs: number,
   untilMs: number,
   max: number,
 ): number[] | undefined {
-  const recurrence = recurrences.of(data, timerIndex);
+  const recurrence = recurrences.of(state, timerIndex);
   const { definition } = recurrence;
   const { schedule } = definition;
-  const id = data.timers.idOf(timerIndex) ?? "";
-  const periodMs = schedule.kind === "every" ? periodOf(data, timerIndex, schedule.everyMs) : undefined;
+  const id = state.timers.idOf(timerIndex) ?? "";
+  const periodMs = schedule.kind === "every" ? periodOf(state, timerIndex, schedule.everyMs) : undefined;
   const after = (atMs: number, lastMs: number): number | undefined =>
     periodMs === undefined ? nextOccurrence(recurrence, lastMs) : firstAtOrAfter(atMs, periodMs, lastMs + 1);
   const times: number[] = [];
-  let atMs = expectedDueMs(data, timerIndex);
-  let runsLeft = data.runsLeftOf(timerIndex);
+  let atMs = expectedDueMs(state, timerIndex);
+  let runsLeft = state.runsLeftOf(timerIndex);
   if (atMs !== undefined && atMs + jitterMs(definition, id, atMs) < fromMs) {
     // The occurrences before the window count toward `times` too.
     const beforeMs = Math.max(atMs, fromMs - 1);

@@ -32,21 +32,21 @@ export async function explainRun(
   deadline: Deadline,
 ): Promise<RunExplanation> {
   const { engine, history, dataDir } = context;
-  const { data } = engine;
+  const { state } = engine;
   const timerId = grouping.nameOf(id);
   const wantedRunId = runId === undefined ? undefined : (parseRunId(runId) ?? -1);
-  const timerIndex = data.timers.indexOf(id);
+  const timerIndex = state.timers.indexOf(id);
   const live =
     timerIndex === undefined
       ? undefined
-      : data.runs.ofTimer(timerIndex).find((run) => (wantedRunId ?? run.id) === run.id);
+      : state.runs.ofTimer(timerIndex).find((run) => (wantedRunId ?? run.id) === run.id);
   // Capture the live run first, because the state can change while we read the history.
   const liveDetails = live && {
     run: viewRun(engine, live),
     timerGroup: grouping.ofTimerIndex(live.timerIndex),
-    payload: decodeValue(payloadOfRun(data, live)),
+    payload: decodeValue(payloadOfRun(state, live)),
   };
-  const liveTarget = live && data.definitionOf(live.timerIndex).target;
+  const liveTarget = live && state.definitionOf(live.timerIndex).target;
   const row = liveDetails === undefined ? await newestRun(history, { timerId: id, run: wantedRunId }) : undefined;
   const details =
     liveDetails ??

@@ -160,7 +160,7 @@ export async function listFailures(
   const { tenant, prefixes } = grouping;
   const atMs = engine.clock.nowMs();
   const detailsFromMs = floorToMultiple(period.fromMs, 6 * hourMs);
-  const cacheKey = ["failures", prefixes, detailsFromMs, engine.data.tombstones.removedFailureCount];
+  const cacheKey = ["failures", prefixes, detailsFromMs, engine.state.tombstones.removedFailureCount];
   const incremental = cached(engine, tenant, cacheKey, () => {
     const filter = { tenant, sinceMs: detailsFromMs - lookbackMs, outcomes: ["DEAD"] } as const;
     const removedJobs = new RemovedJobs(context);
@@ -180,7 +180,7 @@ export async function listFailures(
   matches.sort(
     ([, a], [, b]) => Math.sign(b.openCount) - Math.sign(a.openCount) || b.count - a.count || b.lastAtMs - a.lastAtMs,
   );
-  const starts = isComplete ? startsOf(engine.data, tenant) : [];
+  const starts = isComplete ? startsOf(engine.state, tenant) : [];
   const groups: FailureGroup[] = [];
   for (const [group, view] of matches.slice(0, displayLimits.groups)) {
     const withCauses: FailedTimerGroup[] = [];
@@ -206,16 +206,16 @@ async function findUnresolved(
   period: Period,
   timeSlice: TimeSlice,
 ): Promise<Map<GroupFailures, DeadRun[]>> {
-  const { data } = engine;
+  const { state } = engine;
   const unresolved = new Map<GroupFailures, DeadRun[]>();
   for (const [id, { seq, failures, run }] of aggregate.unresolved) {
-    const timerIndex = data.timers.indexOf(id);
-    const tombstone = timerIndex === undefined ? data.tombstones.get(id) : undefined;
+    const timerIndex = state.timers.indexOf(id);
+    const tombstone = timerIndex === undefined ? state.tombstones.get(id) : undefined;
     const isUnresolved =
       timerIndex === undefined
         ? tombstone?.lastRow === seq && stateOfTombstone(tombstone) === "dead"
-        : isDead(data, timerIndex) && data.timers.lastRow.get(timerIndex) === seq;
-    const isDueAgain = timerIndex !== undefined && data.timers.nextAtMs.get(timerIndex) !== 0;
+        : isDead(state, timerIndex) && state.timers.lastRow.get(timerIndex) === seq;
+    const isDueAgain = timerIndex !== undefined && state.timers.nextAtMs.get(timerIndex) !== 0;
     if (!isUnresolved) aggregate.unresolved.delete(id);
     else if (run.atMs < period.toMs && (run.atMs >= period.fromMs || isDueAgain)) {
       getOrCreate(unresolved, failures, () => []).push(run);
@@ -311,11 +311,11 @@ async function findRecovery(
 ): Promise<number | undefined> {
   const { timerGroup, last } = failures;
   const timerId = lookupId(tenant, last.timerId) as string;
-  const timerIndex = engine.data.timers.indexOf(timerId);
-  if (timerGroup.kind !== "timer" || timerIndex === undefined || isDead(engine.data, timerIndex)) return undefined;
-  const deadCount = engine.data.timers.deadCount.get(timerIndex);
+  const timerIndex = engine.state.timers.indexOf(timerId);
+  if (timerGroup.kind !== "timer" || timerIndex === undefined || isDead(engine.state, timerIndex)) return undefined;
+  const deadCount = engine.state.timers.deadCount.get(timerIndex);
   if (failures.recovery?.deadCount === deadCount) return failures.recovery.sinceMs;
-  const lastMs = engine.data.timers.lastFinishedAtMs.get(timerIndex);
+  const lastMs = engine.state.timers.lastFinishedAtMs.get(timerIndex);
   const cacheResult = (sinceMs: number | undefined): number | undefined => {
     failures.recovery = { deadCount, sinceMs };
     return sinceMs;

@@ -78,18 +78,18 @@ export class TimerGrouping implements Scope {
 
   /** Scans a tenant's timers to find its groups. */
   static of(context: QueryContext, tenant: Tenant): Promise<TimerGrouping> {
-    const { data } = context.engine;
+    const { state } = context.engine;
     return cachedScan(context.engine, tenant, ["grouping"], async () => {
-      const grouping = new TimerGrouping(data, tenant);
+      const grouping = new TimerGrouping(state, tenant);
       const prefixIndex = grouping.#prefixIndex;
       await scanAllTimers(context, (timerIndex) => {
-        const isInTenant = prefixIndex.load(data.timers.ids, timerIndex);
+        const isInTenant = prefixIndex.load(state.timers.ids, timerIndex);
         const kind = !isInTenant
           ? Classification.OTHER_TENANT
-          : taskOfJob(data, timerIndex) !== undefined
+          : taskOfJob(state, timerIndex) !== undefined
             ? Classification.JOB
             : Classification.TIMER + prefixIndex.count();
-        grouping.#classifications[timerIndex] = generationOf(data, timerIndex) * generationUnit + kind;
+        grouping.#classifications[timerIndex] = generationOf(state, timerIndex) * generationUnit + kind;
       });
       const shared = prefixIndex.all
         .filter(({ count, text }) => count >= minPrefixGroupSize || text === reservedPrefix)
@@ -163,7 +163,7 @@ export function scanAllTimers(
   visit: (timerIndex: number) => void,
   signal?: AbortSignal,
 ): Promise<number> {
-  return scanTimers(engine.data, visit, { signal });
+  return scanTimers(engine.state, visit, { signal });
 }
 
 /** Returns a number below 2^16 that changes when the index is reused for another timer. */

@@ -54,7 +54,7 @@ class OverviewScan {
   readonly #minuteGroups: GroupKey[] = Array.from(this.#minutes, () => overflowGroup);
 
   constructor({ engine }: QueryContext, grouping: TimerGrouping) {
-    this.#state = engine.data;
+    this.#state = engine.state;
     this.#grouping = grouping;
     this.atMs = engine.clock.nowMs();
   }

@@ -32,7 +32,7 @@ export async function listProcesses(context: DashboardContext, tenant: Tenant): 
     processCount: all.length,
     unresponsiveCount: all.filter(({ state }) => state === "unresponsive").length,
     cluster: (tenant === null && (await context.cluster?.()?.leaderView())) || undefined,
-    starts: startsOf(context.engine.data, tenant).slice(0, 20),
+    starts: startsOf(context.engine.state, tenant).slice(0, 20),
   };
 }
 
@@ -107,7 +107,7 @@ function fallbackName(kind: ProcessRow["kind"], { key = "", instance }: ProcessV
  * no live worker.
  */
 function workersOf({ engine }: DashboardContext, tenant: Tenant): ProcessRow[] {
-  const { workers } = engine.data;
+  const { workers } = engine.state;
   const all = [...workers.values()].filter(({ number }) => !workers.isApp(number));
   const served = new Set(
     all.flatMap(({ id, isLost, tasks }) => (isLost || ![null, tenant].includes(splitScopedId(id).tenant) ? [] : tasks)),
@@ -140,8 +140,8 @@ export function startsOf({ restarts, workers }: State, tenant: Tenant): ProcessS
 
 /** Returns the recorded periods of downtime, oldest first. If Kron is stopped after a clean shutdown, the last period ends now. */
 export function downtimes(context: DashboardContext): Downtime[] {
-  const { data, clock } = context.engine;
-  const { all, stoppedAtMs } = data.restarts;
+  const { state, clock } = context.engine;
+  const { all, stoppedAtMs } = state.restarts;
   const times = all.map(([kind, , toMs, fromMs]) => ({ fromMs, toMs, isExact: kind === "after-stop" }));
   if (!isLive(context)) times.push({ fromMs: stoppedAtMs, toMs: clock.nowMs(), isExact: true });
   return times.filter(({ fromMs, toMs }) => fromMs > 0 && toMs - fromMs >= minDowntimeMs);

@@ -73,14 +73,14 @@ const queries: {
   "job.states": getJobStates,
   "tenant.list": listTenants,
   async pulse(context, input) {
-    const { data, clock } = context.engine;
+    const { state, clock } = context.engine;
     return {
       nowMs: clock.nowMs(),
-      revision: data.appliedIndex,
+      revision: state.appliedIndex,
       isLive: isLive(context),
-      lastAtMs: data.atMs,
+      lastAtMs: state.atMs,
       lacksLeader: context.cluster?.()?.view().leaderId === null,
-      pause: data.pauses.of(tenantIn(input)),
+      pause: state.pauses.of(tenantIn(input)),
     };
   },
 };
@@ -117,7 +117,7 @@ function tenantIn({ tenant }: InputOf<"overview">): Tenant {
 const maxTenants = 1_000;
 
 function listTenants(context: DashboardContext): Promise<readonly string[]> {
-  const { timers } = context.engine.data;
+  const { timers } = context.engine.state;
   return cachedScan(context.engine, null, ["tenants"], async () => {
     const tenants = new Set<string>();
     await scanAllTimers(context, (timerIndex) => {

@@ -212,7 +212,7 @@ export async function timeline(
     const isLate =
       (row.waitingSinceMs ?? atMs) < atMs - minOverdueMs &&
       isLive(context) &&
-      engine.data.pauses.of(tenant) === undefined;
+      engine.state.pauses.of(tenant) === undefined;
     const isShown = present?.rows.has(past) === true || row.runCount > 0 || row.counts.missed !== undefined;
     if (isShown) rows.push({ ...row, needsAttention: isLate || unhealthyRows.has(past) });
     if (timeSlice.isOver) await timeSlice.next();
@@ -224,7 +224,7 @@ export async function timeline(
     ...window,
     all: sumCounts(rows.map(({ counts }) => counts)),
     rows: rows.sort(compareRows),
-    starts: startsOf(engine.data, tenant)
+    starts: startsOf(engine.state, tenant)
       .filter((start) => start.atMs >= window.fromMs && start.atMs < toMs)
       .slice(0, maxStarts),
     downtimes: downtimes(context).filter((downtime) => downtime.toMs > window.fromMs && downtime.fromMs < toMs),
@@ -239,7 +239,7 @@ async function forecast(
   atMs: number,
 ): Promise<TimelineView> {
   const past = new PastRow(overflowGroup);
-  const peaks = new PeakFinder(context.engine.data, { ...window, nowMs: atMs });
+  const peaks = new PeakFinder(context.engine.state, { ...window, nowMs: atMs });
   const { rows, scanMs } = await scanPresent(context, scope, window, (timerIndex) => {
     peaks.add(timerIndex);
     return past;
@@ -257,8 +257,8 @@ async function scanPresent(
   rowOf: (timerIndex: number, shared: GroupKey | undefined) => PastRow | undefined,
 ): Promise<{ readonly rows: Map<PastRow, PresentRow>; readonly scanMs: number }> {
   const { engine } = context;
-  const { data } = engine;
-  const { timers } = data;
+  const { state } = engine;
+  const { timers } = state;
   const { fromMs, stepMs, steps } = window;
   const nowMs = engine.clock.nowMs();
   const rows = new Map<PastRow, PresentRow>();
@@ -267,7 +267,7 @@ async function scanPresent(
     return { due, running: [], timerCount: 0, pausedCount: 0, waitingCount: 0 };
   };
   const markRunning = (row: PresentRow, timerIndex: number): void => {
-    for (const run of data.runs.ofTimer(timerIndex)) {
+    for (const run of state.runs.ofTimer(timerIndex)) {
       if (run.state !== "running" || row.running.length >= maxRunningMarks) continue;
       const named = { timerId: scope.nameOf(timers.idOf(timerIndex) ?? ""), runId: formatRunId(run.id) };
       const dueAtMs = run.attempt === 1 && !run.isManual ? run.scheduledAtMs : run.startedAtMs;
@@ -275,14 +275,14 @@ async function scanPresent(
     }
   };
   const scanMs = await scope.forEachTimer(context, (timerIndex, shared) => {
-    const past = isAlive(data, timerIndex) ? rowOf(timerIndex, shared) : undefined;
+    const past = isAlive(state, timerIndex) ? rowOf(timerIndex, shared) : undefined;
     if (past === undefined) return;
     const row = getOrCreate(rows, past, newRow);
     row.timerCount += 1;
-    if (row.timerCount === 1) row.tag = headingOf(data.tagsOf(timerIndex));
+    if (row.timerCount === 1) row.tag = headingOf(state.tagsOf(timerIndex));
     if (timers.status.get(timerIndex) === Status.PAUSED) row.pausedCount += 1;
     // A delay of under a second doesn't count as waiting.
-    const sinceMs = waitingSince(data, timerIndex, nowMs - 1_000);
+    const sinceMs = waitingSince(state, timerIndex, nowMs - 1_000);
     if (sinceMs !== undefined) {
       row.waitingCount += 1;
       row.waitingSinceMs = Math.min(sinceMs, row.waitingSinceMs ?? sinceMs);
@@ -290,7 +290,7 @@ async function scanPresent(
     if (timers.runningRuns.get(timerIndex) > 0) markRunning(row, timerIndex);
     row.due.add(timerIndex);
     if (past.group.kind !== "timer") return;
-    row.schedule = data.definitionOf(timerIndex).schedule;
+    row.schedule = state.definitionOf(timerIndex).schedule;
     row.dueTimes = dueTimes(engine, timerIndex, Math.max(nowMs, fromMs), fromMs + steps * stepMs, maxMarks);
   });
   const timeSlice = new TimeSlice(systemClock());

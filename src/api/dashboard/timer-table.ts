@@ -41,12 +41,12 @@ export async function timerTable(
   deadline: Deadline,
 ): Promise<TimerTable> {
   const { wait: _, lastRuns: hasLastRuns = false, ...query } = input;
-  const { data } = context.engine;
+  const { state } = context.engine;
   const { page, ...scanned } = await scope.shareScan(context, ["table", query], () => scan(context, scope, query));
   const history = hasLastRuns ? await readLastRuns(context, scope, page, deadline) : undefined;
-  const view = createTimerViewer(data, 0);
+  const view = createTimerViewer(state, 0);
   const rows = page.positions.flatMap((position): TableTimer | [] => {
-    const timerIndex = data.timers.indexOf(scope.idOf(position.id));
+    const timerIndex = state.timers.indexOf(scope.idOf(position.id));
     // The timer was removed after the scan.
     if (timerIndex === undefined) return [];
     const { definition, anchorMs, timer } = view(timerIndex, timerStateOf(context.engine, timerIndex));
@@ -63,7 +63,7 @@ export async function timerTable(
       lastOutcome: timer.lastOutcome,
       lastDurationMs: timer.lastDurationMs,
       runningCount: timer.runningCount,
-      isDead: isDead(data, timerIndex),
+      isDead: isDead(state, timerIndex),
       lastRuns,
       typicalMs: typicalDurationMs(lastRuns),
     };
@@ -78,21 +78,21 @@ async function scan(context: QueryContext, scope: Scope, query: Query) {
   const match = query.match?.toLowerCase();
   const atMs = engine.clock.nowMs();
   const collector = new TablePager({ cursor, before, limit, hasDescendingIds: descending && sort === "id" });
-  const summary = query.summary === true ? new SummaryCollector(engine.data, query) : undefined;
+  const summary = query.summary === true ? new SummaryCollector(engine.state, query) : undefined;
   const keyOf = sortKeys[sort];
-  const nameOf = (timerIndex: number): string => scope.nameOf(engine.data.timers.idOf(timerIndex) ?? "");
+  const nameOf = (timerIndex: number): string => scope.nameOf(engine.state.timers.idOf(timerIndex) ?? "");
   const visit = (timerIndex: number, group?: GroupKey): void => {
     if (summary?.add(timerIndex, group) === false) return;
-    if (query.omitJobs === true && isOmitted(engine.data, timerIndex, state !== undefined)) return;
-    if (show !== undefined && !conditions[show](engine.data, timerIndex)) return;
-    if (task !== undefined && engine.scheduler.tasks.taskOf(timerIndex) !== task) return;
+    if (query.omitJobs === true && isOmitted(engine.state, timerIndex, state !== undefined)) return;
+    if (show !== undefined && !conditions[show](engine.state, timerIndex)) return;
+    if (task !== undefined && engine.scheduler.router.taskOf(timerIndex) !== task) return;
     if (match !== undefined && !nameOf(timerIndex).toLowerCase().includes(match)) return;
     if (state?.includes(timerStateOf(engine, timerIndex)) === false) return;
     const key = keyOf(engine, timerIndex);
     collector.add(key === undefined ? noKey : descending ? -key : key, timerIndex, nameOf);
   };
   for (const name of new Set(query.ids)) {
-    const timerIndex = engine.data.timers.indexOf(scope.idOf(name));
+    const timerIndex = engine.state.timers.indexOf(scope.idOf(name));
     if (timerIndex !== undefined) visit(timerIndex);
   }
   const scanMs = query.ids === undefined ? await scope.forEachTimer(context, visit) : 0;
@@ -134,14 +134,14 @@ const stateOrder: readonly TimerState[] = [
 
 const sortKeys: Record<NonNullable<Query["sort"]>, (engine: Engine, timerIndex: number) => number | undefined> = {
   id: () => 0,
-  next: ({ data }, timerIndex) => data.timers.nextAtMs.get(timerIndex) || undefined,
-  last: ({ data }, timerIndex) => data.timers.lastFinishedAtMs.get(timerIndex) || undefined,
-  duration: ({ data: { timers } }, timerIndex) =>
+  next: ({ state }, timerIndex) => state.timers.nextAtMs.get(timerIndex) || undefined,
+  last: ({ state }, timerIndex) => state.timers.lastFinishedAtMs.get(timerIndex) || undefined,
+  duration: ({ state: { timers } }, timerIndex) =>
     timers.lastFinishedAtMs.get(timerIndex) === 0 ? undefined : timers.lastTookUs.get(timerIndex),
   state: (engine, timerIndex) => stateOrder.indexOf(timerStateOf(engine, timerIndex)),
-  attention({ data }, timerIndex) {
-    if (conditions.dead(data, timerIndex)) return -2;
-    return conditions.running(data, timerIndex) ? -1 : jitteredDueMs(data, timerIndex);
+  attention({ state }, timerIndex) {
+    if (conditions.dead(state, timerIndex)) return -2;
+    return conditions.running(state, timerIndex) ? -1 : jitteredDueMs(state, timerIndex);
   },
 };
 

@@ -82,7 +82,7 @@ export const handlers = {
   "job.count": async (context, input, signal) => (await loadJobs()).countJobs(context, input, signal),
   "timer.get": getTimer,
   "timer.next": ({ engine }, { id, count }) =>
-    isEvicted(engine.data, id) ? [] : nextRunsInSlices(engine, findTimer(engine.data, id), count),
+    isEvicted(engine.state, id) ? [] : nextRunsInSlices(engine, findTimer(engine.state, id), count),
   "job.enqueue": async ({ engine, call }, input) => toEnqueued(await enqueueJobs(engine, input, call?.map(toEnqueued))),
   "job.copy": copyJob,
   "all.pause": pauseAll,
@@ -105,7 +105,7 @@ export const handlers = {
     engine.requireWritable();
     return { changed: await engine.clockMonitor.trust(call?.receipt({ changed: true })) };
   },
-  "sync.marks": ({ engine }) => engine.data.syncMarks.all,
+  "sync.marks": ({ engine }) => engine.state.syncMarks.all,
   "sync.mark": setMarks,
   health: async (context, input) => (await loadHealth()).checkHealth(context, input),
   "outbox.report": saveOutboxReport,
@@ -202,7 +202,7 @@ async function changeTenantRun<Result>(
   const notFound = new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" doesn't exist or has already finished`, {
     hint,
   });
-  const isLive = context.engine.data.runs.get(parseRunId(runId) ?? 0) !== undefined;
+  const isLive = context.engine.state.runs.get(parseRunId(runId) ?? 0) !== undefined;
   if (isLive && getRun(context, { runId, tenant }) === null) throw notFound;
   return change(runCommands(context)).catch((error: unknown) => {
     throw isKronError(error, "KRON_RUN_NOT_FOUND") ? notFound : error;
@@ -250,13 +250,13 @@ const maxNextRuns = 10_000;
  * matches is slow to evaluate. Rejects with `KRON_OPTION_INVALID`.
  */
 async function nextRunsInSlices(engine: Engine, timerIndex: number, count = 10): Promise<number[]> {
-  const { data, recurrences } = engine;
-  const wanted = Math.min(parseInteger(count, "count", 0, maxNextRuns), data.runsLeftOf(timerIndex));
-  const id = data.timers.idOf(timerIndex) ?? "";
-  const recurrence = recurrences.of(data, timerIndex);
+  const { state, recurrences } = engine;
+  const wanted = Math.min(parseInteger(count, "count", 0, maxNextRuns), state.runsLeftOf(timerIndex));
+  const id = state.timers.idOf(timerIndex) ?? "";
+  const recurrence = recurrences.of(state, timerIndex);
   const timeSlice = new TimeSlice(systemClock());
   const runs: number[] = [];
-  let atMs = nextDueMs(data, timerIndex);
+  let atMs = nextDueMs(state, timerIndex);
   while (atMs !== undefined && runs.length < wanted) {
     runs.push(atMs + jitterMs(recurrence.definition, id, atMs));
     atMs = nextOccurrence(recurrence, atMs);
@@ -280,7 +280,7 @@ function scheduleTimer(
   }
   checkMayDefine(registration.definition, input.targets);
   const build = (timerIndex: number | undefined): Registration => {
-    if (ifAbsent === true && timerIndex !== undefined && !engine.data.isIdFree(timerIndex)) {
+    if (ifAbsent === true && timerIndex !== undefined && !engine.state.isIdFree(timerIndex)) {
       throw new KronError("KRON_CONFLICT", `Timer ${quote(name)} already exists`);
     }
     return {
@@ -298,25 +298,25 @@ function updateTimer(
   { engine, commands, call }: QueryContext,
   input: InputOf<"timer.update">,
 ): Promise<ScheduleResult> {
-  const { data, clock } = engine;
+  const { state, clock } = engine;
   const { id, options: updates } = input;
   // Check the names now, because merging drops any that are null.
   validateOptions(updates, "the options", "", timerOptionNames);
 
   const hasSchedule = hasOneOf(updates, scheduleChoices);
   const build = (): Registration => {
-    const timerIndex = findTimer(data, id);
-    requireUpdatable(data, timerIndex, hasSchedule);
-    const definition = data.definitionOf(timerIndex);
+    const timerIndex = findTimer(state, id);
+    requireUpdatable(state, timerIndex, hasSchedule);
+    const definition = state.definitionOf(timerIndex);
     if (definition.notification !== undefined) {
       const hint = "Change the notify option instead, or cancel this notification to stop it from being sent";
       throw new KronError("KRON_TIMER_STATE", `Timer ${quote(id)} is a notification and can't be updated`, {
         hint,
       });
     }
-    const payload = data.timers.payload(timerIndex);
-    const labels = { tags: data.timers.ownTags(timerIndex), group: data.timers.groups.get(timerIndex) };
-    const before = { ...scheduleOptionsOf(definition, data.timers.anchorMs.get(timerIndex)), payload, ...labels };
+    const payload = state.timers.payload(timerIndex);
+    const labels = { tags: state.timers.ownTags(timerIndex), group: state.timers.groups.get(timerIndex) };
+    const before = { ...scheduleOptionsOf(definition, state.timers.anchorMs.get(timerIndex)), payload, ...labels };
     // An `onDead` job can be updated even though its ID is reserved, so the options are validated under a placeholder ID.
     const options = mergeOptions(before, updates, input.timezone);
     const registration = { ...parseRegistration("update", options, engine.recurrences, clock.nowMs()), id };
@@ -382,7 +382,7 @@ async function testNotifications({ engine, call }: QueryContext): Promise<TestNo
   // This no-op record acts as a barrier: a process that just started may have proposed rules that haven't been applied yet.
   await engine.logWriter.submit([Kind.DEADLINES_PASSED, [], []]);
 
-  const planned = engine.data.alerts.rules.map(([, rule], at) => planTestNotification(engine, rule, at + 1));
+  const planned = engine.state.alerts.rules.map(([, rule], at) => planTestNotification(engine, rule, at + 1));
   const notifications = planned.map(({ notification }) => notification);
   const jobs = planned.flatMap(({ job }) => job ?? []);
   await new Jobs(engine).enqueue(
@@ -402,7 +402,7 @@ function planTestNotification(
   const { target } = definition;
   const id = `${notificationPrefix}test-${randomId(systemRandom(), 6)}`;
   const notification = { rule, channel: formatChannel(target), timerId: id };
-  if (target.kind === "task" && !engine.scheduler.tasks.hasProcessFor(target.task, null)) {
+  if (target.kind === "task" && !engine.scheduler.router.hasProcessFor(target.task, null)) {
     return { notification: { ...notification, error: "No process handles this task right now" } };
   }
   const atMs = engine.clock.nowMs();

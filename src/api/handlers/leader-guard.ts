@@ -10,7 +10,7 @@ const readTimeoutMs = 5_000;
 /** Creates the guard for `runtime`. It's a no-op for a data directory, whose lock holder's state is always current. */
 export function createLeaderGuard({ engine, cluster, hasStore }: ServedRuntime): LeaderGuard {
   return new LeaderGuard({
-    checkLeader: () => (cluster?.() !== undefined && engine.state === "following" ? engine.checkWritable() : undefined),
+    checkLeader: () => (cluster?.() !== undefined && engine.phase === "following" ? engine.checkWritable() : undefined),
     catchUp: () =>
       cluster?.()?.catchUp(readTimeoutMs) ?? (hasStore ? engine.sessions.confirmLeadership() : Promise.resolve()),
   });

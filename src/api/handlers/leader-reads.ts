@@ -35,7 +35,7 @@ export async function queryLeader<Result>(
   input: unknown,
   signal?: AbortSignal,
 ): Promise<{ readonly result: Result } | undefined> {
-  const read: ForwardedRead = [name, input, context.engine.data.appliedIndex];
+  const read: ForwardedRead = [name, input, context.engine.state.appliedIndex];
   return (await context.cluster?.()?.readFromLeader(read, signal)) as { readonly result: Result } | undefined;
 }
 

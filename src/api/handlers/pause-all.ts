@@ -50,7 +50,7 @@ async function startPause(
 ): Promise<StartedPause> {
   if (call?.progress !== undefined) return call.progress.value as StartedPause;
 
-  const { pauses } = engine.data;
+  const { pauses } = engine.state;
   const nowMs = engine.clock.nowMs();
   const before = pauses.get(tenant);
   const { untilMs, reason } = planPause(before, input, nowMs);
@@ -83,7 +83,7 @@ async function endPause(
   input: InputOf<"all.resume">,
   call: Call | undefined,
 ): Promise<PauseResult> {
-  const { pauses } = engine.data;
+  const { pauses } = engine.state;
   let changed = pauses.get(tenant) !== undefined;
   const otherPause = (timerTenant: Tenant): Pause | undefined => pauses.get(tenant === null ? timerTenant : null);
   const isResumed = (timerTenant: Tenant): boolean =>
@@ -103,7 +103,7 @@ async function endPause(
 
 /** Lists the active pauses, or only those that cover `tenant`. */
 export function listPauses({ engine }: QueryContext, { tenant }: InputOf<"pause.list">): readonly Pause[] {
-  const pauses = engine.data.pauses.all.filter((pause) => tenant === undefined || isCoveredBy(tenant, pause.tenant));
+  const pauses = engine.state.pauses.all.filter((pause) => tenant === undefined || isCoveredBy(tenant, pause.tenant));
   return pauses.map((pause) => ({ ...pause }));
 }
 
@@ -162,10 +162,10 @@ type Effect = Omit<PauseResult, "changed" | "pause">;
 
 /** Computes what happens to the selected tenants' timers if their pause ends at `asOfMs`. */
 async function computeEffect(engine: Engine, asOfMs: number, isWanted: (tenant: Tenant) => boolean): Promise<Effect> {
-  const { timers, runs } = engine.data;
+  const { timers, runs } = engine.state;
   const totals = { timerCount: 0, pausedCount: 0, runningCount: 0, waitingCount: 0, runCount: 0, missedCount: 0 };
   let mostAffected: readonly PausedTimer[] = [];
-  await scanTimers(engine.data, (timerIndex) => {
+  await scanTimers(engine.state, (timerIndex) => {
     if (!isWanted(timers.tenantOf(timerIndex))) return;
     for (const { state, retryAtMs } of runs.ofTimer(timerIndex)) {
       if (state === "running") totals.runningCount += 1;
@@ -189,14 +189,14 @@ async function computeEffect(engine: Engine, asOfMs: number, isWanted: (tenant: 
 }
 
 /** Applies the misfire policy to a timer's due times up to `asOfMs`. Returns undefined if there are none. */
-function forecastMisfires({ data, recurrences }: Engine, timerIndex: number, asOfMs: number): PausedTimer | undefined {
-  const firstMs = data.timers.nextAtMs.get(timerIndex);
-  if (firstMs === 0 || data.dependencies.isBlocked(timerIndex)) return undefined;
-  const untilMs = asOfMs - jitterOf(data, timerIndex, firstMs);
+function forecastMisfires({ state, recurrences }: Engine, timerIndex: number, asOfMs: number): PausedTimer | undefined {
+  const firstMs = state.timers.nextAtMs.get(timerIndex);
+  if (firstMs === 0 || state.dependencies.isBlocked(timerIndex)) return undefined;
+  const untilMs = asOfMs - jitterOf(state, timerIndex, firstMs);
   if (firstMs > untilMs) return undefined;
   let recurrence: Recurrence;
   try {
-    recurrence = recurrences.of(data, timerIndex);
+    recurrence = recurrences.of(state, timerIndex);
   } catch (error) {
     // A time zone that this machine doesn't know must not block the pause.
     if (isKronError(error, "KRON_ZONE_INVALID")) return undefined;
@@ -205,7 +205,7 @@ function forecastMisfires({ data, recurrences }: Engine, timerIndex: number, asO
   const { lastAtMs, count } = occurrencesUntil(recurrence, firstMs, untilMs);
   const runAtMs = firstToRunMs(recurrence, firstMs, untilMs, lastAtMs);
   const eligibleCount = runAtMs === undefined ? 0 : countOccurrences(recurrence, runAtMs, lastAtMs);
-  const runCount = Math.min(eligibleCount, data.runsLeftOf(timerIndex));
-  const { name, tenant } = splitScopedId(data.timers.idOf(timerIndex) ?? "");
+  const runCount = Math.min(eligibleCount, state.runsLeftOf(timerIndex));
+  const { name, tenant } = splitScopedId(state.timers.idOf(timerIndex) ?? "");
   return { timerId: name, tenant, runCount, missedCount: count - eligibleCount };
 }

@@ -43,11 +43,11 @@ export async function getTimer(
   { engine, history }: QueryContext,
   { id, orNull, maxPayloadSize }: InputOf<"timer.get">,
 ): Promise<TimerRow | null> {
-  const evicted = isEvicted(engine.data, id) ? await readEvictedTimer(engine.data, history, id) : undefined;
+  const evicted = isEvicted(engine.state, id) ? await readEvictedTimer(engine.state, history, id) : undefined;
   if (evicted !== undefined) return createEvictedViewer(maxPayloadSize)(evicted);
-  const timerIndex = orNull === true ? engine.data.timers.indexOf(id) : findTimer(engine.data, id);
+  const timerIndex = orNull === true ? engine.state.timers.indexOf(id) : findTimer(engine.state, id);
   if (timerIndex === undefined) return null;
-  const row = createTimerViewer(engine.data, maxPayloadSize)(timerIndex, timerStateOf(engine, timerIndex));
+  const row = createTimerViewer(engine.state, maxPayloadSize)(timerIndex, timerStateOf(engine, timerIndex));
   const reason =
     engine.scheduler.isInPause(timerIndex) && row.timer.delayedBy === undefined
       ? undefined
@@ -55,7 +55,7 @@ export async function getTimer(
   const running =
     row.timer.runningCount === 0
       ? undefined
-      : engine.data.runs.ofTimer(timerIndex).find(({ state }) => state === "running");
+      : engine.state.runs.ofTimer(timerIndex).find(({ state }) => state === "running");
   const progress = running && viewRun(engine, running).progress;
   return {
     ...row,
@@ -69,12 +69,12 @@ export async function getTimer(
 
 /** Returns an unfinished run, or null if there is none or it belongs to another tenant. */
 export function getRun({ engine }: QueryContext, { runId, tenant }: InputOf<"run.status">): RunView | null {
-  const run = engine.data.runs.get(parseRunId(runId) ?? 0);
+  const run = engine.state.runs.get(parseRunId(runId) ?? 0);
   return run !== undefined && belongsToTenant(engine, run.timerIndex, tenant) ? viewRun(engine, run) : null;
 }
 
-function belongsToTenant({ data }: Engine, timerIndex: number, tenant: string | undefined): boolean {
-  return tenant === undefined || (data.timers.tenantOf(timerIndex) ?? "") === tenant;
+function belongsToTenant({ state }: Engine, timerIndex: number, tenant: string | undefined): boolean {
+  return tenant === undefined || (state.timers.tenantOf(timerIndex) ?? "") === tenant;
 }
 
 /** A chunk of a list, pairing each item with the cursor that follows it. An empty chunk gives the consumer a chance to yield. */
@@ -181,13 +181,13 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
   const { tenant, state, prefix, task, cursor = "" } = input;
   const since = parseTimeParam(engine, input.since, "since");
   const tags = input.tags && parseTags(input.tags);
-  const { data, scheduler } = engine;
-  const { timers } = data;
+  const { state: engineState, scheduler } = engine;
+  const { timers } = engineState;
   const matches = (timerIndex: number): boolean =>
-    !(input.omitJobs === true && data.isEnqueued(timerIndex)) &&
-    (task === undefined || scheduler.tasks.taskOf(timerIndex) === task) &&
+    !(input.omitJobs === true && engineState.isEnqueued(timerIndex)) &&
+    (task === undefined || scheduler.router.taskOf(timerIndex) === task) &&
     (since === undefined || timers.createdAtMs.get(timerIndex) >= since) &&
-    (tags === undefined || hasTags(data.tagsOf(timerIndex), tags)) &&
+    (tags === undefined || hasTags(engineState.tagsOf(timerIndex), tags)) &&
     (state === undefined || state.includes(timerStateOf(engine, timerIndex)));
   const isWanted = (id: string): boolean =>
     id > cursor && (prefix === undefined || hasPrefix(splitScopedId(id), prefix));
@@ -197,10 +197,10 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
     const id = timers.idOf(timerIndex) ?? "";
     if (isWanted(id)) ids.push(id);
   };
-  await scanTimers(data, collect, { isCheap: true });
+  await scanTimers(engineState, collect, { isCheap: true });
 
   const evicted = yield* findEvicted(context, { ...input, since }, isWanted, ids);
-  const view = createTimerViewer(data, input.maxPayloadSize);
+  const view = createTimerViewer(engineState, input.maxPayloadSize);
   const viewEvicted = createEvictedViewer(input.maxPayloadSize);
   let { limit: remaining = Number.POSITIVE_INFINITY } = input;
   let last = "";
@@ -216,7 +216,7 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
     last = id;
     const timerIndex = timers.indexOf(id);
     const evictedTimer =
-      timerIndex === undefined ? (evicted.get(id) ?? (await readEvictedTimer(data, history, id))) : undefined;
+      timerIndex === undefined ? (evicted.get(id) ?? (await readEvictedTimer(engineState, history, id))) : undefined;
     const row =
       timerIndex !== undefined && matches(timerIndex)
         ? view(timerIndex, timerStateOf(engine, timerIndex))
@@ -243,7 +243,7 @@ const evictedOverheadBytes = 512;
  * only dead ones, because the history may hold millions of others.
  */
 async function* findEvicted(
-  { engine: { data }, history }: QueryContext,
+  { engine: { state: engineState }, history }: QueryContext,
   {
     tenant,
     state,
@@ -263,7 +263,7 @@ async function* findEvicted(
   const filter = { tenant: tenant === "" ? null : tenant, task, tags, sinceMs: since };
   const evictedById = new Map<string, EvictedTimer>();
   let bytes = 0;
-  for await (const rows of lastRowsOf(data, history, states, filter)) {
+  for await (const rows of lastRowsOf(engineState, history, states, filter)) {
     for (const [row, tombstone] of rows) {
       if (!isWanted(row.timerId) || row.createdAtMs < (since ?? 0)) continue;
       if (omitJobs === true && row.definition !== undefined && isEnqueued(row.definition)) continue;
@@ -328,11 +328,11 @@ async function* listHistory(
   const beforeMs = parseTimeParam(engine, input.before, "before") ?? Number.POSITIVE_INFINITY;
   const below = parseCursor(input.cursor) ?? Number.POSITIVE_INFINITY;
   let { limit: remaining = Number.POSITIVE_INFINITY } = input;
-  const { timers } = engine.data;
+  const { timers } = engine.state;
   // The history may still have rows for a timer that has been evicted from the state.
-  const last = timers.indexOf(timerId) === undefined ? await lastRowOf(engine.data, history, timerId) : undefined;
-  const timerIndex = last === undefined ? findTimer(engine.data, timerId) : undefined;
-  const definition = timerIndex === undefined ? last?.definition : engine.data.definitionOf(timerIndex);
+  const last = timers.indexOf(timerId) === undefined ? await lastRowOf(engine.state, history, timerId) : undefined;
+  const timerIndex = last === undefined ? findTimer(engine.state, timerId) : undefined;
+  const definition = timerIndex === undefined ? last?.definition : engine.state.definitionOf(timerIndex);
   const createdAtMs = timerIndex === undefined ? (last?.createdAtMs ?? 0) : timers.createdAtMs.get(timerIndex);
   // If we find as many rows as the timer has ever had, nothing is missing, whatever else was pruned.
   let unseenRows = timerIndex === undefined ? Number.POSITIVE_INFINITY : timers.historyCount.get(timerIndex);
@@ -368,16 +368,18 @@ async function* listHistory(
 function* listRuns({ engine }: QueryContext, input: InputOf<"run.list">): Iterable<Chunk<RunView>> {
   const { tenant, state, timerId, cursor } = input;
   let { limit: remaining = Number.POSITIVE_INFINITY } = input;
-  const { data } = engine;
+  const { state: engineState } = engine;
   const after = parseCursor(cursor) ?? 0;
-  const lastId = data.recordCount;
-  if (timerId !== undefined && isEvicted(data, timerId)) return;
+  const lastId = engineState.recordCount;
+  if (timerId !== undefined && isEvicted(engineState, timerId)) return;
   const isWanted = (run: Run): boolean =>
     run.id > after &&
     run.state !== "finished" &&
     state?.includes(runStatusOf(run, engine.clock.nowMs())[0]) !== false &&
     belongsToTenant(engine, run.timerIndex, tenant);
-  for (const run of timerId === undefined ? data.runs.values() : data.runs.ofTimer(findTimer(data, timerId))) {
+  for (const run of timerId === undefined
+    ? engineState.runs.values()
+    : engineState.runs.ofTimer(findTimer(engineState, timerId))) {
     if (run.id > lastId || remaining === 0) return;
     const chunk = isWanted(run) ? [[viewRun(engine, run), run.id] as const] : [];
     remaining -= chunk.length;

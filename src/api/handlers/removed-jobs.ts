@@ -33,7 +33,7 @@ export class RemovedJobs {
 
   /** A job that was enqueued again after its eviction has both a timer and a tombstone. */
   #rowsOf(id: string): { readonly rowCount: number; readonly lastRow: number } {
-    const { timers, tombstones } = this.#context.engine.data;
+    const { timers, tombstones } = this.#context.engine.state;
     const evicted = tombstones.get(id) ?? { rowCount: 0, lastRow: 0 };
     const timerIndex = timers.indexOf(id);
     if (timerIndex === undefined) return evicted;

@@ -75,7 +75,7 @@ export function readOutput(
   if (run === undefined)
     throw new KronError("KRON_RUN_NOT_FOUND", `Expected a run ID such as ${formatRunId(1)}, got ${describe(runId)}`);
   // An attempt's output reaches the file before its result is recorded.
-  const isComplete = (): boolean => !follow || signal.aborted || runtime.engine.data.runs.get(run) === undefined;
+  const isComplete = (): boolean => !follow || signal.aborted || runtime.engine.state.runs.get(run) === undefined;
   const cluster = runtime.cluster?.();
   const wait = () => sleep(runtime.realClock, pollIntervalMs, signal);
   if (cluster !== undefined) return readFromNodes(cluster, timerId, formatRunId(run), isComplete, wait);

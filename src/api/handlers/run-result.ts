@@ -63,21 +63,21 @@ export async function waitForRunResult(
   signal: AbortSignal,
 ): Promise<HistoryEntry> {
   const { engine, history, events } = runtime;
-  const { data } = engine;
-  const { timers } = data;
+  const { state } = engine;
+  const { timers } = state;
   const last = timers.indexOf(awaited.id) === undefined ? await findEvictedResult(runtime, awaited) : undefined;
   if (last !== undefined) return toResultEntry(last);
-  const resolved = resolveRun(data, awaited);
+  const resolved = resolveRun(state, awaited);
   if (resolved.timerIndex === undefined) return await findResultByRunId(runtime, awaited.id, resolved.run);
   const { timerIndex, run } = resolved;
   const timerId = timers.idOf(timerIndex) ?? "";
   const reference = timers.reference(timerIndex);
-  const wasPending = isPending(data, timerIndex, run);
+  const wasPending = isPending(state, timerIndex, run);
   const rowBefore = timers.lastRow.get(timerIndex);
-  const hasRun = (): boolean => timers.lastRow.get(timerIndex) !== rowBefore && !wasLastSkipped(data, timerIndex);
+  const hasRun = (): boolean => timers.lastRow.get(timerIndex) !== rowBefore && !wasLastSkipped(state, timerIndex);
   // A recurring timer with a backlog always has a due occurrence, so only wait for the first one that runs.
-  const isWaiting = (): boolean => run === undefined && !hasRun() && isDue(data, timerIndex, engine.clock.nowMs());
-  while (timers.resolve(reference) === timerIndex && (isPending(data, timerIndex, run) || isWaiting()))
+  const isWaiting = (): boolean => run === undefined && !hasRun() && isDue(state, timerIndex, engine.clock.nowMs());
+  while (timers.resolve(reference) === timerIndex && (isPending(state, timerIndex, run) || isWaiting()))
     await nextTimerEvent(events, timerId, signal);
   const timerExists = timers.resolve(reference) === timerIndex;
   const lastSeq = timerExists ? timers.lastRow.get(timerIndex) : history.count;
@@ -97,22 +97,22 @@ function findEvictedResult(
   { id, runId }: AwaitedRun,
 ): Promise<FinishedRun | undefined> | undefined {
   if (runId !== undefined) return findVisibleRun(context, { timerId: id, run: parseRunId(runId) ?? -1 });
-  const { data } = context.engine;
-  return isEvicted(data, id) ? lastRowOf(data, context.history, id) : undefined;
+  const { state } = context.engine;
+  return isEvicted(state, id) ? lastRowOf(state, context.history, id) : undefined;
 }
 
 /** Resolves the ID to a timer and a run. For the ID of a finished run, there is no timer index. */
 function resolveRun(
-  data: State,
+  state: State,
   { id, runId }: AwaitedRun,
 ):
   | { readonly timerIndex: number; readonly run: number | undefined }
   | { readonly timerIndex: undefined; readonly run: number } {
-  const { timers, runs } = data;
+  const { timers, runs } = state;
   const { name, tenant } = splitScopedId(id);
   const run = parseRunId(name);
   if (runId !== undefined || run === undefined || timers.indexOf(id) !== undefined) {
-    return { timerIndex: findTimer(data, id), run: runId === undefined ? undefined : (parseRunId(runId) ?? -1) };
+    return { timerIndex: findTimer(state, id), run: runId === undefined ? undefined : (parseRunId(runId) ?? -1) };
   }
   const live = runs.get(run);
   const isVisibleToTenant = live !== undefined && (tenant === null || timers.tenantOf(live.timerIndex) === tenant);

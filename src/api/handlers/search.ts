@@ -77,11 +77,11 @@ export async function search(
       return candidates.length > 1 ? considerAll(candidates) : candidates[0] && unfinished.consider(candidates[0]);
     };
 
-    const { data } = context.engine;
+    const { state } = context.engine;
     const { timerId, run } = matcher;
-    const only = timerId === undefined ? data.runs.get(run ?? 0)?.timerIndex : data.timers.indexOf(timerId);
+    const only = timerId === undefined ? state.runs.get(run ?? 0)?.timerIndex : state.timers.indexOf(timerId);
     if (only !== undefined) await visit(only);
-    else if ((timerId ?? run) === undefined) await scanTimers(data, visit, { signal, clock, isDescending: true });
+    else if ((timerId ?? run) === undefined) await scanTimers(state, visit, { signal, clock, isDescending: true });
 
     for (const [index, match] of unfinished.matches.page().entries()) {
       const item = unfinished.withPayload(match);
@@ -294,7 +294,7 @@ class UnfinishedSearch {
   }
 
   candidatesOf(timerIndex: number): readonly Candidate[] {
-    const { timers, runs } = this.#engine.data;
+    const { timers, runs } = this.#engine.state;
     const live = runs.ofTimer(timerIndex).map((run) => ({ timerIndex, run }));
     const isDue = timers.nextAtMs.get(timerIndex) !== 0 && !isFinishedStatus(timers.status.get(timerIndex));
     return isDue ? [{ timerIndex, run: undefined }, ...live.reverse()] : live.reverse();
@@ -303,27 +303,27 @@ class UnfinishedSearch {
   /** Adds the candidate if it matches. The state may have changed since `candidatesOf`. */
   consider(candidate: Candidate): void {
     const { timerIndex, run } = candidate;
-    const { data } = this.#engine;
-    if (run === undefined ? data.timers.nextAtMs.get(timerIndex) === 0 : run.state === "finished") return;
+    const { state } = this.#engine;
+    if (run === undefined ? state.timers.nextAtMs.get(timerIndex) === 0 : run.state === "finished") return;
     // A job keeps its position when it becomes a run, unless that run is cancelled, since a follow-up may then take the position.
     const usesTimerPosition =
       run === undefined ||
-      (!run.isManual && run.cancellation === undefined && isOneShot(data.definitionOf(timerIndex)));
+      (!run.isManual && run.cancellation === undefined && isOneShot(state.definitionOf(timerIndex)));
     const position: Position = usesTimerPosition
-      ? [data.timers.createdAtMs.get(timerIndex), timerIndex, 0]
+      ? [state.timers.createdAtMs.get(timerIndex), timerIndex, 0]
       : [run.dueAtMs, timerIndex, run.id];
     if (this.#after !== undefined && compare(position, this.#after) <= 0) return;
     if (compare(position, this.matches.cutoff?.position ?? position) > 0) return;
     const item = this.#itemOf(candidate);
     if (item === undefined) return;
 
-    const id = data.timers.idOf(timerIndex) ?? "";
+    const id = state.timers.idOf(timerIndex) ?? "";
     this.matches.add({ item, id, run, position });
   }
 
   /** Returns a match's complete item, or undefined if its timer has left the state during the scan. */
   withPayload({ item, id, run }: Match): SearchItem | undefined {
-    const timerIndex = this.#engine.data.timers.indexOf(id);
+    const timerIndex = this.#engine.state.timers.indexOf(id);
     if (timerIndex === undefined) return undefined;
 
     const payload = decodeValue(this.#readPayload(timerIndex, run));
@@ -331,12 +331,12 @@ class UnfinishedSearch {
   }
 
   #readPayload(timerIndex: number, run: Run | undefined): EncodedValue | undefined {
-    const { data } = this.#engine;
-    return run === undefined ? data.timers.payloads.get(timerIndex) : payloadOfRun(data, run);
+    const { state } = this.#engine;
+    return run === undefined ? state.timers.payloads.get(timerIndex) : payloadOfRun(state, run);
   }
 
   #itemOf({ timerIndex, run }: Candidate): SearchItem | undefined {
-    const { data, scheduler } = this.#engine;
+    const { state: engineState, scheduler } = this.#engine;
     const matcher = this.#matcher;
     const {
       since = Number.NEGATIVE_INFINITY,
@@ -344,10 +344,10 @@ class UnfinishedSearch {
       late: lateMs,
       ...filter
     } = matcher.filter;
-    const scheduledAtMs = run?.scheduledAtMs ?? data.timers.nextAtMs.get(timerIndex);
-    const atMs = scheduledAtMs + (run?.isManual === true ? 0 : jitterOf(data, timerIndex, scheduledAtMs));
+    const scheduledAtMs = run?.scheduledAtMs ?? engineState.timers.nextAtMs.get(timerIndex);
+    const atMs = scheduledAtMs + (run?.isManual === true ? 0 : jitterOf(engineState, timerIndex, scheduledAtMs));
     const state = this.#stateOf({ timerIndex, run });
-    const task = scheduler.tasks.taskOf(timerIndex);
+    const task = scheduler.router.taskOf(timerIndex);
     const isMatch =
       state !== undefined &&
       matcher.wants(state) &&
@@ -356,13 +356,13 @@ class UnfinishedSearch {
       (matcher.run === undefined || run?.id === matcher.run) &&
       (filter.task === undefined || task === filter.task) &&
       (lateMs === undefined || ((run && lateMsOf(run, run.metadata)) ?? this.#nowMs - atMs) >= lateMs) &&
-      (matcher.tenant === undefined || data.timers.tenantOf(timerIndex) === matcher.tenant);
+      (matcher.tenant === undefined || engineState.timers.tenantOf(timerIndex) === matcher.tenant);
     if (!isMatch) return undefined;
-    const tags = data.tagsOf(timerIndex);
+    const tags = engineState.tagsOf(timerIndex);
     if (!hasTags(tags, filter.tags)) return undefined;
     const detail = run && { ...this.#engine.output.metadataOf(run), failures: run.failures?.list() ?? [] };
-    const group = data.timers.groups.get(timerIndex);
-    const searchable = { timerId: data.timers.idOf(timerIndex) ?? "", task, group, tags, detail };
+    const group = engineState.timers.groups.get(timerIndex);
+    const searchable = { timerId: engineState.timers.idOf(timerIndex) ?? "", task, group, tags, detail };
     if (!matcher.matchesText(searchable, () => this.#readPayload(timerIndex, run))) return undefined;
     const view = run && viewRun(this.#engine, run);
     const delay = state === "running" ? undefined : scheduler.delayedBy(timerIndex);
@@ -378,13 +378,13 @@ class UnfinishedSearch {
 
   /** A recurring timer's next occurrence is only searchable if it's waiting, or the filter lists its state. */
   #stateOf({ timerIndex, run }: Candidate): SearchState | undefined {
-    const { data } = this.#engine;
-    const isJob = data.isJob(timerIndex);
-    if (isJob && run === currentRunOf(data, timerIndex))
+    const { state: engineState } = this.#engine;
+    const isJob = engineState.isJob(timerIndex);
+    if (isJob && run === currentRunOf(engineState, timerIndex))
       return liveStatusOf(this.#engine, timerIndex, this.#nowMs)[0] as SearchState;
     if (run !== undefined) return runStatusOf(run, this.#nowMs)[0];
 
-    const [state] = occurrenceStatusOf(data, timerIndex, this.#nowMs);
+    const [state] = occurrenceStatusOf(engineState, timerIndex, this.#nowMs);
     return state === "waiting" || isJob || this.#matcher.listsState(state) ? state : undefined;
   }
 }

@@ -69,9 +69,9 @@ export interface ServedRuntime {
 
 /** Returns the parts of `RuntimeView` that come from the engine. */
 export function engineStats(engine: Engine): Omit<RuntimeView, "state" | "dataDir"> {
-  const { data, dispatcher, scheduler, logWriter, clock, concurrency } = engine;
+  const { state, dispatcher, scheduler, logWriter, clock, concurrency } = engine;
   return {
-    timers: data.timers.size,
+    timers: state.timers.size,
     running: engine.runningCount,
     concurrency,
     waiting: scheduler.waitingCount,
@@ -97,11 +97,11 @@ export function runtimeStatus(runtime: ServedRuntime): RuntimeStatus {
     rssBytes: readRssBytes(),
     apps: runtime.apps(),
     hosts: runtime.hosts(),
-    pauses: engine.data.pauses.all,
+    pauses: engine.state.pauses.all,
     cluster: runtime.cluster?.()?.view() ?? null,
-    clockDistrustedUntilMs: engine.data.untrustedClock?.untilMs ?? null,
-    lastIndex: engine.data.appliedIndex,
-    lastAtMs: engine.data.atMs,
+    clockDistrustedUntilMs: engine.state.untrustedClock?.untilMs ?? null,
+    lastIndex: engine.state.appliedIndex,
+    lastAtMs: engine.state.atMs,
   };
 }
 

@@ -129,7 +129,7 @@ export async function serveForwardedRead(
   signal: AbortSignal,
 ): Promise<unknown> {
   // A follower with a faster disk can apply an entry before the leader does.
-  if (runtime.engine.data.appliedIndex < minIndex) await clusterOf(runtime).catchUp(catchUpTimeoutMs);
+  if (runtime.engine.state.appliedIndex < minIndex) await clusterOf(runtime).catchUp(catchUpTimeoutMs);
   return handlerOf(name)(runtime, input, signal);
 }
 
@@ -189,23 +189,23 @@ export async function removeNode(
 }
 
 async function checkLocalPrerequisites(runtime: ServedRuntime): Promise<NodePrerequisiteReport> {
-  const { data } = runtime.engine;
-  const findMissingPrerequisite = createPreflightCheck(data, { baseDir: process.cwd(), searchPath: process.env.PATH });
+  const { state } = runtime.engine;
+  const findMissingPrerequisite = createPreflightCheck(state, { baseDir: process.cwd(), searchPath: process.env.PATH });
   const timers: { timerId: string; missing: string }[] = [];
   let count = 0;
-  await scanTimers(runtime.engine.data, (timerIndex) => {
+  await scanTimers(runtime.engine.state, (timerIndex) => {
     const missing = findMissingPrerequisite(timerIndex);
     if (missing === undefined) return;
     count += 1;
-    if (timers.length < maxListedTimers) timers.push({ timerId: data.timers.idOf(timerIndex) ?? "", missing });
+    if (timers.length < maxListedTimers) timers.push({ timerId: state.timers.idOf(timerIndex) ?? "", missing });
   });
   return { nodeId: runtime.cluster?.()?.view().nodeId ?? 1, count, timers };
 }
 
 /** Lists all tasks, sorted by name. */
 async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSignal): Promise<readonly TaskView[]> {
-  const { data, scheduler } = runtime.engine;
-  const { timers, workers } = data;
+  const { state: engineState, scheduler } = runtime.engine;
+  const { timers, workers } = engineState;
   const views = new Map<string, ReturnType<typeof emptyView>>();
   const viewOf = (task: string): ReturnType<typeof emptyView> => {
     const view = views.get(task) ?? emptyView(task);
@@ -218,10 +218,10 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
   }
   const nowMs = runtime.engine.clock.nowMs();
   const add = (timerIndex: number): void => {
-    const task = scheduler.tasks.taskOf(timerIndex);
+    const task = scheduler.router.taskOf(timerIndex);
     if (task === undefined) return;
     const view = viewOf(task);
-    const runs = timers.liveRuns.get(timerIndex) === 0 ? [] : data.runs.ofTimer(timerIndex);
+    const runs = timers.liveRuns.get(timerIndex) === 0 ? [] : engineState.runs.ofTimer(timerIndex);
     for (const run of runs) {
       const state = runStatusOf(run, nowMs)[0];
       if (state !== "scheduled") view[`${state}Count`] += 1;
@@ -230,13 +230,13 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
     const isActive = runs.length === 0 && timers.status.get(timerIndex) === Status.ACTIVE;
     const isDue = isActive && scheduler.blockedReasonOf(timerIndex) === "unclaimed";
     if (isDue || scheduler.lanes.laneOf(timerIndex) !== undefined) view.waitingCount += 1;
-    if (isDead(data, timerIndex)) view.deadCount += 1;
+    if (isDead(engineState, timerIndex)) view.deadCount += 1;
   };
-  await scanTimers(runtime.engine.data, add, { signal });
-  for await (const rows of lastRowsOf(data, runtime.history, ["dead"], {})) {
+  await scanTimers(runtime.engine.state, add, { signal });
+  for await (const rows of lastRowsOf(engineState, runtime.history, ["dead"], {})) {
     for (const [{ task }] of rows) if (task !== undefined) viewOf(task).deadCount += 1;
   }
-  const pause = data.pauses.get(null);
+  const pause = engineState.pauses.get(null);
   for (const view of views.values()) {
     view.delayedBy = pause === undefined ? (describeTaskDelay(scheduler, view.task) ?? null) : formatPause(pause);
   }

@@ -13,7 +13,7 @@ import { roughBytes } from "../contract/rough-bytes.ts";
 
 /** Lists the tokens, oldest first. */
 export function listTokens({ engine }: QueryContext): OutputOf<"token.list"> {
-  return (engine.data.tokens ?? []).map(({ digest: _, ...token }) => token);
+  return (engine.state.tokens ?? []).map(({ digest: _, ...token }) => token);
 }
 
 /** Creates a token. Rejects with `KRON_CONFLICT` if its name is taken and `keepOldMs` isn't set, or with `KRON_QUEUE_FULL`. */
@@ -23,7 +23,7 @@ export async function createToken(
 ): Promise<OutputOf<"token.create">> {
   validateToken(token);
   engine.requireWritable();
-  const isFirst = engine.data.tokens === undefined;
+  const isFirst = engine.state.tokens === undefined;
   const outcome = await engine.logWriter.submit(
     keepOldMs === undefined ? [Kind.TOKEN_CREATED, token] : [Kind.TOKEN_CREATED, token, keepOldMs],
     undefined,
@@ -44,7 +44,7 @@ export async function revokeToken(
   { name }: InputOf<"token.revoke">,
 ): Promise<OutputOf<"token.revoke">> {
   engine.requireWritable();
-  const changedCount = engine.data.tokens?.filter((token) => token.name === name).length ?? 0;
+  const changedCount = engine.state.tokens?.filter((token) => token.name === name).length ?? 0;
   if (changedCount > 0)
     await engine.logWriter.submit([Kind.TOKEN_REVOKED, name], undefined, call?.receipt({ changedCount }));
   return { changedCount };
@@ -57,13 +57,13 @@ export async function importTokens(
 ): Promise<OutputOf<"token.import">> {
   for (const token of tokens) validateToken(token);
   engine.requireWritable();
-  if (engine.data.tokens === undefined)
+  if (engine.state.tokens === undefined)
     await engine.logWriter.submit(
       [Kind.TOKENS_IMPORTED, tokens],
       roughBytes(tokens),
       call?.receipt({ isImported: true }),
     );
-  return { isImported: isEqualData(engine.data.tokens?.map(toLoggedToken), tokens) };
+  return { isImported: isEqualData(engine.state.tokens?.map(toLoggedToken), tokens) };
 }
 
 function validateToken(token: LoggedToken): void {

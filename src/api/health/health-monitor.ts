@@ -162,10 +162,10 @@ class HealthMonitor {
 
   async #scan(context: HealthContext): Promise<Scan> {
     const { engine, history } = context;
-    const { timers, tombstones } = engine.data;
+    const { timers, tombstones } = engine.state;
     const origin = { number: ++this.#scanCount, term: termOf(engine) };
     const scan = new WorkloadScan(engine);
-    await scanTimers(engine.data, (timerIndex) => scan.visit(timerIndex), { isCheap: true });
+    await scanTimers(engine.state, (timerIndex) => scan.visit(timerIndex), { isCheap: true });
     await this.#addMisses(context, scan);
     for (const reference of scan.maybeDead.slice(0, maxMaybeDeadTimers)) {
       const timerId = timers.idOf(timers.resolve(reference) ?? -1);
@@ -174,7 +174,7 @@ class HealthMonitor {
       if (run && run.outcome === "DEAD" && timerIndex !== undefined) scan.addDeadTimer(timerIndex, run.finishedAtMs);
     }
     if (tombstones.counts.dead + tombstones.counts.missed > 0) {
-      const jobCounts = jobCountsOf(engine.data);
+      const jobCounts = jobCountsOf(engine.state);
       await jobCounts.read(history, () => scan.nowMs);
       for (const failures of jobCounts.evictedFailures) scan.addEvicted(failures);
     }
@@ -198,7 +198,7 @@ class HealthMonitor {
     }
     this.#misses = misses;
     for (const [seq, reference] of scan.missed) {
-      const [miss, timerIndex] = [misses.get(seq), engine.data.timers.resolve(reference)];
+      const [miss, timerIndex] = [misses.get(seq), engine.state.timers.resolve(reference)];
       if (!miss || timerIndex === undefined) continue;
       const { atMs, ...missed } = miss;
       scan.addMissed(timerIndex, missed, atMs);

@@ -24,18 +24,18 @@ export class IssueTracker {
 
   constructor(engine: Engine) {
     this.#engine = engine;
-    this.issues = { ...noTrackedIssues, open: [...engine.data.alerts.issues.values()] };
+    this.issues = { ...noTrackedIssues, open: [...engine.state.alerts.issues.values()] };
   }
 
   /** Reports the issues that have opened, changed severity, or cleared. Whatever can't be written is retried by the next update. */
   update(facts: HealthFacts): void {
-    const { data, logWriter } = this.#engine;
+    const { state, logWriter } = this.#engine;
     const before = this.issues.open;
     this.issues = updateTrackedIssues(facts, this.issues);
     this.#log(changesBetween(before, this.issues.open, facts.nowMs));
 
     if (this.#proposedCount > 0 || !logWriter.isWritable) return;
-    for (const record of changesBetween([...data.alerts.issues.values()], this.issues.open, facts.nowMs)) {
+    for (const record of changesBetween([...state.alerts.issues.values()], this.issues.open, facts.nowMs)) {
       this.#proposedCount += 1;
       logWriter.propose(record, () => void this.#proposedCount--, estimatedRecordBytes);
     }

@@ -84,10 +84,10 @@ export function explainWaits(
   oldestJobs: ReadonlyMap<Workload, number>,
   workloadOf: (timerIndex: number) => Workload | undefined,
 ): void {
-  const { scheduler, data, clock } = engine;
+  const { scheduler, state, clock } = engine;
   const nowMs = clock.nowMs();
   const isIdleSince = (atMs: number): boolean => nowMs - atMs >= thresholds.stall.idleMs;
-  const deadlocked = findDeadlocks(scheduler, data);
+  const deadlocked = findDeadlocks(scheduler, state);
   const suspects = new Map<number, number>();
 
   for (const [workload, timerIndex] of oldestJobs) {
@@ -98,9 +98,9 @@ export function explainWaits(
       !hasProcess &&
       task !== undefined &&
       tenant === null &&
-      !scheduler.tasks.hasProcessFor(task)
+      !scheduler.router.hasProcessFor(task)
     )
-      waiting.hint = didYouMean(task, scheduler.tasks.knownTasks(), (name) => `"${name}"`);
+      waiting.hint = didYouMean(task, scheduler.router.knownTasks(), (name) => `"${name}"`);
     if (waiting === undefined || isPaused || !hasProcess) continue;
 
     const lane = scheduler.dueLaneOf(timerIndex);
@@ -119,7 +119,7 @@ export function explainWaits(
 
     const rivals = lane === undefined ? [] : rivalsOf(engine, lane, scheduler.isAwaitingSharedSlot(timerIndex));
     if (rivals.length === 0 && workload.runningCount === undefined) {
-      const reference = data.timers.reference(timerIndex);
+      const reference = state.timers.reference(timerIndex);
       const seenAtMs = suspectWaits.get(engine)?.get(reference) ?? nowMs;
       suspects.set(reference, seenAtMs);
       waiting.isUnexplained = nowMs - seenAtMs >= confirmationMs;
@@ -139,12 +139,12 @@ export function explainWaits(
 }
 
 /** Returns the slots that a lane's jobs could be waiting for. */
-function rivalsOf({ scheduler, data }: Engine, lane: Lane, needsSharedSlot: boolean): Slot[] {
+function rivalsOf({ scheduler, state }: Engine, lane: Lane, needsSharedSlot: boolean): Slot[] {
   const { queue } = lane.groupState;
-  const workers = scheduler.tasks.workersFor(lane);
+  const workers = scheduler.router.workersFor(lane);
   const sharedPools = needsSharedSlot ? workers.map((worker) => scheduler.slots.poolsOf(queue, worker).shared) : [];
   // An HTTP worker keeps its own count, so any of its attempts may be in the way.
-  const httpWorkers = workers.filter((worker) => worker !== 0 && !data.workers.isApp(worker));
+  const httpWorkers = workers.filter((worker) => worker !== 0 && !state.workers.isApp(worker));
 
   return [...scheduler.slots.values()].filter((slot) => {
     const isShared = slot.shared !== undefined && !slot.hasReleasedSharedSlot && sharedPools.includes(slot.shared);

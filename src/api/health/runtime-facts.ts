@@ -17,34 +17,34 @@ const spareBytes = 16 * 2 ** 20;
 
 /** Returns every tenant's processes, each with the tenant that it belongs to. */
 export function listTaskProcesses(context: HealthContext): (ProcessRow & { readonly tenant: Tenant })[] {
-  const tenants = new Set([null, ...Array.from(context.engine.data.workers.values(), ({ id }) => tenantOf(id))]);
+  const tenants = new Set([null, ...Array.from(context.engine.state.workers.values(), ({ id }) => tenantOf(id))]);
   return [...tenants].flatMap((tenant) => processesOf(context, tenant).map((process) => ({ ...process, tenant })));
 }
 
 /** Describes the runtime. `processes` is the result of `listTaskProcesses`. */
 export function runtimeFactsOf(context: HealthContext, processes: ReturnType<typeof listTaskProcesses>): RuntimeFacts {
-  const { data, logWriter, clock, backPressure } = context.engine;
+  const { state, logWriter, clock, backPressure } = context.engine;
   const role = roleOf(context);
   const isCluster = context.cluster?.() !== undefined;
-  const startedAtMs = data.restarts.all.findLast(([kind]) => kind !== "application")?.[2];
-  const stoppedAtMs = data.restarts.stoppedAtMs || data.atMs;
+  const startedAtMs = state.restarts.all.findLast(([kind]) => kind !== "application")?.[2];
+  const stoppedAtMs = state.restarts.stoppedAtMs || state.atMs;
   return {
     role,
     sinceMs: (role === "stopped" ? stoppedAtMs : startedAtMs) || clock.nowMs(),
     isDiskFull: isLive(context) && !logWriter.isWritable,
-    isClockBehind: data.untrustedClock !== undefined,
+    isClockBehind: state.untrustedClock !== undefined,
     lowFreeBytes: lowFreeBytes(context),
     backlog: backPressure.usage().sort((a, b) => b.usedBytes / b.limitBytes - a.usedBytes / a.limitBytes)[0],
     outbox: outboxFactsOf(context.engine),
     // A busy node can miss a few heartbeats, so only count the losses that `NodeMonitor` has confirmed.
-    downNodes: isCluster ? Array.from(data.lostNodes, ([name, sinceMs]) => ({ name, sinceMs })) : [],
+    downNodes: isCluster ? Array.from(state.lostNodes, ([name, sinceMs]) => ({ name, sinceMs })) : [],
     unresponsive: processes.flatMap(({ tenant, name, tasks, unresponsiveSinceMs: sinceMs }) =>
       sinceMs === undefined ? [] : [{ tenant, name, tasks, sinceMs }],
     ),
-    failingRules: data.alerts.channelHealth.flatMap(({ rule, failingSinceMs: sinceMs }) =>
+    failingRules: state.alerts.channelHealth.flatMap(({ rule, failingSinceMs: sinceMs }) =>
       sinceMs === undefined ? [] : [{ rule, sinceMs }],
     ),
-    droppedDeadJobs: data.droppedDeadJobs,
+    droppedDeadJobs: state.droppedDeadJobs,
   };
 }
 
@@ -53,8 +53,8 @@ function roleOf(context: HealthContext): RuntimeFacts["role"] {
   if (isRunningElsewhere === true) return "unknown";
   if (!isLive(context)) return "stopped";
   // A follower only checks its own state if it couldn't get a response from the leader.
-  if (engine.state === "following") return "no-leader";
-  return engine.isInService ? "leading" : engine.state === "draining" ? "unknown" : "stopped";
+  if (engine.phase === "following") return "no-leader";
+  return engine.isInService ? "leading" : engine.phase === "draining" ? "unknown" : "stopped";
 }
 
 /** Returns the free space if it may not be enough for a checkpoint, which writes new files before it deletes the old ones. */
@@ -66,12 +66,12 @@ function lowFreeBytes({ dataDir, disk }: HealthContext): number | undefined {
 }
 
 /** Lists the `pauseAll` pauses, then the queues' pauses. */
-export function pauseFactsOf({ data }: Engine): PauseFacts[] {
-  const queuePauses = Array.from(data.queues.pauses, ([key, pause]) => {
+export function pauseFactsOf({ state }: Engine): PauseFacts[] {
+  const queuePauses = Array.from(state.queues.pauses, ([key, pause]) => {
     const { tenant, name: queue } = splitScopedId(key);
     return { ...pause, tenant, queue };
   });
-  return [...data.pauses.all, ...queuePauses];
+  return [...state.pauses.all, ...queuePauses];
 }
 
 /** Lists the queues that are declared, or that a live process has a handler for. */

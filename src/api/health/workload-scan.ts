@@ -63,7 +63,7 @@ export class WorkloadScan {
 
   constructor(engine: Engine) {
     this.#engine = engine;
-    this.#state = engine.data;
+    this.#state = engine.state;
     this.nowMs = engine.clock.nowMs();
   }
 
@@ -398,7 +398,7 @@ export class WorkloadScan {
 
   /** Such a job isn't expected to make progress, and mustn't hide the state of the other groups. */
   #isInPausedGroup(timerIndex: number): boolean {
-    return this.#engine.scheduler.tasks.isInPausedGroup(timerIndex);
+    return this.#engine.scheduler.router.isInPausedGroup(timerIndex);
   }
 
   #addDead(draft: Draft, timerIndex: number, atMs: number): void {
@@ -507,7 +507,7 @@ export class WorkloadScan {
       task,
       timerId,
       isPaused: queue?.pause !== undefined || this.#state.pauses.of(tenant) !== undefined,
-      hasProcess: task === undefined || scheduler.tasks.hasProcessFor(task, tenant),
+      hasProcess: task === undefined || scheduler.router.hasProcessFor(task, tenant),
       lastActiveMs: 0,
       lastSuccessMs: 0,
       lastDeathMs: 0,

@@ -67,7 +67,7 @@ export async function createPlanner(context: QueryContext, input: Input): Promis
   const runs = new RunCommands(engine, commands, history);
   return async (id) => {
     try {
-      return await runs.planRetry(findTimer(engine.data, id), by);
+      return await runs.planRetry(findTimer(engine.state, id), by);
     } catch (error) {
       return () => {
         throw error;
@@ -105,10 +105,10 @@ async function sharedPlan(
 
 /** Returns a priority that runs before each of the tenant's unfinished timers, and before new jobs that have the default. */
 async function frontPriority({ engine }: QueryContext, tenant: string | undefined): Promise<number> {
-  const { evictable, timers } = engine.data;
+  const { evictable, timers } = engine.state;
   let lowest = 0;
-  await scanTimers(engine.data, (timerIndex) => {
-    const priority = evictable.has(timerIndex) ? 0 : engine.scheduler.tasks.priorityOf(timerIndex);
+  await scanTimers(engine.state, (timerIndex) => {
+    const priority = evictable.has(timerIndex) ? 0 : engine.scheduler.router.priorityOf(timerIndex);
     if (priority < lowest && (tenant === undefined || (timers.tenantOf(timerIndex) ?? "") === tenant))
       lowest = priority;
   });

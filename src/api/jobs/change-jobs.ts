@@ -121,12 +121,12 @@ function defaultStatesOf({ scope, input: { action } }: BulkRequest): readonly Ti
 }
 
 async function findCutoff(
-  { engine: { data }, history }: QueryContext,
+  { engine: { state: engineState }, history }: QueryContext,
   { input }: BulkRequest,
   { ids, states }: JobMatcher,
 ): Promise<Cutoff> {
   const atMs = input.asOf ?? never;
-  const cutoff = { atMs, record: ids ? never : data.recordCount, row: ids ? never : data.historyCount };
+  const cutoff = { atMs, record: ids ? never : engineState.recordCount, row: ids ? never : engineState.historyCount };
   if (atMs === never || !states.some((state) => state === "cancelled" || state === "missed")) return cutoff;
 
   // A job that never ran has no other record of when it finished.
@@ -199,7 +199,7 @@ class BulkChange {
 
   #isBeforeCutoff(timerIndex: number, status: TimerStatus): boolean {
     const { engine } = this.#context;
-    const { timers } = engine.data;
+    const { timers } = engine.state;
     const { atMs, record, row } = this.#options.cutoff;
     const isNew = isFinishedState(status[0])
       ? timers.lastRow.get(timerIndex) > row
@@ -208,7 +208,7 @@ class BulkChange {
   }
 
   #addTimer(timerIndex: number, status: TimerStatus): Promise<void> | undefined {
-    const { data } = this.#context.engine;
+    const { state } = this.#context.engine;
     if (!this.#isBeforeCutoff(timerIndex, status)) return undefined;
 
     // A finished job can move to another index, but the cutoff or its new state keeps it from being changed again.
@@ -218,10 +218,10 @@ class BulkChange {
       progress.nextTimerIndex = timerIndex + 1;
     }
 
-    const match = { id: data.timers.idOf(timerIndex) as string, state: status[0] };
-    const bytes = data.historyBytesOf(timerIndex);
+    const match = { id: state.timers.idOf(timerIndex) as string, state: status[0] };
+    const bytes = state.historyBytesOf(timerIndex);
     if (!this.#startsRuns || !isFinishedState(match.state)) return this.#add(match, bytes);
-    this.#deferred.push({ match, bytes, row: data.timers.lastRow.get(timerIndex) });
+    this.#deferred.push({ match, bytes, row: state.timers.lastRow.get(timerIndex) });
     return undefined;
   }
 
@@ -264,14 +264,14 @@ class BulkChange {
     const plans = new Map<string, TimerPlan>();
     for (const { id, state } of batch) {
       const isPredictable =
-        isEvicted(engine.data, id) && (input.dryRun === true || !changesFinishedTimer(state, input));
+        isEvicted(engine.state, id) && (input.dryRun === true || !changesFinishedTimer(state, input));
       if (isPredictable) progress.add(this.#nameOf(id), predictOutcome(state, input), true);
       else plans.set(id, this.#withRecheck(id, await planOf(id)));
     }
     if (plans.size === 0) return;
 
     if (input.action === "remove" && call !== undefined) {
-      const { timers } = engine.data;
+      const { timers } = engine.state;
       progress.removing = batch.flatMap(({ id }) => timers.indexOf(id) ?? []).map((index) => timers.reference(index));
     }
 
@@ -308,12 +308,12 @@ class BulkChange {
 
   /** Wraps a plan so that it throws if its job no longer matches. */
   #withRecheck(id: string, plan: ChangePlan): TimerPlan {
-    const { data } = this.#context.engine;
+    const { state } = this.#context.engine;
     const { input, matcher } = this.#options;
     return (planning) => {
-      if (input.action === "remove" && isEvicted(data, id)) return [[Kind.TIMER_REMOVED, id]];
+      if (input.action === "remove" && isEvicted(state, id)) return [[Kind.TIMER_REMOVED, id]];
 
-      const timerIndex = findTimer(data, id);
+      const timerIndex = findTimer(state, id);
       const status = matcher.match(timerIndex, planning.nowMs);
       if (status !== undefined && this.#isBeforeCutoff(timerIndex, status)) return plan(planning, timerIndex);
       throw new KronError(changedSinceSelected.code, changedSinceSelected.reason);
@@ -326,11 +326,11 @@ class BulkChange {
 
   /** IDs usually come from an earlier list, so one that no longer matches or exists doesn't fail the whole change. */
   #explainMismatch(name: string): BulkItem {
-    const { data } = this.#context.engine;
+    const { state } = this.#context.engine;
     const { input, scope } = this.#options;
     const id = input.tenant === undefined ? name : (lookupId(input.tenant || null, name) ?? "");
-    const timerIndex = data.timers.indexOf(id);
-    const exists = timerIndex === undefined ? isEvicted(data, id) : scope === "timers" || data.isJob(timerIndex);
+    const timerIndex = state.timers.indexOf(id);
+    const exists = timerIndex === undefined ? isEvicted(state, id) : scope === "timers" || state.isJob(timerIndex);
     return toBulkItem(
       input,
       name,
@@ -345,11 +345,11 @@ const notFound = {
 };
 
 /** Returns when a job entered its state. Reschedules and pauses aren't timestamped, so they use the time of the previous event. */
-function enteredAtMs({ data }: Engine, timerIndex: number, [state, atMs]: TimerStatus): number {
-  const { timers } = data;
-  const run = currentRunOf(data, timerIndex);
+function enteredAtMs({ state: engineState }: Engine, timerIndex: number, [state, atMs]: TimerStatus): number {
+  const { timers } = engineState;
+  const run = currentRunOf(engineState, timerIndex);
   // A finished job that's enqueued again keeps its creation time, but its delay counts from the new request.
-  const isDelayed = data.definitionOf(timerIndex).schedule.kind === "after";
+  const isDelayed = engineState.definitionOf(timerIndex).schedule.kind === "after";
   const requestedAtMs = Math.max(timers.createdAtMs.get(timerIndex), isDelayed ? timers.anchorMs.get(timerIndex) : 0);
   const endedAtMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), run?.failures?.latest().endedAtMs ?? 0);
   const dismissedAtMs = state === "dismissed" ? timers.dismissedAtMs.get(timerIndex) : 0;

@@ -19,18 +19,18 @@ const maxPageBytes = 1024 * 1024;
 
 /** Implements `run.dependencies`. Rejects with `KRON_RUN_NOT_FOUND` unless the attempt is still running. */
 export async function listDependencyResults(
-  { engine: { data }, history }: QueryContext,
+  { engine: { state }, history }: QueryContext,
   { runId, fencingToken, tenant, offset = 0 }: InputOf<"run.dependencies">,
 ): Promise<DependencyPage> {
-  const run = data.runs.get(parseRunId(runId) ?? 0);
+  const run = state.runs.get(parseRunId(runId) ?? 0);
   const isCurrent = run?.state === "running" && run.token === fencingToken;
-  if (!isCurrent || (tenant !== undefined && data.timers.tenantOf(run.timerIndex) !== (tenant || null))) {
+  if (!isCurrent || (tenant !== undefined && state.timers.tenantOf(run.timerIndex) !== (tenant || null))) {
     throw new KronError("KRON_RUN_NOT_FOUND", `Run ${quote(runId)} has no running attempt with that fencing token`, {
       hint: "Read a job's dependencies before its handler returns",
     });
   }
 
-  const newestFirst = [...data.dependencies.ofRun(run).entries()].sort(([, a], [, b]) => b.row - a.row);
+  const newestFirst = [...state.dependencies.ofRun(run).entries()].sort(([, a], [, b]) => b.row - a.row);
   const readRow = createRowReader(history, newestFirst.at(-1)?.[1].row ?? 0);
 
   const items: DependencyPage["items"][number][] = [];

@@ -31,7 +31,7 @@ export async function getJobDetails(
   signal: AbortSignal,
 ): Promise<JobDetails> {
   const { engine } = context;
-  const { data, clock } = engine;
+  const { state: engineState, clock } = engine;
   // The slow reads come first, so that everything else describes a single moment. If the job changed in the meantime, start over.
   for (let tries = 1; ; tries++) {
     const version = versionOf(engine, id);
@@ -49,7 +49,7 @@ export async function getJobDetails(
       ...identityOfRow(last),
       ...relatedJobsOf(engine, id),
     };
-    const timerIndex = data.timers.indexOf(id);
+    const timerIndex = engineState.timers.indexOf(id);
     if (timerIndex === undefined) {
       if (last !== undefined) return { ...finished, job: readEvictedJob(engine, last, timer.state as JobState).row };
       throw new KronError("KRON_TIMER_NOT_FOUND", `Job ${quote(timer.id)} has aged out of the history`);
@@ -57,9 +57,9 @@ export async function getJobDetails(
     const status = liveStatusOf(engine, timerIndex, asOfMs);
     const [state] = status;
     if (isFinishedState(state)) return { ...finished, job: (await readJob(context, timerIndex, status)).row };
-    const run = currentRunOf(data, timerIndex);
-    const keyRun = run ? keyRunOf(run) : data.timers.pendingKeyRun(timerIndex);
-    const scheduledAtMs = run?.scheduledAtMs ?? data.timers.nextAtMs.get(timerIndex);
+    const run = currentRunOf(engineState, timerIndex);
+    const keyRun = run ? keyRunOf(run) : engineState.timers.pendingKeyRun(timerIndex);
+    const scheduledAtMs = run?.scheduledAtMs ?? engineState.timers.nextAtMs.get(timerIndex);
     return {
       ...finished,
       idempotencyKey: idempotencyKeyOf({ timerId: id, keyRun, scheduledAtMs }),
@@ -72,14 +72,14 @@ export async function getJobDetails(
 }
 
 /** Returns a value that changes when the job finishes a run, or is evicted or restored. */
-function versionOf({ data }: Engine, id: string): number {
-  const timerIndex = data.timers.indexOf(id);
-  return timerIndex === undefined ? -Number(isEvicted(data, id)) : data.timers.lastRow.get(timerIndex);
+function versionOf({ state }: Engine, id: string): number {
+  const timerIndex = state.timers.indexOf(id);
+  return timerIndex === undefined ? -Number(isEvicted(state, id)) : state.timers.lastRow.get(timerIndex);
 }
 
 /** Reads a job's newest runs. Without the bounds, finding that there are no more would take a pass over the whole history. */
 async function readRuns({ engine, history }: QueryContext, timerId: string): Promise<FinishedRun[]> {
-  const { timers, tombstones } = engine.data;
+  const { timers, tombstones } = engine.state;
   const timerIndex = timers.indexOf(timerId);
   const { rowCount = 0, lastRow = 0 } =
     timerIndex === undefined
@@ -116,12 +116,12 @@ interface Peers {
 /** Counts from the state rather than the scheduler's counters, so that followers and offline reads get the same result. */
 async function countPeers(context: QueryContext, id: string, signal: AbortSignal): Promise<Peers> {
   const { engine } = context;
-  const { data, queues, scheduler, clock } = engine;
-  const { timers } = data;
+  const { state, queues, scheduler, clock } = engine;
+  const { timers } = state;
   const peers = { queueRunningCount: 0, groupRunningCount: 0, aheadCount: 0 };
   const timerIndex = timers.indexOf(id);
   if (timerIndex === undefined) return peers;
-  const task = scheduler.tasks.taskOf(timerIndex);
+  const task = scheduler.router.taskOf(timerIndex);
   const status = liveStatusOf(engine, timerIndex, clock.nowMs());
   if (task === undefined || status[0] === "running" || isFinishedState(status[0])) return peers;
   const [tenant, group] = [timers.tenantOf(timerIndex), timers.groups.get(timerIndex)];
@@ -134,7 +134,7 @@ async function countPeers(context: QueryContext, id: string, signal: AbortSignal
       const isInGroup = timers.groups.get(other) === group && timers.tenantOf(other) === tenant;
       if (otherStatus[0] === "running") {
         const count = timers.runningRuns.get(other);
-        if (queues.of(scheduler.tasks.taskOf(other) as string, timers.tenantOf(other)).key === key)
+        if (queues.of(scheduler.router.taskOf(other) as string, timers.tenantOf(other)).key === key)
           peers.queueRunningCount += count;
         if (isInGroup) peers.groupRunningCount += count;
       } else if (isInGroup && otherStatus[0] === "waiting" && other !== timerIndex) {
@@ -147,11 +147,11 @@ async function countPeers(context: QueryContext, id: string, signal: AbortSignal
 }
 
 function conditionsOf(engine: Engine, timerIndex: number, [state, atMs]: TimerStatus, peers: Peers): StartCondition[] {
-  const { data, scheduler, clock } = engine;
-  const task = scheduler.tasks.taskOf(timerIndex);
-  const dueAtMs = (state === "paused" ? currentRunOf(data, timerIndex)?.retryAtMs : 0) || atMs;
+  const { state: engineState, scheduler, clock } = engine;
+  const task = scheduler.router.taskOf(timerIndex);
+  const dueAtMs = (state === "paused" ? currentRunOf(engineState, timerIndex)?.retryAtMs : 0) || atMs;
   const conditions: StartCondition[] = [{ kind: "dueTime", isBlocking: dueAtMs > clock.nowMs(), dueAtMs }];
-  const dependent = data.dependencies.get(timerIndex);
+  const dependent = engineState.dependencies.get(timerIndex);
   if (dependent !== undefined)
     conditions.push({
       kind: "dependencies",
@@ -159,7 +159,7 @@ function conditionsOf(engine: Engine, timerIndex: number, [state, atMs]: TimerSt
       ...dependencyProgressOf(dependent),
     });
   if (state === "paused") conditions.push({ kind: "jobPause", isBlocking: true });
-  const pause = data.pauseOf(timerIndex);
+  const pause = engineState.pauseOf(timerIndex);
   if (pause !== undefined) conditions.push({ kind: "pauseAll", isBlocking: true, pause });
   if (task !== undefined)
     conditions.push(...queueConditionsOf(engine, timerIndex, task, peers), ...groupConditionsOf(engine, timerIndex));
@@ -174,11 +174,11 @@ function conditionsOf(engine: Engine, timerIndex: number, [state, atMs]: TimerSt
 }
 
 function queueConditionsOf(engine: Engine, timerIndex: number, task: string, peers: Peers): StartCondition[] {
-  const { data, queues, clock } = engine;
-  const tenant = data.timers.tenantOf(timerIndex);
+  const { state, queues, clock } = engine;
+  const tenant = state.timers.tenantOf(timerIndex);
   const queue = queues.of(task, tenant);
   const { rate } = queue;
-  const pause = pauseSeenBy(data.queues, queue.name, tenant);
+  const pause = pauseSeenBy(state.queues, queue.name, tenant);
   const workers = [...queues.processes()]
     .filter((process) => (process.tenant ?? tenant) === tenant && process.tasks.includes(task))
     .map(({ worker }) => worker);
@@ -190,7 +190,7 @@ function queueConditionsOf(engine: Engine, timerIndex: number, task: string, pee
     limit: limit || undefined,
   });
   const windowStartMs = clock.nowMs() - (rate?.withinMs ?? 0);
-  const startCount = data.queueStarts.of(queue.key).filter((atMs) => atMs > windowStartMs).length;
+  const startCount = state.queueStarts.of(queue.key).filter((atMs) => atMs > windowStartMs).length;
   return [
     { kind: "queuePause", isBlocking: pause !== undefined, pause },
     { kind: "process", isBlocking: workers.length === 0, processes: nameProcesses(engine, workers) },
@@ -206,16 +206,16 @@ function queueConditionsOf(engine: Engine, timerIndex: number, task: string, pee
   ];
 }
 
-function groupConditionsOf({ data, scheduler: { tasks }, clock }: Engine, timerIndex: number): StartCondition[] {
-  const address = tasks.addressOf(timerIndex);
-  const pause = tasks.groupPauseOf(address);
+function groupConditionsOf({ state, scheduler: { router }, clock }: Engine, timerIndex: number): StartCondition[] {
+  const address = router.addressOf(timerIndex);
+  const pause = router.groupPauseOf(address);
   const conditions: StartCondition[] = pause === undefined ? [] : [{ kind: "groupPause", isBlocking: true, pause }];
 
-  const { key, groupRate } = tasks.queueOf(address.route, address.tenant);
+  const { key, groupRate } = router.queueOf(address.route, address.tenant);
   if (groupRate === undefined) return conditions;
 
   const { count, withinMs } = groupRate;
-  const startCount = data.queues.groupStarts.countOf(key, groupKeyOf(address), clock.nowMs() - withinMs);
+  const startCount = state.queues.groupStarts.countOf(key, groupKeyOf(address), clock.nowMs() - withinMs);
   const limit = formatRate(count, withinMs);
   return [...conditions, { kind: "groupRate", isBlocking: startCount >= count, startCount, limit }];
 }

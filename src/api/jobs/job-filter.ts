@@ -115,12 +115,12 @@ export class JobMatcher {
   /** Returns the status of a job that's in memory, if it meets every condition besides `ids`. */
   match(timerIndex: number, nowMs: number): TimerStatus | undefined {
     const { engine } = this.#context;
-    if (this.#omitsEnqueued && engine.data.isEnqueued(timerIndex)) return undefined;
+    if (this.#omitsEnqueued && engine.state.isEnqueued(timerIndex)) return undefined;
 
-    const { schedule, target } = engine.data.definitionOf(timerIndex);
+    const { schedule, target } = engine.state.definitionOf(timerIndex);
     const task = target.kind === "task" ? target.task : undefined;
     const isJob = isOneTimeSchedule(schedule);
-    if (!this.#covers(task, isJob, engine.data.timers.tenantOf(timerIndex))) return undefined;
+    if (!this.#covers(task, isJob, engine.state.timers.tenantOf(timerIndex))) return undefined;
 
     const status = liveStatusOf(engine, timerIndex, nowMs);
     const state = this.#scope === "timers" ? timerStateOf(engine, timerIndex) : status[0];
@@ -135,7 +135,7 @@ export class JobMatcher {
     visit: (timerIndex: number, status: TimerStatus) => Promise<void> | void,
     options: ScanOptions = {},
   ): Promise<void> {
-    const { data, clock } = this.#context.engine;
+    const { state, clock } = this.#context.engine;
     const nowMs = clock.nowMs();
     const check = (timerIndex: number) => {
       const status = this.match(timerIndex, nowMs);
@@ -145,11 +145,11 @@ export class JobMatcher {
     // Checking text may decode a large payload, and a fingerprint parses an error.
     const { text, fingerprint } = this.#terms.filter;
     if (this.ids === undefined)
-      await scanTimers(data, check, { isCheap: (text ?? fingerprint) === undefined, ...options });
+      await scanTimers(state, check, { isCheap: (text ?? fingerprint) === undefined, ...options });
 
     const timeSlice = new TimeSlice(systemClock());
     for (const id of this.ids ?? []) {
-      const timerIndex = data.timers.indexOf(id);
+      const timerIndex = state.timers.indexOf(id);
       if (timerIndex !== undefined) await check(timerIndex);
       if (timeSlice.isOver) await timeSlice.next();
     }
@@ -161,7 +161,7 @@ export class JobMatcher {
     visitEvicted: (job: EvictedJob) => Promise<void> | void,
     { signal, isOldestFirst }: { readonly signal?: AbortSignal | undefined; readonly isOldestFirst?: boolean },
   ): Promise<void> {
-    const { timers, historyCount } = this.#context.engine.data;
+    const { timers, historyCount } = this.#context.engine.state;
     // A finished job may be evicted after we've seen it, and then turn up in the history too.
     const seenRows = new Set<number>();
     const visitOnce: typeof visit = (timerIndex, status) => {
@@ -186,7 +186,7 @@ export class JobMatcher {
   async *#readParts(states: readonly TimerState[], parts: readonly RowRange[]): EvictedBatches {
     const { engine, history } = this.#context;
     const wanted = finishedStates.filter(
-      (state) => states.includes(state) && this.states.includes(state) && engine.data.tombstones.counts[state] > 0,
+      (state) => states.includes(state) && this.states.includes(state) && engine.state.tombstones.counts[state] > 0,
     );
     if (wanted.length === 0) return;
 
@@ -223,14 +223,14 @@ export class JobMatcher {
     if (this.ids === undefined) return [range];
     const { above = 0, below = Number.POSITIVE_INFINITY } = range;
     return this.ids
-      .map((id) => this.#context.engine.data.tombstones.get(id)?.lastRow ?? 0)
+      .map((id) => this.#context.engine.state.tombstones.get(id)?.lastRow ?? 0)
       .filter((seq) => seq > above && seq < below)
       .sort((a, b) => b - a)
       .map((seq) => ({ above: seq - 1, below: seq + 1 }));
   }
 
   #matchEvicted(row: FinishedRun, states: readonly FinishedState[]): EvictedJob | undefined {
-    const { timers, tombstones } = this.#context.engine.data;
+    const { timers, tombstones } = this.#context.engine.state;
     const { timerId, task } = row;
     if (!row.isOneShot || !this.#covers(task, true, tenantOf(timerId))) return undefined;
     if (this.#omitsEnqueued && row.definition !== undefined && isEnqueued(row.definition)) return undefined;
@@ -256,31 +256,31 @@ export class JobMatcher {
   }
 
   #matchesTerms(timerIndex: number, task: string | undefined, atMs: number): boolean {
-    const { data } = this.#context.engine;
+    const { state } = this.#context.engine;
     const { filter } = this.#terms;
-    const group = data.timers.groups.get(timerIndex);
+    const group = state.timers.groups.get(timerIndex);
     if (task !== (filter.task ?? task) || group !== (filter.group ?? group)) return false;
     if (atMs < (filter.since ?? atMs) || atMs >= (filter.until ?? Number.POSITIVE_INFINITY)) return false;
-    if (filter.tags !== undefined && !hasTags(data.tagsOf(timerIndex), filter.tags)) return false;
+    if (filter.tags !== undefined && !hasTags(state.tagsOf(timerIndex), filter.tags)) return false;
 
     // The rest needs the ID and maybe the payload, which are slow to decode.
     if ((filter.prefix ?? filter.text ?? filter.error ?? filter.fingerprint) === undefined) return true;
-    const timerId = data.timers.idOf(timerIndex) as string;
-    const error = lastErrorOf(data, timerIndex);
+    const timerId = state.timers.idOf(timerIndex) as string;
+    const error = lastErrorOf(state, timerIndex);
     const searchable = {
       timerId,
       task,
       group,
-      tags: data.tagsOf(timerIndex),
+      tags: state.tagsOf(timerIndex),
       detail: error && { failures: [{ error }] },
     };
-    return this.#terms.matchesText(searchable, () => data.timers.payloads.get(timerIndex));
+    return this.#terms.matchesText(searchable, () => state.timers.payloads.get(timerIndex));
   }
 }
 
 /** Combines a filter's `ids` with its query's `id:` and `run:` terms. */
 async function resolveIds(
-  { engine: { data }, history }: QueryContext,
+  { engine: { state }, history }: QueryContext,
   { tenant, timerId, run }: Matcher,
   names: readonly string[] | undefined,
 ): Promise<readonly string[] | undefined> {
@@ -289,8 +289,8 @@ async function resolveIds(
   const ids = intersect(listed, timerId === undefined ? undefined : [timerId]);
   if (run === undefined) return ids;
 
-  const live = data.runs.get(run);
-  const owner = live ? data.timers.idOf(live.timerIndex) : (await newestRun(history, { run }))?.timerId;
+  const live = state.runs.get(run);
+  const owner = live ? state.timers.idOf(live.timerIndex) : (await newestRun(history, { run }))?.timerId;
   return intersect(ids, owner === undefined ? [] : [owner]);
 }
 
@@ -324,14 +324,18 @@ function statesIn({ state = [], outcome = [] }: SearchFilter): readonly TimerSta
 export type Position = readonly [first: number, second: number, rank: number, timerIndex: number];
 
 /** Returns the position of a job that's in memory. Waiting jobs are in the order in which their group starts them. */
-export function positionOf({ data, scheduler }: Engine, timerIndex: number, [state, atMs]: TimerStatus): Position {
-  if (isFinishedState(state)) return finishedPosition(data.timers.lastRow.get(timerIndex));
-  const rank = data.timers.rank.get(timerIndex);
+export function positionOf(
+  { state: engineState, scheduler }: Engine,
+  timerIndex: number,
+  [state, atMs]: TimerStatus,
+): Position {
+  if (isFinishedState(state)) return finishedPosition(engineState.timers.lastRow.get(timerIndex));
+  const rank = engineState.timers.rank.get(timerIndex);
   if (state !== "waiting") return [0, atMs, rank, timerIndex];
   // A reopened run gets its original place in line.
-  const run = data.timers.liveRuns.get(timerIndex) === 0 ? undefined : currentRunOf(data, timerIndex);
+  const run = engineState.timers.liveRuns.get(timerIndex) === 0 ? undefined : currentRunOf(engineState, timerIndex);
   const placeMs = run?.isManual && run.state !== "retrying" ? run.scheduledAtMs : atMs;
-  return [scheduler.tasks.priorityOf(timerIndex), placeMs, rank, timerIndex];
+  return [scheduler.router.priorityOf(timerIndex), placeMs, rank, timerIndex];
 }
 
 /** Returns the position of the finished job whose last history row is `seq`. It doesn't change when the job is evicted. */

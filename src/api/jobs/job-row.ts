@@ -85,21 +85,21 @@ export async function readJob(
   [state, atMs]: TimerStatus,
   maxPayloadBytes = maxPreviewBytes,
 ): Promise<JobSnapshot> {
-  const { data, scheduler } = engine;
-  const { timers } = data;
+  const { state: engineState, scheduler } = engine;
+  const { timers } = engineState;
   const timerId = timers.idOf(timerIndex) as string;
   const { retry } = engine.taskDefaults.of(timerIndex).definition;
-  const run = currentRunOf(data, timerIndex);
+  const run = currentRunOf(engineState, timerIndex);
   const view = run && viewRun(engine, run);
-  const dependent = data.dependencies.get(timerIndex);
+  const dependent = engineState.dependencies.get(timerIndex);
   const payload = timers.payloads.bytesOf(timerIndex) > maxPayloadBytes ? undefined : timers.payloads.get(timerIndex);
 
   const job: JobRow = {
-    ...identityOf(engine, timerId, scheduler.tasks.taskOf(timerIndex)),
+    ...identityOf(engine, timerId, scheduler.router.taskOf(timerIndex)),
     state,
-    isRecurring: !data.isJob(timerIndex),
+    isRecurring: !engineState.isJob(timerIndex),
     group: timers.groups.get(timerIndex),
-    priority: scheduler.tasks.priorityOf(timerIndex),
+    priority: scheduler.router.priorityOf(timerIndex),
     createdAtMs: timers.createdAtMs.get(timerIndex),
     atMs,
     // A prefetched job's attempt is in the log, but hasn't started.
@@ -107,7 +107,7 @@ export async function readJob(
     maxAttempts: run === undefined ? retry.maxAttempts : attemptLimitOf(run, retry),
     payloadPreview: previewOf(payload),
     isSnoozed: run?.isSnoozed ?? false,
-    error: summarizeError(state, lastErrorOf(data, timerIndex)),
+    error: summarizeError(state, lastErrorOf(engineState, timerIndex)),
     delayedBy: state === "waiting" || state === "blocked" ? scheduler.delayedBy(timerIndex) : undefined,
     ...(dependent && { dependencies: dependencyProgressOf(dependent) }),
     process: view?.workerId ?? view?.process?.name,
@@ -115,8 +115,9 @@ export async function readJob(
   };
   const isCancelling =
     run?.cancellation !== undefined && timers.liveRuns.get(timerIndex) === 1 && timers.nextAtMs.get(timerIndex) === 0;
-  const snapshot = { row: job, payload, tags: data.tagsOf(timerIndex) };
-  if (!isFinishedState(state)) return { ...snapshot, run: view, isPaused: data.isJobPaused(timerIndex), isCancelling };
+  const snapshot = { row: job, payload, tags: engineState.tagsOf(timerIndex) };
+  if (!isFinishedState(state))
+    return { ...snapshot, run: view, isPaused: engineState.isJobPaused(timerIndex), isCancelling };
 
   const seq = timers.lastRow.get(timerIndex);
   const last = await newestRun(history, { timerId, above: seq - 1, below: seq + 1 });
@@ -175,13 +176,13 @@ function summarizeError(state: JobState, error: LoggedError | undefined): ErrorI
 }
 
 /** Names live processes by their worker numbers, in the same order. Processes that share a name also get their PID. */
-export function nameProcesses({ data }: Engine, workers: readonly number[]): string[] {
+export function nameProcesses({ state }: Engine, workers: readonly number[]): string[] {
   const processes = workers.map((worker): { readonly name: string; readonly pid?: number } => {
-    const id = data.workers.displayIdOf(worker);
+    const id = state.workers.displayIdOf(worker);
     if (id !== undefined) return splitScopedId(id);
     return worker === 0
       ? processName()
-      : (parseProcess(data.workers.get(worker)?.process ?? "") ?? { name: "application" });
+      : (parseProcess(state.workers.get(worker)?.process ?? "") ?? { name: "application" });
   });
   const counts = new Map<string, number>();
   for (const { name } of processes) counts.set(name, (counts.get(name) ?? 0) + 1);

@@ -102,7 +102,7 @@ export async function getJobTable(
   deadline: Deadline,
   signal: AbortSignal,
 ): Promise<JobPage> {
-  const { data, clock } = context.engine;
+  const { state: engineState, clock } = context.engine;
   const { queue, tenant, state } = input;
   const matcher = await JobMatcher.create(context, "queued", { ...input, state: undefined });
   const counts = queue === undefined ? undefined : await getQueue(context, { queue, tenant });
@@ -111,7 +111,7 @@ export async function getJobTable(
   const totals = Object.fromEntries(jobStates.map((each) => [each, 0])) as Record<JobState, number>;
   const onMatch = (timerIndex: number, each: JobState): void => {
     // As in `counts()`, each of a recurring timer's concurrent attempts counts.
-    totals[each] += each === "running" ? data.timers.runningRuns.get(timerIndex) : 1;
+    totals[each] += each === "running" ? engineState.timers.runningRuns.get(timerIndex) : 1;
   };
   const page = await findPage(context, { ...input, matcher, states: [state], deadline, signal, onMatch });
   const rows: JobRow[] = [];
@@ -135,12 +135,12 @@ async function matchJobs(context: QueryContext, input: InputOf<"job.count">): Pr
 
 async function findJob(context: QueryContext, id: string, maxPayloadBytes?: number): Promise<JobSnapshot | undefined> {
   const { engine, history } = context;
-  const timerIndex = engine.data.timers.indexOf(id);
+  const timerIndex = engine.state.timers.indexOf(id);
   if (timerIndex !== undefined)
     return readJob(context, timerIndex, liveStatusOf(engine, timerIndex, engine.clock.nowMs()), maxPayloadBytes);
 
-  const tombstone = engine.data.tombstones.get(id);
-  const last = await lastRowOf(engine.data, history, id);
+  const tombstone = engine.state.tombstones.get(id);
+  const last = await lastRowOf(engine.state, history, id);
   return tombstone && last && readEvictedJob(engine, last, stateOfTombstone(tombstone));
 }
 
@@ -162,7 +162,7 @@ interface Page {
 
 async function findPage({ engine }: QueryContext, request: PageRequest): Promise<Page> {
   const { matcher, states, deadline, signal, onMatch, limit = defaultJobsPerPage } = request;
-  const { timers } = engine.data;
+  const { timers } = engine.state;
   const after = parseCursor(request.cursor);
   const collector = new PageCollector<Candidate>(limit, (a, b) => comparePositions(a.position, b.position));
   const pageSoFar = (): Page => ({ states, candidates: collector.page(), end: collector.cutoff?.position });

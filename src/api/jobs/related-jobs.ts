@@ -11,7 +11,7 @@ const maxListedJobs = 50;
 
 /** Returns a job's dependencies and dependents, as far as the dependents are still in memory. */
 export function relatedJobsOf(engine: Engine, id: string): Pick<JobDetails, "dependencies" | "dependents"> {
-  const { timers, dependencies } = engine.data;
+  const { timers, dependencies } = engine.state;
   const own = dependencies.get(timers.indexOf(id) ?? -1)?.dependencies;
   const dependents = Array.from(dependencies.dependentsOf(id).keys(), ({ timerIndex }) => ({
     id: timers.ids.read(timerIndex),
@@ -27,7 +27,7 @@ export function relatedJobsOf(engine: Engine, id: string): Pick<JobDetails, "dep
 function listJobs(engine: Engine, all: readonly Pick<Dependency, "id" | "status">[]): RelatedJobs {
   const listed = all.toSorted((a, b) => orderOf(a.status) - orderOf(b.status)).slice(0, maxListedJobs);
   const jobs = listed.map(({ id, status }) => {
-    const timerIndex = isFinishedStatus(status) ? undefined : engine.data.timers.indexOf(id);
+    const timerIndex = isFinishedStatus(status) ? undefined : engine.state.timers.indexOf(id);
     const state =
       timerIndex === undefined ? finishedStateOf(status) : liveStatusOf(engine, timerIndex, engine.clock.nowMs())[0];
     return { id: splitScopedId(id).name, state };

@@ -35,7 +35,7 @@ export async function getQueueDetails(
 }
 
 async function scanJobs(context: QueryContext, queue: string, tenant: string | undefined, deadline: Deadline) {
-  const { data } = context.engine;
+  const { state: engineState } = context.engine;
   const groups = new Map<string, Mutable<QueueGroup>>();
   const errors = new Map<string, Mutable<QueueError>>();
   const runningByWorker = new Map<number, number>();
@@ -48,10 +48,11 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
   };
   const filter = await JobMatcher.create(context, "queued", { queue, tenant });
   const visit = (timerIndex: number, [state]: TimerStatus): void => {
-    if (state === "retrying" || state === "dead") countError(lastErrorOf(data, timerIndex), state);
-    const running = state === "running" ? data.runs.ofTimer(timerIndex).filter((run) => run.state === "running") : [];
+    if (state === "retrying" || state === "dead") countError(lastErrorOf(engineState, timerIndex), state);
+    const running =
+      state === "running" ? engineState.runs.ofTimer(timerIndex).filter((run) => run.state === "running") : [];
     for (const { worker } of running) increment(runningByWorker, worker);
-    const group = data.timers.groups.get(timerIndex);
+    const group = engineState.timers.groups.get(timerIndex);
     if (group === undefined || (state !== "waiting" && state !== "retrying" && state !== "running")) return;
     const counts = getOrCreate(groups, group, () => ({ group, waitingCount: 0, retryingCount: 0, runningCount: 0 }));
     if (state === "waiting") counts.waitingCount += 1;

@@ -68,15 +68,15 @@ export async function getQueue(context: QueryContext, input: InputOf<"queue.get"
 
 /** Pauses a queue or a group, or extends its pause. The reason is kept unless there's a new one. */
 export function pauseQueue(context: QueryContext, input: InputOf<"queue.pause">): Promise<QueueChangeResult> {
-  const { data, clock } = context.engine;
+  const { state, clock } = context.engine;
   const { group } = input;
   return changeQueue(context, input, (key) => {
-    const before = data.queues.pauseOf(key, group);
+    const before = state.queues.pauseOf(key, group);
     const { untilMs, reason } = planPause(before, input, clock.nowMs());
     if (before !== undefined && (before.untilMs ?? 0) === untilMs && (before.reason ?? "") === reason) return undefined;
 
-    if (before === undefined && group === undefined) requireRoom(data.queues.pauses.size, "paused");
-    else if (before === undefined) requireRoomForGroup(data.queues.groupPauses, tenantOf(key));
+    if (before === undefined && group === undefined) requireRoom(state.queues.pauses.size, "paused");
+    else if (before === undefined) requireRoomForGroup(state.queues.groupPauses, tenantOf(key));
 
     const record = [Kind.QUEUE_PAUSED, key, untilMs, reason, parseNote(input.by ?? "", "by")] as const;
     return group === undefined ? record : [...record, group];
@@ -85,7 +85,7 @@ export function pauseQueue(context: QueryContext, input: InputOf<"queue.pause">)
 
 /** Ends a queue's or a group's pause. A tenant can only end its own. */
 export function resumeQueue(context: QueryContext, input: InputOf<"queue.resume">): Promise<QueueChangeResult> {
-  const { queues } = context.engine.data;
+  const { queues } = context.engine.state;
   const { group } = input;
   return changeQueue(context, input, (key) => {
     if (queues.pauseOf(key, group) === undefined) return undefined;
@@ -96,7 +96,7 @@ export function resumeQueue(context: QueryContext, input: InputOf<"queue.resume"
 /** Overrides a queue's limits. Rejects with `KRON_FORBIDDEN` if a tenant tries to change a shared queue. */
 export async function updateQueue(context: QueryContext, input: InputOf<"queue.update">): Promise<QueueChangeResult> {
   const { engine } = context;
-  const { queues } = engine.data;
+  const { queues } = engine.state;
   const changes = parseQueueChanges(input.limits);
   return changeQueue(context, input, (key, { name, tenant, tasks }) => {
     const before = queues.overrideOf(key);
@@ -122,7 +122,7 @@ async function changeQueue(
   const { engine, call } = context;
   const group = input.group === undefined ? undefined : parseGroup(input.group);
   const resultOf = (changed: boolean, queue: QueueView): QueueChangeResult => {
-    const pause = engine.data.queues.groupPauses.find([queue.name], queue.tenant, group);
+    const pause = engine.state.queues.groupPauses.find([queue.name], queue.tenant, group);
     return { changed, queue, ...(pause && { groupPause: { ...pause } }) };
   };
   const describe = async (changed: boolean) =>
@@ -174,8 +174,8 @@ async function findQueues(
   isAllTenants: boolean,
   includesRetired = false,
 ): Promise<Map<string, QueueContents>> {
-  const { data, clock, queues } = engine;
-  const allCounts = await jobCountsOf(data).read(history, () => clock.nowMs());
+  const { state, clock, queues } = engine;
+  const allCounts = await jobCountsOf(state).read(history, () => clock.nowMs());
   const found = new Map<string, QueueContents>();
   const contentsOf = (name: string): QueueContents => {
     const contents = found.get(name) ?? { tasks: new Set(), counts: [], workers: new Set(), prefetchedCount: 0 };
@@ -192,8 +192,8 @@ async function findQueues(
     if (isAllTenants || counts.tenant === tenant) addTask(counts.task, counts.tenant).counts.push(counts);
   }
   for (const { timerIndex } of engine.dispatcher.prefetch.runs()) {
-    const { target } = data.definitionOf(timerIndex);
-    const owner = data.timers.tenantOf(timerIndex);
+    const { target } = state.definitionOf(timerIndex);
+    const owner = state.timers.tenantOf(timerIndex);
     if (target.kind === "task" && (isAllTenants || owner === tenant)) addTask(target.task, owner).prefetchedCount += 1;
   }
   for (const [owner, name, tasks] of queues.listDeclared(includesRetired)) {
@@ -205,7 +205,7 @@ async function findQueues(
     if (isVisible(process.tenant))
       for (const task of process.tasks) addTask(task, process.tenant).workers.add(process.worker);
   }
-  const { pauses, overrides, groupPauses } = data.queues;
+  const { pauses, overrides, groupPauses } = state.queues;
   for (const key of [...pauses.keys(), ...overrides.keys(), ...groupPauses.byQueue.keys()]) {
     const { tenant: owner, name } = splitScopedId(key);
     if (owner === null || owner === tenant) contentsOf(name);
@@ -219,15 +219,15 @@ function ownerOf({ queues }: Engine, tenant: Tenant, tasks: readonly string[]): 
 }
 
 function viewQueue(engine: Engine, name: string, tenant: Tenant, contents: QueueContents | undefined): QueueView {
-  const { data, queues, clock } = engine;
+  const { state, queues, clock } = engine;
   const { counts = [], workers = new Set<number>() } = contents ?? {};
   const tasks = [...(contents?.tasks ?? [])].sort();
   const owner = ownerOf(engine, tenant, tasks);
   const key = queueKey(owner, name);
   const declared = queues.declared.get(owner)?.limitsOf(name) ?? noLimits;
-  const override = data.queues.overrideOf(key);
+  const override = state.queues.overrideOf(key);
   const limits = formatQueueLimits(withOverride(declared, override));
-  const pause = pauseSeenBy(data.queues, name, tenant);
+  const pause = pauseSeenBy(state.queues, name, tenant);
   const sum = (countOf: (each: TaskCounts) => number): number =>
     counts.reduce((total, each) => total + countOf(each), 0);
   const running = sum(({ running }) => running);
@@ -259,7 +259,7 @@ function viewQueue(engine: Engine, name: string, tenant: Tenant, contents: Queue
       }),
     }),
     ...(pause !== undefined && { pause: { ...pause } }),
-    ...viewPausedGroups(data.queues.groupPauses, name, tenant),
+    ...viewPausedGroups(state.queues.groupPauses, name, tenant),
     processCount: workers.size,
     ...(slots !== Number.POSITIVE_INFINITY && { slots }),
   };

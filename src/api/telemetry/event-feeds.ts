@@ -123,7 +123,7 @@ export class EventFeeds {
   }
 
   get #now(): EventPosition {
-    return endOfEntry(this.#runtime.engine.data.appliedIndex);
+    return endOfEntry(this.#runtime.engine.state.appliedIndex);
   }
 
   #retain(): Retention {

@@ -162,15 +162,15 @@ class EventRing {
   }
 
   #createEvent(name: EventName, emitted: KronEvents[EventName][0]): RingEvent {
-    const { data, clock } = this.#runtime.engine;
+    const { state, clock } = this.#runtime.engine;
     const hasPosition = positionedNames.includes(name);
-    if (hasPosition) this.#position = nextPosition(this.#position, data.appliedIndex);
+    if (hasPosition) this.#position = nextPosition(this.#position, state.appliedIndex);
     const event = toPlainData(name, emitted, clock.nowMs());
     return {
       name,
       type: typeOfEvent(name, emitted),
       event,
-      index: hasPosition || name === "clock" ? data.appliedIndex : undefined,
+      index: hasPosition || name === "clock" ? state.appliedIndex : undefined,
       position: hasPosition ? this.#position : undefined,
       bytes: roughBytes(event),
     };

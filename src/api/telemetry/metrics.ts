@@ -69,7 +69,7 @@ async function collectOwnMetrics(context: MetricsContext, input: InputOf<"runtim
   const failing = await confirmFailing(engine, series.maybeFailing, lastRuns);
   const request = { tenant, wait: healthWaitMs };
   const health = await readFromLeader(context, "health", request, undefined, () => checkHealth(context, request));
-  const pause = engine.data.pauses.of(tenant || null);
+  const pause = engine.state.pauses.of(tenant || null);
   return [
     ...(tenant === undefined
       ? [
@@ -128,7 +128,7 @@ function outboxMetrics(engine: Engine): Metric[] {
   ];
 }
 
-function backlogMetrics({ backPressure, data }: Engine): Metric[] {
+function backlogMetrics({ backPressure, state }: Engine): Metric[] {
   const samplesOf = (field: "usedBytes" | "limitBytes"): Sample[] =>
     backPressure
       .usage()
@@ -141,7 +141,7 @@ function backlogMetrics({ backPressure, data }: Engine): Metric[] {
     gauge(
       "kron_backlog_spill_bytes",
       "The size of the temporary files that hold payloads.",
-      data.spill?.fileBytes ?? 0,
+      state.spill?.fileBytes ?? 0,
     ),
   ];
 }
@@ -181,9 +181,9 @@ export function quorumMetric(hasQuorum: boolean | readonly []): Metric {
   return gauge("kron_cluster_quorum", "Whether this node has a leader.", hasQuorum);
 }
 
-function channelMetric({ data, clock }: Engine): Metric {
+function channelMetric({ state, clock }: Engine): Metric {
   const nowMs = clock.nowMs();
-  const samples = data.alerts.channelHealth.flatMap(({ rule, failingSinceMs = nowMs }) =>
+  const samples = state.alerts.channelHealth.flatMap(({ rule, failingSinceMs = nowMs }) =>
     seconds({ rule: String(rule) }, Math.max(0, nowMs - failingSinceMs)),
   );
   return gauge(
@@ -230,8 +230,8 @@ interface Candidates {
  * tenant, tagged timers come first, then failing ones.
  */
 async function selectSeries(engine: Engine, tenant: string | undefined, maxTimers: number) {
-  const { data, scheduler, clock } = engine;
-  const { timers } = data;
+  const { state, scheduler, clock } = engine;
+  const { timers } = state;
   const nowMs = clock.nowMs();
   const byTenant = new Map<Tenant, Candidates>();
   const candidatesOf = (timerTenant: Tenant): Candidates => {
@@ -250,28 +250,28 @@ async function selectSeries(engine: Engine, tenant: string | undefined, maxTimer
       loads.set(task, { waiting: 0, running: 0, retrying: 0, waitedMs: 0, succeededAtMs: 0, diedAtMs: 0 });
   };
   if (tenant === undefined) {
-    for (const task of scheduler.tasks.knownTasks()) if (scheduler.tasks.hasHandler(task)) addTask(null, task);
-    for (const { id, isLost, tasks } of data.workers.values())
+    for (const task of scheduler.router.knownTasks()) if (scheduler.router.hasHandler(task)) addTask(null, task);
+    for (const { id, isLost, tasks } of state.workers.values())
       if (!isLost) for (const task of tasks) addTask(tenantOf(id), task);
   }
   const maybeFailing: number[] = [];
   let recurringCount = 0;
-  await scanTimers(engine.data, (timerIndex) => {
+  await scanTimers(engine.state, (timerIndex) => {
     const timerTenant = timers.tenantOf(timerIndex);
     if (tenant !== undefined && (timerTenant ?? "") !== tenant) return;
-    const task = scheduler.tasks.taskOf(timerIndex);
+    const task = scheduler.router.taskOf(timerIndex);
     if (task !== undefined) {
       addTask(timerTenant, task);
       const load = loads.get(task);
       if (load !== undefined) addLoad(load, engine, timerIndex, nowMs);
     }
-    if (isFinishedStatus(timers.status.get(timerIndex)) || isOneShot(data.definitionOf(timerIndex))) return;
-    const isFailing = mayBeFailing(data, timerIndex);
+    if (isFinishedStatus(timers.status.get(timerIndex)) || isOneShot(state.definitionOf(timerIndex))) return;
+    const isFailing = mayBeFailing(state, timerIndex);
     recurringCount += 1;
     if (isFailing) maybeFailing.push(timers.reference(timerIndex));
     const tier =
       candidatesOf(timerTenant)[
-        data.tagsOf(timerIndex).includes(priorityTag) ? "tagged" : isFailing ? "failing" : "others"
+        state.tagsOf(timerIndex).includes(priorityTag) ? "tagged" : isFailing ? "failing" : "others"
       ];
     if (tier.length < maxTimers) tier.push(timers.reference(timerIndex));
   });
@@ -293,7 +293,7 @@ async function selectSeries(engine: Engine, tenant: string | undefined, maxTimer
 }
 
 /** A missed, skipped or cancelled occurrence overwrites the last outcome, but doesn't end a failure. */
-function mayBeFailing({ timers }: Engine["data"], timerIndex: number): boolean {
+function mayBeFailing({ timers }: Engine["state"], timerIndex: number): boolean {
   const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
   return (
     outcome === "DEAD" ||
@@ -303,7 +303,7 @@ function mayBeFailing({ timers }: Engine["data"], timerIndex: number): boolean {
 
 /** Returns the timers that haven't succeeded since their last dead run. If the history is inconclusive, a timer counts as failing. */
 async function confirmFailing(
-  { data: { timers } }: Engine,
+  { state: { timers } }: Engine,
   maybeFailing: readonly number[],
   lastRuns: LastRuns,
 ): Promise<Set<number>> {
@@ -321,8 +321,8 @@ async function confirmFailing(
 }
 
 /** Reads only the replicated state, so every cluster node reports the same values. */
-function addLoad(load: TaskLoad, { data }: Engine, timerIndex: number, nowMs: number): void {
-  const { timers, runs } = data;
+function addLoad(load: TaskLoad, { state: engineState }: Engine, timerIndex: number, nowMs: number): void {
+  const { timers, runs } = engineState;
   const addWaiting = (sinceMs: number): void => {
     load.waiting += 1;
     load.waitedMs = Math.max(load.waitedMs, nowMs - sinceMs);
@@ -332,7 +332,7 @@ function addLoad(load: TaskLoad, { data }: Engine, timerIndex: number, nowMs: nu
     if (state === "waiting") addWaiting(run.state === "retrying" ? run.retryAtMs : run.dueAtMs);
     else if (state !== "scheduled") load[state] += 1;
   }
-  const dueMs = timers.liveRuns.get(timerIndex) === 0 ? dueWithJitterMs(data, timerIndex) : undefined;
+  const dueMs = timers.liveRuns.get(timerIndex) === 0 ? dueWithJitterMs(engineState, timerIndex) : undefined;
   if (dueMs !== undefined && dueMs <= nowMs) addWaiting(dueMs);
   const [outcome, finishedAtMs] = [
     outcomeOf(timers.lastOutcome.get(timerIndex)),
@@ -342,7 +342,7 @@ function addLoad(load: TaskLoad, { data }: Engine, timerIndex: number, nowMs: nu
   if (outcome === "DEAD") load.diedAtMs = Math.max(load.diedAtMs, finishedAtMs);
 }
 
-function dueWithJitterMs(state: Engine["data"], timerIndex: number): number | undefined {
+function dueWithJitterMs(state: Engine["state"], timerIndex: number): number | undefined {
   const dueMs = nextDueMs(state, timerIndex);
   return dueMs && dueMs + jitterOf(state, timerIndex, dueMs);
 }
@@ -417,12 +417,12 @@ async function taskMetrics(
 }
 
 async function timerMetrics(
-  { data }: Engine,
+  { state }: Engine,
   references: readonly number[],
   failing: ReadonlySet<number>,
   lastRuns: LastRuns,
 ): Promise<Metric[]> {
-  const { timers } = data;
+  const { timers } = state;
   const timeSlice = new TimeSlice(systemClock());
   const rows: Record<"outcomes" | "failing" | "paused" | "created" | "next" | "duration" | "success", Sample[]>[] = [];
   for (const reference of references) {
@@ -446,11 +446,11 @@ async function timerMetrics(
       paused: [
         {
           labels,
-          value: Number(timers.status.get(timerIndex) === Status.PAUSED || data.pauseOf(timerIndex) !== undefined),
+          value: Number(timers.status.get(timerIndex) === Status.PAUSED || state.pauseOf(timerIndex) !== undefined),
         },
       ],
       created: seconds(labels, timers.createdAtMs.get(timerIndex)),
-      next: seconds(labels, dueWithJitterMs(data, timerIndex)),
+      next: seconds(labels, dueWithJitterMs(state, timerIndex)),
       duration: seconds(labels, finishedAtMs === 0 ? undefined : timers.lastTookUs.get(timerIndex) / 1_000),
       success: seconds(
         labels,

@@ -26,7 +26,7 @@ export function sendEvents(
   if (stream.signal.aborted) return;
   const wantedTypes = new Set(types);
   /** The position after the last event that was sent or dropped. */
-  let position = endOfEntry(runtime.engine.data.appliedIndex);
+  let position = endOfEntry(runtime.engine.state.appliedIndex);
   let firstItem: FeedItem | undefined = begin ? { kind: "begin", index: position.index } : undefined;
   let droppedCount = 0;
   let isCheckpointPending = false;
@@ -64,7 +64,7 @@ export function sendEvents(
   /** Must not run in the middle of a log entry, because `begin` promises that the entry has no more events. */
   const flushBetweenEntries = (): void => {
     if (!flush() || !isCheckpointPending) return;
-    const index = runtime.engine.data.appliedIndex;
+    const index = runtime.engine.state.appliedIndex;
     if (!stream.push({ kind: "begin", index })) return;
     isCheckpointPending = false;
     position = endOfEntry(index);

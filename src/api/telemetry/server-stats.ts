@@ -83,7 +83,7 @@ export interface Histogram {
 
 /** Returns a server's current status. */
 export function serverStatus(runtime: ServedRuntime): ApiStatus {
-  const { data, logWriter } = runtime.engine;
+  const { state, logWriter } = runtime.engine;
   const phase = runtime.phase();
   const cluster = runtime.cluster?.()?.view();
   const lacksQuorum = phase === "running" && cluster !== undefined && clusterHealthOf(cluster).status === "no-quorum";
@@ -98,15 +98,15 @@ export function serverStatus(runtime: ServedRuntime): ApiStatus {
     ...(lacksQuorum && { state: "no-quorum", reason: "This node can't reach a leader or a majority of the nodes" }),
     role:
       cluster === undefined || self?.role === "leader" ? "leader" : self?.role === "learner" ? "learner" : "follower",
-    isClockBehind: data.untrustedClock !== undefined,
+    isClockBehind: state.untrustedClock !== undefined,
     leaderId: leader?.id ?? null,
     leaderHttp: leader?.http ?? null,
     cluster,
     startedAtMs: runtime.startedAtMs,
-    timers: data.timers.size,
-    workers: data.workers.aliveCount,
-    appliedIndex: data.appliedIndex,
-    appliedTerm: data.appliedTerm,
+    timers: state.timers.size,
+    workers: state.workers.aliveCount,
+    appliedIndex: state.appliedIndex,
+    appliedTerm: state.appliedTerm,
   };
 }
 
@@ -153,7 +153,7 @@ export class Stats {
 
   constructor(runtime: Pick<ServedRuntime, "engine" | "events">) {
     this.#runtime = runtime;
-    this.#counters = new RunCounters(runtime.engine.data, {
+    this.#counters = new RunCounters(runtime.engine.state, {
       onStart: (lateMs) => this.#lateness.add(Math.max(0, lateMs) / 1_000),
       onFinish: (durationUs) => this.#attempts.add(durationUs / 1_000_000),
     });
@@ -167,25 +167,25 @@ export class Stats {
 
   /** Returns the current gauges and cumulative counters. */
   read(): ApiMetrics {
-    const { data, scheduler, workerRegistry, logWriter, clock } = this.#runtime.engine;
+    const { state, scheduler, workerRegistry, logWriter, clock } = this.#runtime.engine;
     const { dead, missed, skipped, cancelled } = this.#counters.totals;
     const events: Record<string, number> = {};
     this.#records.forEach((count, kind) => {
       events[kindName(kind) as KindName] = count;
     });
     return {
-      timers: data.timers.size,
-      runningHere: data.runningCount - data.workers.runningCount,
-      runningWithWorkers: data.workers.runningCount,
+      timers: state.timers.size,
+      runningHere: state.runningCount - state.workers.runningCount,
+      runningWithWorkers: state.workers.runningCount,
       waiting: scheduler.waitingCount + scheduler.dueCount(clock.nowMs()),
-      workersAlive: data.workers.aliveCount,
+      workersAlive: state.workers.aliveCount,
       workersWaiting: workerRegistry.monitor.waitingCount,
       events: { ...events, RUN_DEAD: dead, RUN_CANCELLED: cancelled },
       missedOccurrences: missed + skipped,
       latenessSeconds: this.#lateness.read(),
       attemptSeconds: this.#attempts.read(),
       journal: {
-        entries: data.appliedIndex,
+        entries: state.appliedIndex,
         pendingEntries: logWriter.pending.entries,
         pendingBytes: logWriter.pending.bytes,
         isWritable: logWriter.isWritable,
@@ -194,23 +194,23 @@ export class Stats {
   }
 
   #onRecord(atMs: number, record: LogRecord, outcome: Outcome): void {
-    const { state, scheduler, data } = this.#runtime.engine;
+    const { phase, scheduler, state } = this.#runtime.engine;
     // This process's next engine shares the event hub but has a different state, so stop listening.
-    if (state === "stopped" || state === "failed") this.#stop();
-    if (outcome.kind === "rejected" || state === "stopped" || state === "failed") return;
+    if (phase === "stopped" || phase === "failed") this.#stop();
+    if (outcome.kind === "rejected" || phase === "stopped" || phase === "failed") return;
     this.#records[record[0]] = (this.#records[record[0]] ?? 0) + 1;
     // The record that creates a run can also start a worker's first attempt.
     const startsRemoteAttempt = record[0] === Kind.RUN_DUE && outcome.kind === "run" && outcome.worker !== 0;
-    if (startsRemoteAttempt && !this.#runtime.engine.data.workers.isApp(outcome.worker)) {
+    if (startsRemoteAttempt && !this.#runtime.engine.state.workers.isApp(outcome.worker)) {
       this.#records[Kind.RUN_CLAIMED] = (this.#records[Kind.RUN_CLAIMED] ?? 0) + 1;
     }
     this.#counters.add(atMs, record, outcome);
     const isFinished = outcome.kind === "run" && (outcomeFrom(record, outcome) ?? "CANCELLED") !== "CANCELLED";
     if (!isFinished) return;
-    const task = scheduler.tasks.taskOf(outcome.timerIndex);
+    const task = scheduler.router.taskOf(outcome.timerIndex);
     if (task === undefined) return;
     const counters = this.ofTask(task);
-    if (!this.#tasks.has(task) && this.#taskQuota.tryAcquire(data.timers.tenantOf(outcome.timerIndex)))
+    if (!this.#tasks.has(task) && this.#taskQuota.tryAcquire(state.timers.tenantOf(outcome.timerIndex)))
       this.#tasks.set(task, counters);
     counters.finished[record[0] === Kind.RUN_SUCCEEDED ? "succeeded" : "dead"] += 1;
     counters[record[0] === Kind.RUN_SUCCEEDED ? "succeededAtMs" : "diedAtMs"] = atMs;
@@ -223,14 +223,14 @@ export async function tenantStats(
   tenant: Tenant,
   workers: readonly WorkerInfo[],
 ): Promise<TenantStats> {
-  const { data, clock } = runtime.engine;
-  const { timers } = data;
+  const { state: engineState, clock } = runtime.engine;
+  const { timers } = engineState;
   const nowMs = clock.nowMs();
   const counts = { timers: 0, running: 0, waiting: 0 };
-  await scanTimers(runtime.engine.data, (timerIndex) => {
+  await scanTimers(runtime.engine.state, (timerIndex) => {
     if (timers.tenantOf(timerIndex) !== tenant) return;
     const nextAtMs = timers.nextAtMs.get(timerIndex);
-    const isActive = timers.status.get(timerIndex) === Status.ACTIVE && !data.dependencies.isBlocked(timerIndex);
+    const isActive = timers.status.get(timerIndex) === Status.ACTIVE && !engineState.dependencies.isBlocked(timerIndex);
     const isDue = isActive && nextAtMs !== 0 && nextAtMs <= nowMs;
     counts.timers += 1;
     counts.running += timers.runningRuns.get(timerIndex);

@@ -73,7 +73,7 @@ class StatsPublisher {
     this.#runtime = runtime;
     this.#onIdle = onIdle;
     const delays = new RecentDelays(runtime.realClock.monotonicMs());
-    const counters = new RunCounters(runtime.engine.data, { onStart: (lateMs) => delays.add(lateMs) });
+    const counters = new RunCounters(runtime.engine.state, { onStart: (lateMs) => delays.add(lateMs) });
     this.#delays = delays;
     this.#counters = counters;
     this.#untap = runtime.events.tapRecords((atMs, record, outcome) => counters.add(atMs, record, outcome));
@@ -130,7 +130,7 @@ class StatsPublisher {
       totals: { ...this.#counters.totals },
       lateness: this.#delays.read(monotonicMs),
       clock: this.#counters.clockSteps,
-      liveRuns: engine.data.runs.size,
+      liveRuns: engine.state.runs.size,
       sizes: this.#sizes,
       freeBytes: this.#freeBytes,
     };
@@ -166,7 +166,7 @@ class StatsPublisher {
     let fromMs = realClock.monotonicMs();
     const budgetMs = this.#isComplete ? maxScanMs : maxFirstScanMs;
     while (this.#streams.size > 0 && spentMs < budgetMs) {
-      if (!this.#countUpTo(Math.min(engine.data.timers.indexCount, this.#scan.timerIndex + timersPerCheck))) break;
+      if (!this.#countUpTo(Math.min(engine.state.timers.indexCount, this.#scan.timerIndex + timersPerCheck))) break;
       if (!timeSlice.isOver) continue;
       spentMs += realClock.monotonicMs() - fromMs;
       await timeSlice.next();
@@ -177,15 +177,15 @@ class StatsPublisher {
 
   /** Returns false once the scan is complete. */
   #countUpTo(to: number): boolean {
-    const { data } = this.#runtime.engine;
-    const { timers } = data;
+    const { state: engineState } = this.#runtime.engine;
+    const { timers } = engineState;
     const { states } = this.#scan;
     for (; this.#scan.timerIndex < to; this.#scan.timerIndex++) {
       const { timerIndex } = this.#scan;
       if (timers.has(timerIndex)) states[timerStateOf(this.#runtime.engine, timerIndex)] += 1;
     }
     if (to < timers.indexCount) return true;
-    for (const state of finishedStates) states[state] += data.tombstones.counts[state];
+    for (const state of finishedStates) states[state] += engineState.tombstones.counts[state];
     this.#states = states;
     this.#isComplete = true;
     this.#scan = { timerIndex: 0, states: emptyStates() };

@@ -255,11 +255,11 @@ export class AppService {
   /** Registers the app's callbacks, and returns the IDs that aren't in the state or belong to cancelled recurring timers. */
   #register(ids: readonly string[], connection: Connection): object {
     const { engine } = this.#options;
-    const { timers } = engine.data;
+    const { timers } = engine.state;
     const unknown: string[] = [];
     for (const id of ids) {
       const timerIndex = timers.indexOf(id);
-      if (timerIndex === undefined || (!engine.data.isJob(timerIndex) && engine.data.isIdFree(timerIndex)))
+      if (timerIndex === undefined || (!engine.state.isJob(timerIndex) && engine.state.isIdFree(timerIndex)))
         unknown.push(id);
       else {
         engine.apps.addCallback(connection.app, timerIndex);

@@ -98,14 +98,14 @@ export class EngineWorkApi {
 
   /** Saves an attempt's cursor. Resolves to undefined if the worker no longer holds the attempt. Rejects with `KRON_PAYLOAD_INVALID`. */
   async saveCursor(tenant: Tenant, request: CursorRequest): Promise<CursorResponse | undefined> {
-    const { workerRegistry, output, data } = this.#engine;
+    const { workerRegistry, output, state } = this.#engine;
     const { workerId, runId, fencingToken, cursor, sequence } = request;
     const worker = this.#workers.find(workerId, tenant);
     const lease = workerRegistry.leases.verify(worker?.number ?? 0, parseRunId(runId) ?? 0, fencingToken);
     if (typeof lease === "string") return undefined;
 
     const { run } = lease.spec;
-    const canResume = maxInterruptionsOf(data.definitionOf(run.timerIndex).retry) > 0;
+    const canResume = maxInterruptionsOf(state.definitionOf(run.timerIndex).retry) > 0;
     try {
       await output.saveCursor(run, fencingToken, encodeCursor(cursor), sequence);
       return { canResume };
@@ -248,7 +248,7 @@ class ReportRecorder {
    * been written. Each entry is recorded as a numbered part, and a retry continues with the next number.
    */
   #findEarlierParts(requestId: string): { readonly runs: readonly number[]; readonly parts: number } {
-    const { requests } = this.#engine.data;
+    const { requests } = this.#engine.state;
     const runs: number[] = [];
     for (let parts = 0; ; parts++) {
       const stored = requests.get(partRequestId(requestId, parts));
@@ -259,12 +259,12 @@ class ReportRecorder {
 
   /** Returns the reported attempt's lease, or the reason for rejecting the report. If several reasons apply, the first check wins. */
   #checkReport(worker: number, scope: TenantScope, { runId, fencingToken }: Report): WorkerLease | RejectionReason {
-    const { workerRegistry, data } = this.#engine;
+    const { workerRegistry, state } = this.#engine;
     const runNumber = parseRunId(runId) ?? 0;
     const verdict = workerRegistry.leases.verify(worker, runNumber, fencingToken);
     const run = workerRegistry.leases.get(runNumber)?.spec.run;
     if (verdict === "not-active" || run === undefined) return "not-active";
-    return scope !== undefined && data.timers.tenantOf(run.timerIndex) !== scope ? "other-tenant" : verdict;
+    return scope !== undefined && state.timers.tenantOf(run.timerIndex) !== scope ? "other-tenant" : verdict;
   }
 
   /** This bypasses `LeaseTable.complete`: if the log rejects the record, the lease must stay active so the worker can report again. */
@@ -380,13 +380,13 @@ class KnownWorkers {
 
   /** Returns a registered worker, unless it's lost. */
   find(id: string, tenant: Tenant): Worker | undefined {
-    const worker = this.#engine.data.workers.withId(lookupId(tenant, id) ?? "");
+    const worker = this.#engine.state.workers.withId(lookupId(tenant, id) ?? "");
     return worker?.isLost === true ? undefined : worker;
   }
 
   /** Returns the worker, first registering it with `tasks` if necessary. */
   async findOrAdd(id: string, tenant: Tenant, tasks: readonly string[], autoRegister = true): Promise<Worker> {
-    const known = this.#engine.data.workers.withId(lookupId(tenant, id) ?? "");
+    const known = this.#engine.state.workers.withId(lookupId(tenant, id) ?? "");
     if (known?.isLost === false) return known;
     if (known === undefined && !autoRegister)
       throw new KronError("KRON_WORKER_NOT_FOUND", `Worker "${id}" isn't registered`, {
@@ -447,7 +447,7 @@ export function listWorkers(
   { engine }: { readonly engine: Engine },
   { tenant }: { readonly tenant?: Tenant | undefined },
 ): readonly WorkerInfo[] {
-  const { workers } = engine.data;
+  const { workers } = engine.state;
   const { monitor } = engine.workerRegistry;
   const infos = [...workers.values()]
     .filter(({ number }) => !workers.isApp(number))

@@ -100,9 +100,9 @@ export class Pollers {
 
   #wait(poll: Poll): void {
     const remainingMs = poll.deadlineMs - this.#engine.clock.monotonicMs();
-    const { state, isInService } = this.#engine;
+    const { phase, isInService } = this.#engine;
     // Keep polls waiting during a drain too. Otherwise workers would poll in a tight loop.
-    if (remainingMs <= 0 || (!isInService && state !== "draining")) {
+    if (remainingMs <= 0 || (!isInService && phase !== "draining")) {
       poll.resolve([]);
       return;
     }
@@ -163,7 +163,7 @@ export class Pollers {
 
   /** Replays the response to a request ID that has already been executed. Returns false if it hasn't. */
   #replayResponse(poll: Poll): boolean {
-    const earlier = poll.requestId === undefined ? undefined : this.#engine.data.requests.get(poll.requestId);
+    const earlier = poll.requestId === undefined ? undefined : this.#engine.state.requests.get(poll.requestId);
     if (earlier === undefined) return false;
     this.#endWait(poll);
     this.#resolveWithEarlier(poll, earlier.runs);
@@ -171,8 +171,8 @@ export class Pollers {
   }
 
   #resolveWithEarlier(poll: Poll, earlier: readonly number[]): void {
-    const { data } = this.#engine;
-    const leased = stillLeased(data, poll.worker, earlier).filter(({ token }) => !this.#releasing.has(token));
+    const { state } = this.#engine;
+    const leased = stillLeased(state, poll.worker, earlier).filter(({ token }) => !this.#releasing.has(token));
     poll.resolve(leased.map((run) => createClaim(this.#engine, run)));
   }
 
@@ -189,7 +189,7 @@ export class Pollers {
         const claimed = scheduler.starter.claim(executor, nowMs);
         if (claimed === undefined) break;
         batch.count += 1;
-        bytes += this.#engine.data.payloadBytesOf(claimed.timerIndex, claimed.run);
+        bytes += this.#engine.state.payloadBytesOf(claimed.timerIndex, claimed.run);
       }
     });
     // A waiting run may be recorded as missed instead, in which case the poll keeps waiting.
@@ -206,7 +206,7 @@ export class Pollers {
       this.#resolveWithEarlier(poll, rejection.originalRuns);
     } else if (error !== undefined) {
       poll.reject(error);
-    } else if (this.#engine.data.workers.get(poll.worker)?.isLost === false) {
+    } else if (this.#engine.state.workers.get(poll.worker)?.isLost === false) {
       // Other workers got there first, or the timers changed.
       this.#try(poll);
     } else {
@@ -253,7 +253,7 @@ class ClaimBatch {
 }
 
 /** Builds the claim for a run's current attempt. */
-function createClaim({ data: state, notificationContext }: Engine, run: Run): Claim {
+function createClaim({ state, notificationContext }: Engine, run: Run): Claim {
   const { timers, workers } = state;
   const definition = state.definitionOf(run.timerIndex);
   const { retry, target } = definition;

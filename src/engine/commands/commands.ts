@@ -248,19 +248,19 @@ export class Commands {
     const registration = withCurrentClock(args.registration, this.#engine.clock);
     const { id, intent } = registration;
     const attach = (index: number): void => args.attach?.(index);
-    const { data, taskDefaults, logWriter } = this.#engine;
+    const { state, taskDefaults, logWriter } = this.#engine;
     const timerIndex = this.#timers.indexOf(id);
-    const isNew = timerIndex === undefined || (intent === undefined && data.isIdFree(timerIndex));
+    const isNew = timerIndex === undefined || (intent === undefined && state.isIdFree(timerIndex));
     const filled = taskDefaults.fill(this.#markScheduled(registration, timerIndex), tenantOf(id));
     // Refer to a shared definition by number, which is shorter.
-    const definition = data.definitions.numberOf(filled.key) || encodeDefinition(filled.definition);
+    const definition = state.definitions.numberOf(filled.key) || encodeDefinition(filled.definition);
     let plan: SchedulePlan | undefined;
     try {
-      if (intent !== undefined) findTimer(data, id);
+      if (intent !== undefined) findTimer(state, id);
       const takenError =
         isNew || intent === "edit"
           ? undefined
-          : checkIdConflict(data.definitionOf(timerIndex), registration, "schedule");
+          : checkIdConflict(state.definitionOf(timerIndex), registration, "schedule");
       if (takenError !== undefined) throw takenError;
       plan = planSchedule(this.#planContext(), registration, definition);
     } catch (error) {
@@ -284,9 +284,11 @@ export class Commands {
     }
     const isOutboxUpdate = !isNew && registration.isOutboxRow === true;
     const carriesPayload =
-      timerIndex !== undefined && wouldRedirectPayload(data, timerIndex, registration.definition, plan.change);
+      timerIndex !== undefined && wouldRedirectPayload(state, timerIndex, registration.definition, plan.change);
     const rejection =
-      (isOutboxUpdate ? checkOutboxRowChange(id, data.definitionOf(timerIndex), registration.definition) : undefined) ??
+      (isOutboxUpdate
+        ? checkOutboxRowChange(id, state.definitionOf(timerIndex), registration.definition)
+        : undefined) ??
       (carriesPayload ? payloadInUseError(registration) : undefined) ??
       (tries < maxConflictRetries ? this.#engine.checkWritable() : tooManyConflictsError(id));
     // Rejecting a declaration could keep the app from starting, and so from draining its backlog. That doesn't apply to an import.
@@ -300,7 +302,7 @@ export class Commands {
     const result: ScheduleResult = { timerId: id, action: change[0] === Kind.TIMER_CREATED ? "created" : "updated" };
     this.#warnIfExhausted(registration, nextAtMsOf(change));
     if (!isNew)
-      this.#engine.scheduler.timeline.beginChange(timerIndex, data.isJob(timerIndex) && nextAtMsOf(change) !== -1);
+      this.#engine.scheduler.timeline.beginChange(timerIndex, state.isJob(timerIndex) && nextAtMsOf(change) !== -1);
     const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
       this.#engine.backPressure.release(growth);
       if (!isNew) this.#engine.scheduler.timeline.endChange(timerIndex);
@@ -344,7 +346,7 @@ export class Commands {
   /** Sets `isScheduled` on a task's job. Updating or importing an enqueued job doesn't turn it into a timer. */
   #markScheduled(registration: Registration, timerIndex: number | undefined): Registration {
     const { intent, imported } = registration;
-    const wasEnqueued = intent !== undefined && timerIndex !== undefined && this.#engine.data.isEnqueued(timerIndex);
+    const wasEnqueued = intent !== undefined && timerIndex !== undefined && this.#engine.state.isEnqueued(timerIndex);
     if (!isEnqueued(registration.definition) || wasEnqueued || imported?.isScheduled === false) return registration;
 
     const definition = { ...registration.definition, isScheduled: true } as const;
@@ -382,7 +384,7 @@ export class Commands {
 
   /** Deletes a timer or job that isn't running or is overdue, and frees its ID. */
   async remove(id: string, call?: Call): Promise<ChangeResult> {
-    const { data, logWriter } = this.#engine;
+    const { state, logWriter } = this.#engine;
     const result = { timerId: id, changed: true };
     const receiptOf: ReceiptFactory = (main) =>
       main[0] === Kind.TIMER_CANCELLED ? call?.progressReceipt(() => timerOf(main)) : call?.receipt(result);
@@ -392,7 +394,7 @@ export class Commands {
       if (progress !== undefined && progress.outcomes[0] !== rejectedOutcome)
         await this.finishRemoval(progress.value as number);
       // Its history has been pruned, so it couldn't be restored, and only the tombstone is left.
-      else if (isEvicted(data, id)) await logWriter.submit([Kind.TIMER_REMOVED, id], undefined, call?.receipt(result));
+      else if (isEvicted(state, id)) await logWriter.submit([Kind.TIMER_REMOVED, id], undefined, call?.receipt(result));
       else await this.#change(id, planRemove(this.#engine.isOverdue), receiptOf);
       return result;
     };
@@ -432,9 +434,9 @@ export class Commands {
   }
 
   async #change(id: string, plan: ChangePlan, receiptOf: ReceiptFactory): Promise<PlanResult> {
-    const { data, finishedTimers } = this.#engine;
+    const { state, finishedTimers } = this.#engine;
     for (let tries = 0; ; tries++) {
-      const timerIndex = findTimer(data, id);
+      const timerIndex = findTimer(state, id);
       const records = plan(this.#planContext(), timerIndex);
       if (records.length === 0) return { changed: false };
       this.#engine.requireWritable();
@@ -469,14 +471,14 @@ export class Commands {
     allowed?: AllowedTargets,
   ): Promise<TriggerResult> {
     const args: TriggerArguments = { id, payload, call, by, traceparent, allowed };
-    const { data } = this.#engine;
-    const change = () => (data.isJob(findTimer(data, id)) ? this.#triggerJob(args) : this.#triggerRecurring(args));
+    const { state } = this.#engine;
+    const change = () => (state.isJob(findTimer(state, id)) ? this.#triggerJob(args) : this.#triggerRecurring(args));
     const trigger = () => call?.conclude(change) ?? change();
 
     // A burst of triggers for a recurring timer shares a log entry.
     return this.#admission.run({ keys: [id], pipeline: "trigger" }, () => {
       const timerIndex = this.#timers.indexOf(id);
-      if (timerIndex !== undefined && !data.isJob(timerIndex)) return trigger();
+      if (timerIndex !== undefined && !state.isJob(timerIndex)) return trigger();
 
       this.#admission.closePipeline([id]);
       return this.#whenPlannable(id, trigger);
@@ -485,9 +487,9 @@ export class Commands {
 
   /** Returns the index of the timer to trigger. Throws if it doesn't exist, the log isn't writable, or the caller can't pass a payload. */
   #findTimerToTrigger({ id, payload, allowed }: TriggerArguments): number {
-    const timerIndex = findTimer(this.#engine.data, id);
+    const timerIndex = findTimer(this.#engine.state, id);
     this.#engine.requireWritable();
-    if (payload !== undefined) checkMayPassPayload(this.#engine.data.definitionOf(timerIndex), allowed);
+    if (payload !== undefined) checkMayPassPayload(this.#engine.state.definitionOf(timerIndex), allowed);
     return timerIndex;
   }
 
@@ -502,7 +504,7 @@ export class Commands {
       const record = triggerRecord(timer, payload, worker, by, traceparent);
       const growth = this.#engine.backPressure.reserve([record]);
       if (startsNow) this.#engine.scheduler.starter.reserveSlot(record, timerIndex, worker);
-      else if (this.#engine.data.definitionOf(timerIndex).overlap === "replace")
+      else if (this.#engine.state.definitionOf(timerIndex).overlap === "replace")
         this.#engine.scheduler.occurrences.replaceRuns(timerIndex);
       const result: TriggerResult = { timerId: id, runId: "", state: startsNow ? "running" : "waiting" };
       const outcome = await this.#propose([record], growth, call?.receipt(result));
@@ -516,13 +518,13 @@ export class Commands {
 
   async #triggerJob(args: TriggerArguments): Promise<TriggerResult> {
     const { id, payload, call, by, traceparent } = args;
-    const { data } = this.#engine;
+    const { state: engineState } = this.#engine;
     this.#findTimerToTrigger(args);
     const plan = this.planTrigger(payload, by, traceparent);
     let liveRun: number | undefined;
     let wasFinished = false;
     const describe = (changed: boolean, run = liveRun ?? 0): TriggerResult => {
-      const state = data.runs.get(run)?.state === "running" ? "running" : "waiting";
+      const state = engineState.runs.get(run)?.state === "running" ? "running" : "waiting";
       const result = { timerId: id, runId: formatRunId(run), state } as const;
       return wasFinished ? result : { ...result, action: changed ? "promoted" : "unchanged" };
     };
@@ -530,8 +532,8 @@ export class Commands {
     const { changed, run } = await this.#change(
       id,
       (context, timerIndex) => {
-        liveRun = data.runs.ofTimer(timerIndex).at(-1)?.id;
-        wasFinished = data.evictable.has(timerIndex);
+        liveRun = engineState.runs.ofTimer(timerIndex).at(-1)?.id;
+        wasFinished = engineState.evictable.has(timerIndex);
         return plan(context, timerIndex);
       },
       () => call?.receipt(describe(true)),
@@ -540,8 +542,8 @@ export class Commands {
   }
 
   #checkCanTrigger(id: string, timerIndex: number): void {
-    const { data } = this.#engine;
-    if (data.definitionOf(timerIndex).overlap === "skip" && this.#timers.liveRuns.get(timerIndex) > 0) {
+    const { state } = this.#engine;
+    if (state.definitionOf(timerIndex).overlap === "skip" && this.#timers.liveRuns.get(timerIndex) > 0) {
       throw new KronError("KRON_TIMER_STATE", `Timer "${id}" has an unfinished run, and its overlap policy is skip`);
     }
     if (this.#timers.liveRuns.get(timerIndex) - this.#timers.runningRuns.get(timerIndex) >= this.#maxWaiting) {
@@ -594,7 +596,7 @@ export class Commands {
     this.#engine.requireWritable();
     const timerIndexes = [...plans.keys()].flatMap((id) => this.#timers.indexOf(id) ?? []);
     for (const timerIndex of timerIndexes)
-      scheduler.timeline.beginChange(timerIndex, this.#engine.data.isJob(timerIndex));
+      scheduler.timeline.beginChange(timerIndex, this.#engine.state.isJob(timerIndex));
     try {
       // No new occurrence can start now. Wait for the ones in flight, which would otherwise invalidate the plans.
       await Promise.all([this.#shiftProvisional(), logWriter.caughtUp()]);
@@ -617,14 +619,14 @@ export class Commands {
   }
 
   #proposePlan(plan: TimerPlan, nowMs: number): Promise<Outcome> | Rejection | undefined {
-    const { data, scheduler } = this.#engine;
+    const { state, scheduler } = this.#engine;
     const records = this.tryPlan(plan, nowMs);
     if ("kind" in records) return records;
     const growth = this.#tryReserve(records);
     if (isKronError(growth)) return rejected(growth.code, growth.message);
     const [first] = records;
     const timerIndex = first?.[0] === Kind.RUN_TRIGGERED ? this.#timers.resolve(timerOf(first)) : undefined;
-    if (timerIndex !== undefined && data.definitionOf(timerIndex).overlap === "replace")
+    if (timerIndex !== undefined && state.definitionOf(timerIndex).overlap === "replace")
       scheduler.occurrences.replaceRuns(timerIndex);
     return first === undefined ? undefined : this.#propose(records, growth);
   }
@@ -704,16 +706,16 @@ export class Commands {
 
   /** Plans compare due times with the clock, so after a clock step, they must wait until the provisional ones have moved with it. */
   #shiftProvisional(): Promise<void> | undefined {
-    return this.#engine.state === "following" ? undefined : this.#engine.clockMonitor.shiftProvisional();
+    return this.#engine.phase === "following" ? undefined : this.#engine.clockMonitor.shiftProvisional();
   }
 
   #planContext(): PlanContext {
-    const { data, clock, recurrences } = this.#engine;
-    return { state: data, recurrences, nowMs: clock.nowMs() };
+    const { state, clock, recurrences } = this.#engine;
+    return { state, recurrences, nowMs: clock.nowMs() };
   }
 
   get #timers() {
-    return this.#engine.data.timers;
+    return this.#engine.state.timers;
   }
 }
 

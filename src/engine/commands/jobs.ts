@@ -176,9 +176,9 @@ export class Jobs {
 
   /** Whether later requests can be planned on top of this one. They can't refer to a job that's still being created. */
   #isSureToApply(job: PlannedJob): boolean {
-    const { data, finishedTimers } = this.#engine;
+    const { state, finishedTimers } = this.#engine;
     if (job.request.dependsOn !== undefined) return false;
-    return isMerge(job) && !finishedTimers.isEvicting(data.timers.indexOf(job.request.id) as number);
+    return isMerge(job) && !finishedTimers.isEvicting(state.timers.indexOf(job.request.id) as number);
   }
 
   /** Returns each job's result, and a record for each ID that changes. */
@@ -202,7 +202,7 @@ export class Jobs {
     const records = [...batch.map(({ record }) => record), ...blocks];
 
     // `apply` checks again, in case a dependency changes in the meantime.
-    const invalid = checkDependencies(this.#engine.data, records);
+    const invalid = checkDependencies(this.#engine.state, records);
     if (invalid !== undefined) return Promise.resolve(invalid);
 
     const growth = backPressure.reserve(records);
@@ -243,11 +243,11 @@ export class Jobs {
    * the last one, a dead job must stop counting as dead, and a declared job must keep its declaration.
    */
   #needsRestore(job: Registration): boolean {
-    const { data, finishedTimers } = this.#engine;
-    const timerIndex = data.timers.indexOf(job.id);
+    const { state, finishedTimers } = this.#engine;
+    const timerIndex = state.timers.indexOf(job.id);
     // An eviction that's in flight will commit before this job's record does.
     if (timerIndex !== undefined && !finishedTimers.isEvicting(timerIndex)) return false;
-    const previous = timerIndex === undefined ? data.tombstones.get(job.id) : tombstoneOf(data, timerIndex);
+    const previous = timerIndex === undefined ? state.tombstones.get(job.id) : tombstoneOf(state, timerIndex);
     if (previous === undefined || this.#restoreTried.has(job)) return false;
     const { status, isDeclared } = previous;
     if (!isDeclared && this.#hasOwnAge(job)) return true;
@@ -257,13 +257,13 @@ export class Jobs {
   }
 
   #plan(job: Registration): PlannedJob {
-    const { data, recurrences, clock, taskDefaults } = this.#engine;
+    const { state, recurrences, clock, taskDefaults } = this.#engine;
     const { definition, key } = taskDefaults.fill(job, tenantOf(job.id));
     // A number is shorter, but a change in flight may release it, and later requests count on a merge to succeed.
-    const mayMerge = job.intent === "coalesce" && data.timers.indexOf(job.id) !== undefined;
-    const definitionField = (!mayMerge && data.definitions.numberOf(key)) || encodeDefinition(definition);
+    const mayMerge = job.intent === "coalesce" && state.timers.indexOf(job.id) !== undefined;
+    const definitionField = (!mayMerge && state.definitions.numberOf(key)) || encodeDefinition(definition);
     const nowMs = clock.nowMs();
-    const record = planSchedule({ state: data, recurrences, nowMs }, job, definitionField)?.change;
+    const record = planSchedule({ state, recurrences, nowMs }, job, definitionField)?.change;
     assert(record !== undefined, "a request for a run always has a record");
     return { request: job, record, definition, nowMs, estimatedBytes: estimateRecordBytes(job) };
   }
@@ -287,17 +287,17 @@ export class Jobs {
 
   /** Returns undefined unless the job has a pending run. */
   #pendingSettingsOf(id: string): JobSettings | undefined {
-    const { data, scheduler } = this.#engine;
-    const timerIndex = data.timers.indexOf(id);
-    if (timerIndex === undefined || data.isIdFree(timerIndex)) return undefined;
+    const { state, scheduler } = this.#engine;
+    const timerIndex = state.timers.indexOf(id);
+    if (timerIndex === undefined || state.isIdFree(timerIndex)) return undefined;
 
-    const isPrefetched = data.runs.ofTimer(timerIndex).some((run) => scheduler.slots.of(run)?.isPrefetched);
-    if (!isPrefetched && !hasPendingRun(data, timerIndex)) return undefined;
+    const isPrefetched = state.runs.ofTimer(timerIndex).some((run) => scheduler.slots.of(run)?.isPrefetched);
+    if (!isPrefetched && !hasPendingRun(state, timerIndex)) return undefined;
 
     return {
-      definition: data.definitionOf(timerIndex),
-      tags: data.timers.ownTags(timerIndex),
-      group: data.timers.groups.get(timerIndex),
+      definition: state.definitionOf(timerIndex),
+      tags: state.timers.ownTags(timerIndex),
+      group: state.timers.groups.get(timerIndex),
     };
   }
 
@@ -322,7 +322,7 @@ export class Jobs {
 
   /** Whether this job already ran and has since been evicted. Throws `KRON_ID_TAKEN` if the tombstone belongs to another task. */
   #hasTombstone(job: Registration): boolean {
-    const { tombstones, timers } = this.#engine.data;
+    const { tombstones, timers } = this.#engine.state;
     const tombstone = tombstones.get(job.id);
     if (tombstone === undefined || tombstone.status === Status.CANCELLED || timers.indexOf(job.id) !== undefined)
       return false;
@@ -335,9 +335,9 @@ export class Jobs {
 
   /** Returns the definition of the timer with this ID, or undefined if the ID is free. */
   #definitionOf(id: string): TimerDefinition | undefined {
-    const { data } = this.#engine;
-    const timerIndex = data.timers.indexOf(id);
-    return timerIndex === undefined || data.isIdFree(timerIndex) ? undefined : data.definitionOf(timerIndex);
+    const { state } = this.#engine;
+    const timerIndex = state.timers.indexOf(id);
+    return timerIndex === undefined || state.isIdFree(timerIndex) ? undefined : state.definitionOf(timerIndex);
   }
 }
 

@@ -21,10 +21,10 @@ export class MergesInFlight {
 
   /** Call when a request for an existing job is proposed. */
   add(request: Registration): void {
-    const { data, scheduler } = this.#engine;
-    const timerIndex = data.timers.indexOf(request.id) as number;
+    const { state, scheduler } = this.#engine;
+    const timerIndex = state.timers.indexOf(request.id) as number;
     const previous = this.#latest.get(request.id);
-    const previousGroup = previous === undefined ? data.timers.groups.get(timerIndex) : previous.group;
+    const previousGroup = previous === undefined ? state.timers.groups.get(timerIndex) : previous.group;
     this.#latest.set(request.id, request);
     if (request.group === previousGroup) return;
 

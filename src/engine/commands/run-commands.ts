@@ -60,7 +60,7 @@ export class RunCommands {
   /** Returns the unfinished run with this ID. Throws `KRON_RUN_NOT_FOUND`. */
   find(runId: string): Run {
     const id = parseRunId(runId);
-    const run = id === undefined ? undefined : this.#engine.data.runs.get(id);
+    const run = id === undefined ? undefined : this.#engine.state.runs.get(id);
     if (run !== undefined) return run;
     throw new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" doesn't exist or has already finished`, {
       hint:
@@ -72,7 +72,7 @@ export class RunCommands {
   /** Yields the candidates for a "did you mean" suggestion. */
   *#unfinishedRunIds(): Generator<string> {
     let count = 0;
-    for (const { id } of this.#engine.data.runs.values()) {
+    for (const { id } of this.#engine.state.runs.values()) {
       if (count >= maxRunsForSuggestions) return;
       count += 1;
       yield formatRunId(id);
@@ -82,7 +82,7 @@ export class RunCommands {
   /** Cancels a run. A running attempt is aborted, and the run finishes when it stops. */
   async cancel(runId: string, call?: Call): Promise<RunCancelResult> {
     const run = this.find(runId);
-    const timerId = this.#engine.data.timers.idOf(run.timerIndex) ?? "";
+    const timerId = this.#engine.state.timers.idOf(run.timerIndex) ?? "";
     this.#engine.requireWritable();
     const receipt = call?.receipt({ timerId, runId, state: run.state === "running" ? "stopping" : "cancelled" });
     const outcome = await this.#engine.logWriter.submit(
@@ -100,11 +100,11 @@ export class RunCommands {
    * to retry.
    */
   async retry(timerId: string, call?: Call, by?: string): Promise<RetryResult> {
-    const { data } = this.#engine;
+    const { state } = this.#engine;
     let isNewRun = false;
     const { run = 0 } = await this.#commands.changeWithAsyncPlan(
       timerId,
-      () => this.planRetry(findTimer(data, timerId), by),
+      () => this.planRetry(findTimer(state, timerId), by),
       ([kind]) => {
         isNewRun = kind === Kind.RUN_REOPENED;
         return call?.receipt(this.#retryResult(timerId, 0, isNewRun));
@@ -116,7 +116,7 @@ export class RunCommands {
 
   /** Returns the plan for `retry`. The history is read up front, so that the plan itself is synchronous. */
   async planRetry(timerIndex: number, by?: string): Promise<ChangePlan> {
-    const { timers } = this.#engine.data;
+    const { timers } = this.#engine.state;
     const lastRow = timers.lastRow.get(timerIndex);
     const own = await this.#readOwnPayload(timerIndex);
     return ({ state }, index) => {
@@ -141,8 +141,8 @@ export class RunCommands {
 
   /** Only a recurring timer's triggered run can have had a payload of its own. */
   #mayHaveOwnPayload(timerIndex: number): boolean {
-    const { data } = this.#engine;
-    return !data.isJob(timerIndex) && canReopen(data, timerIndex) && data.timers.reopenKeyRun.get(timerIndex) !== 0;
+    const { state } = this.#engine;
+    return !state.isJob(timerIndex) && canReopen(state, timerIndex) && state.timers.reopenKeyRun.get(timerIndex) !== 0;
   }
 
   /**
@@ -151,7 +151,7 @@ export class RunCommands {
    */
   async #readOwnPayload(timerIndex: number): Promise<OwnPayload | undefined> {
     if (!this.#mayHaveOwnPayload(timerIndex)) return undefined;
-    const { timers } = this.#engine.data;
+    const { timers } = this.#engine.state;
     const timerId = timers.idOf(timerIndex) as string;
     const seq = timers.lastRow.get(timerIndex);
     const newest = await newestRun(this.#history, { timerId, below: seq + 1, outcomes: ["DEAD"] });
@@ -170,9 +170,9 @@ export class RunCommands {
 
   /** Makes a run's next attempt due now. Throws `KRON_TIMER_STATE` unless the run is waiting to retry. */
   async retryRun(runId: string, call?: Call): Promise<RetryResult> {
-    const { data, logWriter } = this.#engine;
+    const { state, logWriter } = this.#engine;
     const run = this.find(runId);
-    const timerId = data.timers.idOf(run.timerIndex) ?? "";
+    const timerId = state.timers.idOf(run.timerIndex) ?? "";
     const notRetrying = new KronError("KRON_TIMER_STATE", `Run "${runId}" isn't waiting for a retry`);
     if (!isBackingOff(run)) throw notRetrying;
     this.#engine.requireWritable();
@@ -184,7 +184,7 @@ export class RunCommands {
   }
 
   #retryResult(timerId: string, id: number, isNewRun: boolean): RetryResult {
-    const state = this.#engine.data.runs.get(id)?.state === "running" ? "running" : "waiting";
+    const state = this.#engine.state.runs.get(id)?.state === "running" ? "running" : "waiting";
     return { timerId, runId: formatRunId(id), state, isNewRun };
   }
 }

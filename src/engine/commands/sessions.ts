@@ -51,7 +51,7 @@ export class Sessions {
   }
 
   #run<Result>(id: ParsedRequestId, execute: (call: Call) => Result | Promise<Result>): Promise<Result> {
-    const { sessions } = this.#engine.data;
+    const { sessions } = this.#engine.state;
     const key = `${id.sequence} ${id.client}`;
     const original = this.#executing.get(key);
     if (original !== undefined) return original as Promise<Result>;
@@ -169,7 +169,7 @@ class Execution {
   }
 
   get #stage(): CallStage | undefined {
-    return stageOf(this.#engine.data.sessions.get(this.id));
+    return stageOf(this.#engine.state.sessions.get(this.id));
   }
 
   #record(stage: CallStage, value: unknown): void {

@@ -16,7 +16,7 @@ import type { Scheduler } from "../scheduling/scheduler.ts";
 import type { Apps } from "./apps.ts";
 
 interface EngineView {
-  readonly data: State;
+  readonly state: State;
   readonly scheduler: Scheduler;
   readonly apps: Apps;
   readonly queues: QueueRegistry;
@@ -50,7 +50,7 @@ export class StrandedAttempts {
 
   /** Whether a drain is waiting for the run's attempt, and the run would survive an interruption. */
   canStopEarly(run: Run): boolean {
-    return this.#isDraining(run) && maxInterruptionsOf(this.#engine.data.definitionOf(run.timerIndex).retry) > 0;
+    return this.#isDraining(run) && maxInterruptionsOf(this.#engine.state.definitionOf(run.timerIndex).retry) > 0;
   }
 
   /** Returns the runs whose attempts have become stranded. */
@@ -69,7 +69,7 @@ export class StrandedAttempts {
 
   #isDraining(run: Run): boolean {
     const { apps, scheduler, isWindingDown } = this.#engine;
-    const task = scheduler.tasks.taskOf(run.timerIndex);
+    const task = scheduler.router.taskOf(run.timerIndex);
     if (!apps.has(run)) {
       const hasHandler = task === undefined ? this.#runner.canRun(run.timerIndex) : this.#runner.tasks?.includes(task);
       return isWindingDown || !hasHandler;
@@ -84,28 +84,29 @@ export class StrandedAttempts {
   }
 
   #canProgress(id: string, nowMs: number): boolean {
-    const { data } = this.#engine;
-    const run = data.runs.get(parseRunId(id) ?? 0);
-    const timerIndex = run?.timerIndex ?? data.timers.indexOf(id);
+    const { state: engineState } = this.#engine;
+    const run = engineState.runs.get(parseRunId(id) ?? 0);
+    const timerIndex = run?.timerIndex ?? engineState.timers.indexOf(id);
     if (timerIndex === undefined) return true;
 
-    const [state, atMs] = run === undefined ? statusOf(data, timerIndex, nowMs) : runStatusOf(run, nowMs);
+    const [state, atMs] = run === undefined ? statusOf(engineState, timerIndex, nowMs) : runStatusOf(run, nowMs);
     const isPending = ["waiting", "retrying", "scheduled", "blocked", "paused"].includes(state);
     // `finished()` doesn't wait for a recurring timer's next occurrence.
-    const isIdleTimer = state !== "waiting" && !data.isJob(timerIndex) && data.timers.liveRuns.get(timerIndex) === 0;
+    const isIdleTimer =
+      state !== "waiting" && !engineState.isJob(timerIndex) && engineState.timers.liveRuns.get(timerIndex) === 0;
     if (!isPending || isIdleTimer) return true;
 
     return state !== "paused" && state !== "blocked" && atMs < nowMs + defaultDrainMs && this.#canStart(timerIndex);
   }
 
   #canStart(timerIndex: number): boolean {
-    const { data, scheduler, queues, isInService } = this.#engine;
+    const { state, scheduler, queues, isInService } = this.#engine;
     if (!isInService) return false;
 
-    const task = scheduler.tasks.taskOf(timerIndex);
+    const task = scheduler.router.taskOf(timerIndex);
     if (task === undefined) return this.#engine.canRun(timerIndex);
 
-    const tenant = data.timers.tenantOf(timerIndex);
-    return scheduler.tasks.hasProcessFor(task, tenant) && !scheduler.tasks.isPaused(queues.of(task, tenant), tenant);
+    const tenant = state.timers.tenantOf(timerIndex);
+    return scheduler.router.hasProcessFor(task, tenant) && !scheduler.router.isPaused(queues.of(task, tenant), tenant);
   }
 }

@@ -38,15 +38,15 @@ interface Index {
 /** Spreads jobs over the processes, for one leader's term. */
 export class Balancer {
   readonly #apps: Apps;
-  readonly #tasks: TaskRouter;
+  readonly #router: TaskRouter;
   readonly #slots: Slots;
   #index: Index | undefined;
   #localTurn = 0;
   #lastTurn = 0;
 
-  constructor(apps: Apps, tasks: TaskRouter, slots: Slots) {
+  constructor(apps: Apps, router: TaskRouter, slots: Slots) {
     this.#apps = apps;
-    this.#tasks = tasks;
+    this.#router = router;
     this.#slots = slots;
   }
 
@@ -105,7 +105,7 @@ export class Balancer {
   }
 
   #currentIndex(): Index {
-    const { local } = this.#tasks;
+    const { local } = this.#router;
     const { ready } = this.#apps;
     const { poolsVersion } = this.#slots;
     const index = this.#index;

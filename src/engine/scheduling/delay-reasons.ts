@@ -13,7 +13,7 @@ import { isTaskRoute, type LaneAddress, type TaskRouter } from "./task-router.ts
 
 /** The parts of the scheduler that have gates. */
 interface Gates {
-  readonly tasks: TaskRouter;
+  readonly router: TaskRouter;
   readonly lanes: Lanes;
   readonly slots: Slots;
 }
@@ -24,7 +24,7 @@ export function describeDelay(gates: Gates, pauseAll: Pause | undefined, lane: L
   if (lane !== undefined) {
     reasons.push(...queueDelays(gates, lane.groupState.queue, lane), ...groupDelays(gates, lane));
 
-    const workers = gates.tasks.workersFor(lane);
+    const workers = gates.router.workersFor(lane);
     if (workers.length > 0 && workers.every((worker) => gates.slots.suspects.blocks(lane, worker)))
       reasons.push("jobs interrupted by repeated crashes are running one at a time");
   }
@@ -33,16 +33,16 @@ export function describeDelay(gates: Gates, pauseAll: Pause | undefined, lane: L
 
 /** Like `describeDelay`, for the limits that hold up all of a task's jobs without a tenant. */
 export function describeTaskDelay(gates: Gates, task: string): string | undefined {
-  if (gates.lanes.countOf(task, undefined) === 0 || !gates.tasks.hasProcessFor(task, null)) return undefined;
+  if (gates.lanes.countOf(task, undefined) === 0 || !gates.router.hasProcessFor(task, null)) return undefined;
   const address = { route: task, tenant: null, group: undefined, isNotification: false };
   return queueDelays(gates, gates.lanes.queueAt(address), address).join("; ") || undefined;
 }
 
 function queueDelays(gates: Gates, queue: QueueState, address: LaneAddress): string[] {
-  const { tasks, slots } = gates;
+  const { router, slots } = gates;
   const { globalConcurrency, rate } = queue.config;
-  const { name, pause } = tasks.queueOf(address.route, address.tenant);
-  const workers = tasks.workersFor(address);
+  const { name, pause } = router.queueOf(address.route, address.tenant);
+  const workers = router.workersFor(address);
   const reasons: string[] = [];
   if (pause !== undefined) reasons.push(describePause(`queue ${quote(name)}`, pause));
   if (workers.length === 0 && isTaskRoute(address.route))
@@ -55,11 +55,11 @@ function queueDelays(gates: Gates, queue: QueueState, address: LaneAddress): str
   return [...reasons, ...closed.map((gate) => gateTexts[gate] ?? gate)];
 }
 
-function groupDelays({ tasks, lanes }: Gates, lane: Lane): string[] {
+function groupDelays({ router, lanes }: Gates, lane: Lane): string[] {
   const { groupState: group } = lane;
   const { groupConcurrency, groupRate } = group.queue.config;
   const subject = `group ${lane.group ?? lane.tenant ?? "(default)"}`;
-  const pause = tasks.groupPauseOf(lane);
+  const pause = router.groupPauseOf(lane);
 
   const reasons = pause === undefined ? [] : [describePause(subject, pause)];
   if (isGroupFull(group)) reasons.push(`${subject}: ${group.runningCount} of ${groupConcurrency}`);
@@ -79,8 +79,8 @@ const gateTexts: Partial<Record<Gate, string>> = {
 };
 
 /** Returns the per-process limits that hold up an address's jobs. They only matter if no process has room. */
-export function closedProcessGates({ tasks, slots }: Gates, queue: QueueState, address: LaneAddress): Gate[] {
-  const workers = tasks.workersFor(address);
+export function closedProcessGates({ router, slots }: Gates, queue: QueueState, address: LaneAddress): Gate[] {
+  const workers = router.workersFor(address);
   if (workers.some((worker) => slots.freeCountOf(queue, worker) > 0)) return [];
   return (["payloads", "concurrency", "slots"] as const).filter((gate) =>
     workers.some((worker) => slots.isClosed(gate, queue, worker)),
@@ -88,7 +88,7 @@ export function closedProcessGates({ tasks, slots }: Gates, queue: QueueState, a
 }
 
 /** Returns the queues in which a limit is used up by handlers that are all waiting in `finished()` for jobs that need the same limit. */
-export function findDeadlocks({ tasks, lanes, slots }: Gates, { timers, runs }: State): Set<QueueState> {
+export function findDeadlocks({ router, lanes, slots }: Gates, { timers, runs }: State): Set<QueueState> {
   const waitingCounts = new Map<QueueState | GroupState, number>();
   const isUsedUp = (holder: QueueState | GroupState): boolean => {
     waitingCounts.set(holder, (waitingCounts.get(holder) ?? 0) + 1);
@@ -106,7 +106,7 @@ export function findDeadlocks({ tasks, lanes, slots }: Gates, { timers, runs }: 
     const isFull = (worker: number): boolean =>
       slots.isClosed("globalConcurrency", queue, worker) || slots.isClosed("concurrency", queue, worker);
     const isGroupStuck = lane.groupState === group && isUsedUp(group) && isGroupFull(group);
-    const workers = isUsedUp(queue) ? tasks.workersFor(lane) : [];
+    const workers = isUsedUp(queue) ? router.workersFor(lane) : [];
     if (isGroupStuck || (workers.length > 0 && workers.every(isFull))) deadlocked.add(queue);
   }
   return deadlocked;

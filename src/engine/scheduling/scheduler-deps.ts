@@ -24,7 +24,7 @@ export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<Slot
 
 /** The components that the timeline and the starter share. */
 export interface SchedulerParts {
-  readonly tasks: TaskRouter;
+  readonly router: TaskRouter;
   readonly lanes: Lanes;
   readonly slots: Slots;
   readonly occurrences: Occurrences;

@@ -36,7 +36,7 @@ export type BlockedReason = "orphaned" | "unclaimed" | undefined;
 
 /** Starts due work, for one leader's term. */
 export class Scheduler implements SchedulerParts {
-  readonly tasks: TaskRouter;
+  readonly router: TaskRouter;
   readonly lanes: Lanes;
   readonly slots: Slots;
   readonly occurrences: Occurrences;
@@ -54,13 +54,13 @@ export class Scheduler implements SchedulerParts {
   constructor(deps: SchedulerDeps) {
     this.#deps = deps;
     this.#state = deps.state;
-    this.tasks = new TaskRouter(deps);
+    this.router = new TaskRouter(deps);
     this.#groupRates = new GroupRates(deps.state.queues.groupStarts, deps.clock, (queueKey, groupKey) =>
       this.lanes.onRateChanged(queueKey, groupKey, deps.clock.nowMs()),
     );
-    this.lanes = new Lanes(this.tasks, this.#groupRates);
-    this.slots = new Slots({ ...deps, router: this.tasks, groupRates: this.#groupRates }, this.lanes);
-    this.waitReasons = new WaitReasons(this.#state, this.tasks);
+    this.lanes = new Lanes(this.router, this.#groupRates);
+    this.slots = new Slots({ ...deps, router: this.router, groupRates: this.#groupRates }, this.lanes);
+    this.waitReasons = new WaitReasons(this.#state, this.router);
     this.occurrences = new Occurrences(deps);
     this.timeline = new Timeline(deps, this);
     this.starter = new Starter(deps, this, this.timeline, () => this.#canStart());
@@ -181,7 +181,7 @@ export class Scheduler implements SchedulerParts {
     this.lanes.onPauseChanged(group);
 
     const isPaused = ({ address }: Slot): boolean =>
-      address.group === group && this.tasks.groupPauseOf(address) !== undefined;
+      address.group === group && this.router.groupPauseOf(address) !== undefined;
     this.#deps.prefetch.recall([...this.slots.values()].filter(isPaused));
   }
 
@@ -256,7 +256,7 @@ export class Scheduler implements SchedulerParts {
 
   /** Returns why the timer's next run wouldn't start on time, if there's a reason. */
   blockedReasonOf(timerIndex: number): BlockedReason {
-    const isOrphaned = !this.#deps.canRun(timerIndex) || this.tasks.isOrphaned(timerIndex);
+    const isOrphaned = !this.#deps.canRun(timerIndex) || this.router.isOrphaned(timerIndex);
     if (isOrphaned && !this.#deps.orphanDeadlines.has(timerIndex)) return "orphaned";
     if (this.lanes.laneOf(timerIndex) !== undefined) return "unclaimed";
     const delayed = this.#delayedRunsOf(timerIndex);
@@ -298,7 +298,7 @@ export class Scheduler implements SchedulerParts {
   /** Whether any timer, retry, or job is due at `nowMs` and waiting for this process. */
   hasDueWork(nowMs: number): boolean {
     const isOpenIgnoringSlots = ({ groupState }: Lane): boolean => !this.slots.isClosed("rate", groupState.queue, 0);
-    return this.timeline.nextDueMs <= nowMs || this.lanes.next(this.tasks.local, isOpenIgnoringSlots) !== undefined;
+    return this.timeline.nextDueMs <= nowMs || this.lanes.next(this.router.local, isOpenIgnoringSlots) !== undefined;
   }
 
   /** Whether this process's shared pool has a free slot. */

@@ -52,7 +52,7 @@ export class Starter {
     this.#state = deps.state;
     this.#timeline = timeline;
     this.#canStart = canStart;
-    this.#balancer = new Balancer(deps.apps, parts.tasks, parts.slots);
+    this.#balancer = new Balancer(deps.apps, parts.router, parts.slots);
   }
 
   /** Starts as many jobs in this process and its apps as the limits allow. Returns false if it yielded before it was done. */
@@ -275,7 +275,7 @@ export class Starter {
     const payloadBytes = this.#state.payloadBytesOf(timerIndex, run);
     const slot = this.#parts.slots.reserve(record, lane, timerIndex, executor.worker, payloadBytes);
     this.#parts.slots.suspects.onStart(run, slot);
-    if (isPrefetched) slot.prefetch(this.#parts.tasks.priorityOf(timerIndex));
+    if (isPrefetched) slot.prefetch(this.#parts.router.priorityOf(timerIndex));
     this.#deps.logWriter.propose(record, executor.settle);
   }
 
@@ -325,7 +325,7 @@ export class Starter {
 
   /** Returns the process in which a new run of the timer can start immediately, or undefined if it has to wait or targets a task. */
   pickExecutorForNewRun(timerIndex: number): Executor | undefined {
-    if (!this.#canStart() || !this.#deps.canRun(timerIndex) || this.#parts.tasks.taskOf(timerIndex) !== undefined)
+    if (!this.#canStart() || !this.#deps.canRun(timerIndex) || this.#parts.router.taskOf(timerIndex) !== undefined)
       return undefined;
     const definition = this.#state.definitionOf(timerIndex);
     const mayStart =
@@ -334,7 +334,7 @@ export class Starter {
         : this.#state.timers.liveRuns.get(timerIndex) === 0 && !this.#timeline.isOccurrenceInFlight(timerIndex);
     if (!mayStart) return undefined;
 
-    const candidate = this.#candidateAt(this.#parts.tasks.addressOf(timerIndex));
+    const candidate = this.#candidateAt(this.#parts.router.addressOf(timerIndex));
     if (candidate !== undefined) this.#balancer.takeTurn(candidate);
     return candidate?.executor;
   }
@@ -356,7 +356,7 @@ export class Starter {
   /** Takes a slot for a start that the caller is about to propose, in the process that `pickExecutorForNewRun` returned. */
   reserveSlot(record: LogRecord, timerIndex: number, worker: number): void {
     const payloadBytes = payloadBytesOf(record) || this.#state.payloadBytesOf(timerIndex);
-    this.#parts.slots.reserve(record, this.#parts.tasks.addressOf(timerIndex), timerIndex, worker, payloadBytes);
+    this.#parts.slots.reserve(record, this.#parts.router.addressOf(timerIndex), timerIndex, worker, payloadBytes);
   }
 
   /** Call when the log settles a `TIMER_CREATED` record. */

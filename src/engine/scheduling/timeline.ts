@@ -285,7 +285,7 @@ export class Timeline {
     for (let timerIndex = 0; timerIndex < indexCount; timerIndex++) {
       const number = definition.get(timerIndex);
       if (number === 0 || number === lastTaskDefinition) continue;
-      if (this.#parts.tasks.taskOf(timerIndex) !== undefined) lastTaskDefinition = number;
+      if (this.#parts.router.taskOf(timerIndex) !== undefined) lastTaskDefinition = number;
       else yield timerIndex;
     }
   }
@@ -352,7 +352,7 @@ export class Timeline {
     const startingCount = this.#parts.slots.proposedCountOf(timerIndex) + aheadCount;
     if (overlapAllowsStart(this.#state, run, startingCount)) return true;
     const { concurrency, overlap } = this.#state.definitionOf(timerIndex);
-    if (overlap !== "allow" || this.#parts.tasks.routeOf(timerIndex) !== localRoute) return false;
+    if (overlap !== "allow" || this.#parts.router.routeOf(timerIndex) !== localRoute) return false;
     // Double the depth, because the log counts attempts as running until their result is durable.
     const depth = Math.min(concurrency, this.#deps.prefetch.targetDepth(this.#parts.slots.shared, 2 * concurrency));
     return (

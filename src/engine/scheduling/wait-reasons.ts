@@ -13,16 +13,16 @@ const [slotCode, processCode, pauseCode] = [waitCode("slot"), waitCode("process"
 /** Each timer's wait reason, for one leader's term. */
 export class WaitReasons {
   readonly #state: State;
-  readonly #tasks: TaskRouter;
+  readonly #router: TaskRouter;
   readonly #codes = byteColumn();
   /** The downtime: from the previous runtime's last write until this one first looked for due runs. */
   readonly #downFromMs: number;
   #downUntilMs: number | undefined;
   #nowMs = 0;
 
-  constructor(state: State, tasks: TaskRouter) {
+  constructor(state: State, router: TaskRouter) {
     this.#state = state;
-    this.#tasks = tasks;
+    this.#router = router;
     this.#downFromMs = state.atMs;
   }
 
@@ -40,7 +40,7 @@ export class WaitReasons {
   /** Call when a timer's due work is queued. If something has already made it late, that stays the reason. */
   onQueued(timerIndex: number, dueMs: number, { route, tenant }: Lane): void {
     if (this.#codes.get(timerIndex) !== 0 && Math.max(this.#nowMs, this.#state.atMs) - dueMs >= minLateMs) return;
-    const hasProcess = !isTaskRoute(route) || this.#tasks.hasProcessFor(route, tenant);
+    const hasProcess = !isTaskRoute(route) || this.#router.hasProcessFor(route, tenant);
     this.#codes.set(timerIndex, hasProcess ? slotCode : processCode);
   }
 

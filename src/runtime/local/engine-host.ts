@@ -186,7 +186,7 @@ export class EngineHost {
     engine.onSettled(() => snapshots.onApplied());
     listeners.onLowSpace = () => snapshots.reclaimSpace();
     // An app that stopped along with its cluster may have left results in another node's directory.
-    if (journal.members !== undefined) for (const id of findExitedApps(engine.data)) awaitedApps.add(id);
+    if (journal.members !== undefined) for (const id of findExitedApps(engine.state)) awaitedApps.add(id);
     // 6. Open the log for writing. The engine leads immediately or, in a cluster, once its node is elected.
     const lead = (): void => engine.step(deps.startsPaused === true ? "leadPaused" : "lead");
     try {
@@ -207,7 +207,7 @@ export class EngineHost {
     }
     // Wait until the inherited heartbeats are removed (see `inherited-hooks.ts`), or redeclaring one would look like a no-op.
     if (origin?.isCopy() === true) await engine.logWriter.caughtUp();
-    removeSpooledResults(directory, engine.data);
+    removeSpooledResults(directory, engine.state);
     snapshots.pruneHistory();
     const host = new EngineHost(directory, opened, snapshots, deps);
     listeners.onRecreated = () => host.#onRecreated();
@@ -284,10 +284,10 @@ export class EngineHost {
 
   /** Registers callbacks for existing timers. Skips unknown IDs and cancelled recurring timers. */
   register(byTimer: ReadonlyMap<string, Callback>): void {
-    const { data } = this.engine;
+    const { state } = this.engine;
     for (const [id, callback] of byTimer) {
-      const timerIndex = data.timers.indexOf(id);
-      if (timerIndex === undefined || (!data.isJob(timerIndex) && data.isIdFree(timerIndex))) continue;
+      const timerIndex = state.timers.indexOf(id);
+      if (timerIndex === undefined || (!state.isJob(timerIndex) && state.isIdFree(timerIndex))) continue;
       this.#opened.callbacks.register(timerIndex, callback);
       this.engine.onCallbackRegistered(timerIndex);
     }
@@ -295,7 +295,7 @@ export class EngineHost {
 
   /** This process's callbacks, by timer ID. */
   get callbacks(): ReadonlyMap<string, Callback> {
-    const { timers } = this.engine.data;
+    const { timers } = this.engine.state;
     const byTimer = new Map<string, Callback>();
     for (const [timerIndex, callback] of this.#opened.callbacks.all()) {
       const id = timers.idOf(timerIndex);
@@ -426,15 +426,15 @@ export class EngineHost {
     engine.step("stop");
     await tryStep(closeRunners);
     await tryStep(() => journal.drain());
-    const shouldCheckpoint = engine.state !== "failed" && journal.isRemote !== true;
+    const shouldCheckpoint = engine.phase !== "failed" && journal.isRemote !== true;
     await tryStep(() => (shouldCheckpoint ? snapshots.close() : snapshots.abandon()));
     await tryStep(() => snapshot.close());
     await tryStep(() => journal.close());
     this.#stopWatching?.();
     if (isFirst) {
-      const { appliedIndex } = engine.data;
+      const { appliedIndex } = engine.state;
       const fields = { snapshotIndex: snapshots.snapshotIndex, entries: appliedIndex - snapshots.snapshotIndex };
-      const hasFailed = engine.state === "failed" || failures.length > 0;
+      const hasFailed = engine.phase === "failed" || failures.length > 0;
       const interruptedRuns = journal.cluster === undefined ? engine.localRunCount : undefined;
       this.#log(
         { ...fields, interruptedRuns },
@@ -478,16 +478,16 @@ function createDirectorySettings(
   };
 }
 
-function replayInto({ logWriter, data }: Engine, onApplied: OnApplied | undefined): Replay {
+function replayInto({ logWriter, state }: Engine, onApplied: OnApplied | undefined): Replay {
   return (index, term, entry) => {
     const applied = logWriter.replay(index, term, entry);
-    onApplied?.(data, entry, applied);
+    onApplied?.(state, entry, applied);
   };
 }
 
 /** What startup found, for the startup log line. */
 function startupLogFields({ engine, journal, snapshot }: EngineComponents): object {
-  const { appliedIndex, isRunning, timers } = engine.data;
+  const { appliedIndex, isRunning, timers } = engine.state;
   const fields = { snapshotIndex: snapshot.index, entries: appliedIndex - snapshot.index, timers: timers.size };
   // In a cluster, the runs belong to the leader, which may still be alive.
   if (journal.cluster !== undefined) return fields;

@@ -68,7 +68,7 @@ export function createBusyCheck(engine: Engine, callbacks: CallbackRunner): () =
     workingSince.set(attempt, null);
     if (workedMs >= limits.workMs) {
       limits.workMs /= 2;
-      const fields = { timerId: engine.data.timers.idOf(run.timerIndex), realMs: Math.round(workedMs) };
+      const fields = { timerId: engine.state.timers.idOf(run.timerIndex), realMs: Math.round(workedMs) };
       engine.logger.warn(
         fields,
         "Advancing virtual time while an attempt is still working. Increase the clock's workTimeout to wait for it",

@@ -91,11 +91,11 @@ export class LocalRuntime implements Runtime {
 
   /** The last log entry whose events have been emitted. */
   get appliedIndex(): number {
-    return this.#host.engine.data.appliedIndex;
+    return this.#host.engine.state.appliedIndex;
   }
 
   get isFailed(): boolean {
-    return this.#host.engine.state === "failed";
+    return this.#host.engine.phase === "failed";
   }
 
   schedule(
@@ -185,8 +185,8 @@ export class LocalRuntime implements Runtime {
   async drain(): Promise<void> {
     await this.#host.drain();
     // No more runs can finish, so a request waiting for one would only delay the shutdown.
-    const { state, apps } = this.#host.engine;
-    if (state === "draining" && apps.runCount === 0) this.#stopWaiting();
+    const { phase, apps } = this.#host.engine;
+    if (phase === "draining" && apps.runCount === 0) this.#stopWaiting();
   }
 
   close(timeoutMs: number): Promise<void> {

@@ -98,8 +98,8 @@ export function serveRuntimeMetrics(
   statsOf(runtime);
   const source: MetricsSource = async (options) => {
     const metrics = await executeOperation(runtime, "runtime.metrics", options);
-    const { state } = runtime.engine;
-    return formatMetrics([...roleMetrics(serverStatus(runtime).state === "ready", state !== "following"), ...metrics]);
+    const { phase } = runtime.engine;
+    return formatMetrics([...roleMetrics(serverStatus(runtime).state === "ready", phase !== "following"), ...metrics]);
   };
   return serveMetrics(address, source, logger, extraHostNames);
 }

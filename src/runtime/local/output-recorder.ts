@@ -11,7 +11,7 @@ import type { AppAttempts } from "../attached/app-attempts.ts";
 /** Creates a sink that records output and then forwards it to `next`. Debug lines and output from finished attempts are only forwarded. */
 export function createOutputRecorder(next: OutputSink, getEngine: () => Engine, adopter?: AppAttempts): OutputSink {
   const runOf = ({ runId, fencingToken }: ContextSpec): Run | undefined => {
-    const run = getEngine().data.runs.get(parseRunId(runId) ?? 0);
+    const run = getEngine().state.runs.get(parseRunId(runId) ?? 0);
     return run?.state === "running" && run.token === fencingToken ? run : undefined;
   };
   return {

@@ -147,13 +147,13 @@ export class ServerNode {
   }
 
   get phase(): RuntimePhase {
-    return this.#host.engine.state === "failed" ? "failed" : this.#phase;
+    return this.#host.engine.phase === "failed" ? "failed" : this.#phase;
   }
 
   /** The number of timers, and of attempts running in this process and its attached apps. */
   get stats(): { readonly timers: number; readonly running: number } {
-    const { data, runningCount } = this.#host.engine;
-    return { timers: data.timers.size, running: runningCount };
+    const { state, runningCount } = this.#host.engine;
+    return { timers: state.timers.size, running: runningCount };
   }
 
   /** The runs that `stop` had to interrupt. */
@@ -250,7 +250,7 @@ export class ServerNode {
     };
     const audit = new ThrottledAuditLog(new AuditWriter({ ...deps, ...location }), clock);
     this.#closers.push(() => audit.close());
-    const { data: state } = service.engine;
+    const { state } = service.engine;
     this.#token = resolveClusterToken(dataDir, node.clusterToken, state.tokens !== undefined, random);
     const authenticator = new TokenAuthenticator({ ...deps, state, dataDir, random, clusterToken: this.#token.token });
     this.#closers.push(() => authenticator.close());

@@ -179,7 +179,7 @@ export class Supervisor {
         mode: "supervised",
         events,
         disk: runtime.disk,
-        phase: () => (host.engine.state === "failed" ? "failed" : started.#phase),
+        phase: () => (host.engine.phase === "failed" ? "failed" : started.#phase),
         drainMs: () => deps.app.policy.stopTimeoutMs,
         shutdown: (timeoutMs) => void started.stop(timeoutMs),
         isOwn: (key) => started.#processOf(key) !== undefined,
@@ -271,7 +271,7 @@ export class Supervisor {
     this.#watcher.stop();
     this.#instances.prepareStop();
     const { engine } = this.#host;
-    const hasFailed = engine.state === "failed";
+    const hasFailed = engine.phase === "failed";
     const { runningCount } = engine;
     if (runningCount > 0)
       print(

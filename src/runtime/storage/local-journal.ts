@@ -23,7 +23,7 @@ export const lockLocalJournal: LockRuntimeJournal = (options) => {
     recover: async (base, replay) => {
       const journal = await locked.recover(base, replay);
       const startEngine = async ({ engine, runtimeId, lead }: JournalStartContext): Promise<void> => {
-        const skipped = mayHaveLostEntries(options, engine.data) ? maxLostRecordNumbers : 0;
+        const skipped = mayHaveLostEntries(options, engine.state) ? maxLostRecordNumbers : 0;
         // The first write has `RUNTIME_STARTED`. If that were lost, the next runtime would issue the same numbers as this one.
         journal.start(engine.logWriter, { shouldSyncFirstWrite: true });
         engine.open({ log: journal, runtimeId, skipped, isUnsynced: options.durability.kind === "everysec" });

@@ -76,7 +76,7 @@ export class InMemoryCopy implements TimerCalls {
 
   async close(): Promise<void> {
     const context = await this.#loaded?.catch(() => undefined);
-    context?.engine.data.close();
+    context?.engine.state.close();
     await this.#node?.close();
   }
 

@@ -157,7 +157,7 @@ test("counts unresponsive processes beyond the ones that are listed", async () =
 
 test("concurrent requests share one scan when there are many timers", async () => {
   const counts = async (size: number): Promise<number> => {
-    const engine = { data: { timers: { size } } } as Engine;
+    const engine = { state: { timers: { size } } } as Engine;
     let count = 0;
     await Promise.all([1, 2].map(() => cachedScan(engine, null, [], async () => ++count)));
     return count;
@@ -166,7 +166,7 @@ test("concurrent requests share one scan when there are many timers", async () =
 });
 
 test("allows at most 64 distinct concurrent scans when there are many timers", async () => {
-  const engine = { data: { timers: { size: 20_000 } } } as Engine;
+  const engine = { state: { timers: { size: 20_000 } } } as Engine;
   const query = async (key: number): Promise<number> => cachedScan(engine, null, [key], async () => key);
   const first = Array.from({ length: 64 }, (_, key) => query(key));
   const [shared, rejected] = [query(63), codeOf(() => query(64))];
@@ -175,7 +175,7 @@ test("allows at most 64 distinct concurrent scans when there are many timers", a
 });
 
 test("one tenant can't monopolize scans or evict another tenant's cache", async () => {
-  const engine = { data: { timers: { size: 20_000 } } } as Engine;
+  const engine = { state: { timers: { size: 20_000 } } } as Engine;
   const entry = cached(engine, "b", [], () => ({}));
   const scan = (tenant: string, key: number) => codeOf(async () => cachedScan(engine, tenant, [key], async () => key));
   const codes = await Promise.all([...Array.from({ length: 64 }, (_, key) => scan("a", key)), scan("b", 0)]);
@@ -187,7 +187,7 @@ test("one tenant can't monopolize scans or evict another tenant's cache", async 
 });
 
 test("only the first request stops waiting for a slow scan", async () => {
-  const engine = { data: { timers: { size: 20_000 } } } as Engine;
+  const engine = { state: { timers: { size: 20_000 } } } as Engine;
   const scan = new EventEmitter();
   const scanning = once(scan, "end");
   const query = () => withFirstRequestDeadline(engine, null, [], scanning, new Deadline(-1_000));
@@ -382,7 +382,7 @@ test("cached groups handle a timer index that's reused by a new timer", async ()
   const { rig, context } = new Shop();
   await rig.add("first", { task: "mail", cron: "0 1 * * *" });
   const timerGroups = await TimerGrouping.of(context, null);
-  const { timers } = rig.engine.data;
+  const { timers } = rig.engine.state;
   const countTimers = async (): Promise<number> => {
     let count = 0;
     await timerGroups.forEachTimer(context, () => count++);

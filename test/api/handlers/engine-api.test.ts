@@ -208,7 +208,7 @@ test("events() filters by query and tells slow or late subscribers how many even
     void api.call("timer.pause", { id: "a" }).then(() => api.call("timer.resume", { id: "a" }));
   await rig.clock.settle();
   for (let n = 0; n < 9_000; n++)
-    rig.engine.logWriter.propose([n % 2 === 0 ? 12 : 13, rig.engine.data.timers.reference(0)]);
+    rig.engine.logWriter.propose([n % 2 === 0 ? 12 : 13, rig.engine.state.timers.reference(0)]);
   await rig.clock.settle();
   const slow = all.take();
   assert.ok(slow.lostCount > 0 && slow.events.length === 1_000);
@@ -295,7 +295,7 @@ test("events() replays missed events after reconnecting to another process, or r
   const { rig, runtime } = service;
   const journal: JournalEvent[] = [];
   runtime.events.subscribe(new Set(["run", "missed", "timer", "worker"]), (_, event) => {
-    journal.push({ kind: "event", index: rig.engine.data.appliedIndex, event: event as never });
+    journal.push({ kind: "event", index: rig.engine.state.appliedIndex, event: event as never });
   });
   let replayCount = 0;
   const replay: Replay = async ({ firstIndex, lastIndex }, emit) => {

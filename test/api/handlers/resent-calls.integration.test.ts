@@ -177,7 +177,7 @@ class Leader extends ServiceRig {
   }
 
   summarize(): unknown {
-    const { timers, queues, pauses, tokens, syncMarks } = this.rig.engine.data;
+    const { timers, queues, pauses, tokens, syncMarks } = this.rig.engine.state;
     const rows = Array.from({ length: timers.indexCount }, (_, index) => index)
       .filter((index) => timers.has(index))
       .map((index) =>
@@ -195,7 +195,7 @@ function survivesJson(value: unknown): boolean {
 
 async function checkEveryCrashPoint(name: string, { before, input, conflict }: Scenario): Promise<void> {
   const reference = await Leader.create(before);
-  const [run] = reference.rig.engine.data.runs.values();
+  const [run] = reference.rig.engine.state.runs.values();
   const request = {
     ...input,
     ...("runId" in input && { runId: formatRunId(run?.id ?? 0) }),

@@ -255,7 +255,7 @@ test("searches a payload that has many items under a long name", async () => {
 test("scans read only the payloads that they match or return", async () => {
   const shop = new Shop();
   for (let n = 0; n < 8; n++) await shop.job(`j${n}`, { after: "1d", payload: "x".repeat(150_000) });
-  const get = mock.method(shop.rig.engine.data.timers.payloads, "get");
+  const get = mock.method(shop.rig.engine.state.timers.payloads, "get");
   const countReads = async (name: HandlerName, input: object): Promise<number> => {
     get.mock.resetCalls();
     await executeOperation(shop.runtime, name, input);

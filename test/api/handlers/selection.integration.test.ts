@@ -80,14 +80,14 @@ test("a tenant-qualified prefix selects that tenant's timers", async () => {
 test("a dry run writes nothing and lists the same timers as the real change", async () => {
   const { service, rig } = await shop();
   for (const action of ["pause", "resume", "retry", "trigger", "cancel"] as const) {
-    const before = rig.engine.data.appliedIndex;
+    const before = rig.engine.state.appliedIndex;
     const planned = await changedIds(service, {
       of: action === "retry" ? "job" : "timer",
       action,
       all: true,
       dryRun: true,
     });
-    is(rig.engine.data.appliedIndex, before, action);
+    is(rig.engine.state.appliedIndex, before, action);
     ok(planned.length > 0, action);
     equal(await changedIds(service, { of: action === "retry" ? "job" : "timer", action, all: true }), planned, action);
   }
@@ -175,7 +175,7 @@ test("trigger honors each timer's overlap policy", async () => {
   );
   await change(service, { action: "cancel", all: true, abort: true });
   await rig.clock.advance("1s");
-  is(rig.engine.data.runs.size, 0);
+  is(rig.engine.state.runs.size, 0);
 });
 
 test("resume records paused occurrences as missed unless catchUp is set, and runs overdue jobs", async () => {
@@ -225,7 +225,7 @@ test("repeating a request ID creates no extra runs", async () => {
 
 test("an invalid or unknown selection changes nothing", async () => {
   const { service, rig } = await shop();
-  const before = rig.engine.data.appliedIndex;
+  const before = rig.engine.state.appliedIndex;
   is((await rejectionOf(service, { action: "cancel", tags: [] })).code, "KRON_OPTION_INVALID");
   match(
     (await rejectionOf(service, { action: "pause", prefix: "r", abort: true })).message,
@@ -236,7 +236,7 @@ test("an invalid or unknown selection changes nothing", async () => {
     "catchUp only applies to resume",
   );
   is((await change(service, { action: "cancel", ids: ["reprot:b"] })).items[0]?.code, "KRON_TIMER_NOT_FOUND");
-  is(rig.engine.data.appliedIndex, before);
+  is(rig.engine.state.appliedIndex, before);
 });
 
 test.run();

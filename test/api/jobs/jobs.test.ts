@@ -76,8 +76,8 @@ class Shop {
 
   /** Evicts every finished job. */
   async evict(): Promise<void> {
-    const { data, logWriter } = this.rig.engine;
-    const references = [...data.evictable.keys()].map((timerIndex) => data.timers.reference(timerIndex));
+    const { state, logWriter } = this.rig.engine;
+    const references = [...state.evictable.keys()].map((timerIndex) => state.timers.reference(timerIndex));
     await this.rig.settle(logWriter.submit([Kind.TIMERS_EVICTED, references]));
   }
 
@@ -329,16 +329,16 @@ test("dismissing a recurring timer lasts until its next result", async () => {
 
 test("counts dead jobs dropped by the history limits, unless they were dismissed", async () => {
   const shop = new Shop();
-  const { data, logWriter } = shop.rig.engine;
+  const { state, logWriter } = shop.rig.engine;
   await shop.enqueue(["evicted", "dismissed"], { payload: "Down" });
   await shop.call("timer.dismiss", { id: "dismissed" });
   await shop.evict();
   await shop.enqueue("resident", { payload: "Down" });
-  await shop.rig.settle(logWriter.submit([Kind.IDS_DROPPED, data.historyCount, data.historyCount]));
-  equal(data.droppedDeadJobs, { count: 1, lastAtMs: shop.rig.clock.nowMs() });
+  await shop.rig.settle(logWriter.submit([Kind.IDS_DROPPED, state.historyCount, state.historyCount]));
+  equal(state.droppedDeadJobs, { count: 1, lastAtMs: shop.rig.clock.nowMs() });
   await shop.evict();
   shop.restart();
-  is(shop.rig.engine.data.droppedDeadJobs.count, 2);
+  is(shop.rig.engine.state.droppedDeadJobs.count, 2);
 });
 
 test("job.copy enqueues one copy of an evicted job, in its tenant and with its options", async () => {
@@ -454,7 +454,7 @@ test("a missed job stays a health issue, no matter how many other jobs complete"
   ok(before.includes("missed"));
   // Eviction is checked once per 1,000 finished jobs.
   await shop.enqueue(names("done", 1_100), {}, "acme");
-  ok(shop.rig.engine.data.tombstones.size > 0);
+  ok(shop.rig.engine.state.tombstones.size > 0);
   equal(await kinds(), before);
 });
 

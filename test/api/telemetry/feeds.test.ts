@@ -71,8 +71,8 @@ test("events streams only new events of the requested types", async () => {
 test("with begin, events reports the starting log index and each event's index", async () => {
   const service = new ServiceRig();
   await service.rig.add("a", { every: "1m" });
-  const { data } = service.runtime.engine;
-  const index = data.appliedIndex;
+  const { state } = service.runtime.engine;
+  const index = state.appliedIndex;
   const stream = service.open("events", { types: ["TIMER_PAUSED", "WRITABLE", "WORKER_REGISTERED"], begin: true });
   await Promise.resolve();
   service.runtime.events.emit("writable", true);
@@ -84,10 +84,10 @@ test("with begin, events reports the starting log index and each event's index",
   equal(typesOf(items), ["WRITABLE", "TIMER_PAUSED", "WORKER_REGISTERED"]);
   equal(
     items.map((item) => item.index),
-    [undefined, data.appliedIndex - 1, data.appliedIndex],
+    [undefined, state.appliedIndex - 1, state.appliedIndex],
   );
   await service.runtime.snapshots.compact();
-  equal(stream.items.at(-1), { kind: "begin", index: data.appliedIndex });
+  equal(stream.items.at(-1), { kind: "begin", index: state.appliedIndex });
   stream.cancel();
   await service.runtime.snapshots.compact();
   equal([stream.items.length, stream.latePushCount], [items.length + 2, 0]);
@@ -137,7 +137,7 @@ test("a client can set its own backlog limit", async () => {
   const stream = service.open("events", { types: ["CLOCK_STEPPED"], keep: 3 }, 0);
   await Promise.resolve();
   await service.rig.add("a", { every: "1m" });
-  const index = service.runtime.engine.data.appliedIndex;
+  const index = service.runtime.engine.state.appliedIndex;
   for (let i = 0; i < 10; i++) service.runtime.events.emit("clock", { atMs: i, deltaMs: 1 });
   stream.grant(10);
   equal(
@@ -159,7 +159,7 @@ test("a checkpoint's position never overtakes buffered events", async () => {
     items.map(({ kind }) => kind),
     ["begin", "event", "event", "begin"],
   );
-  equal(items.at(-1), { kind: "begin", index: service.runtime.engine.data.appliedIndex });
+  equal(items.at(-1), { kind: "begin", index: service.runtime.engine.state.appliedIndex });
 });
 
 test("subscribes only to the requested events, and only while the stream is open", async () => {

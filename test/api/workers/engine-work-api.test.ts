@@ -31,7 +31,7 @@ test("claim() returns a due run, and report() records its result in the history"
   assert.equal([row?.outcome, row?.durationMs, row?.result], ["SUCCEEDED", 2_000, "sent"]);
   assert.equal(rig.runEvents("t"), ["RUN_DUE 0", "RUN_CLAIMED 1", "RUN_SUCCEEDED 1"]);
   assert.is(rig.view("t").nextRunAtMs, rig.clock.nowMs() + 10_000);
-  assert.equal(checkState(rig.engine.data), []);
+  assert.equal(checkState(rig.engine.state), []);
 });
 
 test("claim() long-polls, and a due run goes straight to the longest-waiting worker", async () => {
@@ -99,7 +99,7 @@ test("an expired lease retries the run immediately and invalidates the old fenci
       .slice(0, 2),
     ["WORKER_REGISTERED stalled", "WORKER_LOST stalled"],
   );
-  assert.equal(checkState(rig.engine.data), []);
+  assert.equal(checkState(rig.engine.state), []);
 });
 
 test("accepts a result that arrived on time but was read after an event loop stall", async () => {
@@ -208,7 +208,7 @@ test("runs claimed by a disconnected worker go to other workers", async () => {
   assert.equal(await rig.settle(claiming), []);
   const claim = await work.claimOne("w");
   assert.is(claim.attempt, 1);
-  assert.equal(checkState(rig.engine.data), []);
+  assert.equal(checkState(rig.engine.state), []);
 });
 
 test("repeating a claim() request ID returns the attempts that the worker still holds", async () => {
@@ -276,7 +276,7 @@ test("repeating a report() request ID accepts the remaining results, across mult
     return results.filter(({ ok }) => ok).length;
   };
   assert.equal([await send(1), await send(20), await send(20)], [1, 20, 20]);
-  assert.equal([rig.engine.data.runs.size, rig.history("t19")[0]?.outcome], [0, "SUCCEEDED"]);
+  assert.equal([rig.engine.state.runs.size, rig.history("t19")[0]?.outcome], [0, "SUCCEEDED"]);
 });
 
 test("claim() caps each response at about 1 MiB of payloads", async () => {
@@ -343,7 +343,7 @@ test("a cancelled run isn't reassigned when it's released", async () => {
   assert.equal(await work.report("w", { ...attemptRefOf(claim), outcome: "released" }), ["ok"]);
   assert.equal(await work.claim("other"), []);
   assert.equal([rig.history("t")[0]?.outcome, rig.history("t")[0]?.reason], ["CANCELLED", "requested"]);
-  assert.equal(checkState(rig.engine.data), []);
+  assert.equal(checkState(rig.engine.state), []);
 });
 
 test("heartbeat() renews only the leases of the runs that the worker lists", async () => {
@@ -357,7 +357,7 @@ test("heartbeat() renews only the leases of the runs that the worker lists", asy
     await rig.settle(work.api.heartbeat("w", null, [{ ...attemptRefOf(a), progress: n }], [a.runId]));
   }
   assert.equal([rig.view("a").state, rig.view("b").state], ["running", "waiting"]);
-  assert.is(viewRun(rig.engine, rig.engine.data.runs.get(parseRunId(a.runId) ?? 0) as Run).progress, 2);
+  assert.is(viewRun(rig.engine, rig.engine.state.runs.get(parseRunId(a.runId) ?? 0) as Run).progress, 2);
   const { known, stop } = await rig.settle(work.api.heartbeat("w", null, [{ ...attemptRefOf(b), progress: 1 }]));
   assert.equal([known, stop.map(({ reason }) => reason)], [true, ["lost"]]);
   assert.equal(await rig.settle(work.api.heartbeat("nobody", null)), { known: false, stop: [] });

@@ -14,7 +14,7 @@ test("a job with an unfinished run is left out", async () => {
   await rig.add("retrying", { task: "fail", after: 0, maxAttempts: 2, retry: { base: "1d" } });
   await rig.clock.advance(1);
 
-  assert.equal(selectTimers(rig.engine.data), { timerIndexes: [0], omittedIds: ["running", "retrying"] });
+  assert.equal(selectTimers(rig.engine.state), { timerIndexes: [0], omittedIds: ["running", "retrying"] });
   rig.crash();
 });
 
@@ -23,7 +23,7 @@ test("enqueued jobs keep their order", async () => {
   const ids = ["c", "a", "b"];
   for (const id of ids) await rig.add(id, { task: "work", after: 0 });
 
-  const state = rig.engine.data;
+  const state = rig.engine.state;
   assert.equal(
     selectTimers(state).timerIndexes.map((timerIndex) => state.timers.idOf(timerIndex)),
     ids,

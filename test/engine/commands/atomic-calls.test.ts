@@ -27,7 +27,7 @@ test("a batch creates no jobs if a concurrent call takes one of its IDs", async 
   assert.equal(executed, ["refund b"]);
   assertLogVerifies(rig.store.entries());
   rig.restart();
-  assert.is(rig.engine.data.timers.size, 1);
+  assert.is(rig.engine.state.timers.size, 1);
 });
 
 test("overlapping batches of the same task create each job once", async () => {
@@ -64,7 +64,7 @@ test("cancels a timer and its waiting runs with a single record", async () => {
       .flatMap(([, ...records]) => records),
     [[Kind.TIMER_CANCELLED, 0, CancelMode.LET_FINISH]],
   );
-  assert.is(rig.engine.data.runs.size, 1);
+  assert.is(rig.engine.state.runs.size, 1);
 });
 
 test.run();

@@ -23,7 +23,7 @@ for (const resource of ["memory", "disk"] as const) {
     assert.equal([...new Set(codes)], ["none", "KRON_QUEUE_FULL"]);
 
     await rig.clock.advance("2h");
-    assert.is(rig.engine.data.evictable.size, codes.indexOf("KRON_QUEUE_FULL"));
+    assert.is(rig.engine.state.evictable.size, codes.indexOf("KRON_QUEUE_FULL"));
     assert.ok(rig.engine.backPressure.usage().every(({ usedBytes }) => usedBytes === 0));
     assert.equal(await scheduleAll(rig, ["next"]), ["none"]);
   });
@@ -70,16 +70,16 @@ test("failing jobs stop growing near the heap's limit, and all run once the fail
   }
 
   await rig.clock.advance("15s");
-  const { data, scheduler } = rig.engine;
-  assert.ok(data.runs.bytes > heap && data.runs.bytes < 1.5 * heap, `runs take ${data.runs.bytes} bytes`);
-  assert.ok([...data.runs.values()].some(({ metadata }) => (metadata?.log?.droppedCount ?? 0) > 0));
+  const { state, scheduler } = rig.engine;
+  assert.ok(state.runs.bytes > heap && state.runs.bytes < 1.5 * heap, `runs take ${state.runs.bytes} bytes`);
+  assert.ok([...state.runs.values()].some(({ metadata }) => (metadata?.log?.droppedCount ?? 0) > 0));
   assert.ok(scheduler.timeline.isHeldForMemory(ids.length - 1));
   assert.equal(await scheduleAll(rig, ["more"]), ["KRON_QUEUE_FULL"]);
 
   isDown = false;
   await rig.clock.advance("15s");
   assert.ok(ids.every((id) => rig.view(id).state === "completed"));
-  assert.is(data.runs.bytes, 0);
+  assert.is(state.runs.bytes, 0);
 });
 
 test.run();

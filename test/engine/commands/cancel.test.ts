@@ -85,7 +85,7 @@ test("cancel() also cancels waiting and retrying runs", async () => {
       ["CANCELLED", "timer-cancelled"],
     ],
   );
-  assert.is(rig.engine.data.runs.size, 0);
+  assert.is(rig.engine.state.runs.size, 0);
 });
 
 test("cancels a run that starts waiting or retrying while the cancellation is in flight", async () => {
@@ -109,7 +109,7 @@ test("cancels a run that starts waiting or retrying while the cancellation is in
   await rig.settle(Promise.all([waiting, cancelled]));
   await rig.clock.advance("1h");
   assert.is(calls, 1);
-  assert.is(rig.engine.data.runs.size, 0);
+  assert.is(rig.engine.state.runs.size, 0);
 });
 
 test("pause() lets active runs finish, including their retries", async () => {

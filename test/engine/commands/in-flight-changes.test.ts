@@ -18,8 +18,8 @@ function enqueue({ engine, clock }: EngineRig, id: string, options: object, inte
 /** Like the `update` handler, this keeps the current payload unless `options` has one. */
 function update(rig: EngineRig, id: string, intent: "edit" | "move", options: ScheduleOptions) {
   return rig.commands.scheduleWithLock(id, () => {
-    const { data } = rig.engine;
-    const payload = data.timers.payload(findTimer(data, id));
+    const { state } = rig.engine;
+    const payload = state.timers.payload(findTimer(state, id));
     return { ...rig.registrationOf(id, { task: "t", payload, ...options }), intent };
   });
 }
@@ -83,7 +83,7 @@ test("schedule doesn't overtake an earlier enqueue by replacing a waiting schedu
     schedule("last"),
   ];
   await rig.settle(Promise.all(calls));
-  assert.is(rig.engine.data.timers.payload(findTimer(rig.engine.data, "a")), "last");
+  assert.is(rig.engine.state.timers.payload(findTimer(rig.engine.state, "a")), "last");
 });
 
 test("concurrent requests for one job share a log entry, and the last one's payload and group win", async () => {
@@ -93,8 +93,8 @@ test("concurrent requests for one job share a log entry, and the last one's payl
   const groups = ["second", "third", "first"];
   await rig.settle(Promise.all(groups.map((group, payload) => enqueue(rig, "a", { group, payload }, "coalesce"))));
   assert.is(rig.store.length, before + 1);
-  const { timers } = rig.engine.data;
-  const timerIndex = findTimer(rig.engine.data, "a");
+  const { timers } = rig.engine.state;
+  const timerIndex = findTimer(rig.engine.state, "a");
   assert.equal([timers.groups.get(timerIndex), timers.payload(timerIndex)], ["first", 2]);
 });
 
@@ -102,7 +102,7 @@ test("a request keeps the options that one in flight has set", async () => {
   const rig = new EngineRig();
   await rig.settle(enqueue(rig, "a", { group: "old" }));
   await rig.settle(Promise.all([{ group: "new" }, {}].map((options) => enqueue(rig, "a", options, "coalesce"))));
-  assert.is(rig.engine.data.timers.groups.get(findTimer(rig.engine.data, "a")), "new");
+  assert.is(rig.engine.state.timers.groups.get(findTimer(rig.engine.state, "a")), "new");
 });
 
 test("a request that arrives while its job is being created isn't overtaken", async () => {
@@ -116,7 +116,7 @@ test("a request that arrives while its job is being created isn't overtaken", as
   }
   rig.log.release();
   await rig.settle(Promise.all(calls));
-  assert.is(rig.engine.data.timers.payload(findTimer(rig.engine.data, "a")), 3);
+  assert.is(rig.engine.state.timers.payload(findTimer(rig.engine.state, "a")), 3);
 });
 
 test("concurrent requests for one job keep the most urgent priority", async () => {
@@ -176,7 +176,7 @@ test("a remove that's resent after a crash finishes the removal, but spares a la
   rig.log.commit(1);
   rig.restart();
   await rig.settle(rig.once("request", (call) => rig.commands.remove("a", call)));
-  assert.is(rig.engine.data.timers.size, 0);
+  assert.is(rig.engine.state.timers.size, 0);
   await rig.settle(enqueue(rig, "a", { after: "1m" }));
   await rig.settle(rig.once("request", (call) => rig.commands.remove("a", call)));
   assert.is(rig.view("a").state, "scheduled");

@@ -265,7 +265,7 @@ test("rejects an ID that belongs to another task or a recurring timer, and creat
     () => rig.add("nightly", { task: "receipt", after: 0 }),
   ];
   for (const call of rejected) assert.is(await codeOf(call()), "KRON_ID_TAKEN", String(call));
-  assert.is(rig.engine.data.timers.indexOf("new"), undefined);
+  assert.is(rig.engine.state.timers.indexOf("new"), undefined);
   const concurrent = [enqueue(["43", "receipt"]), enqueue(["43", "invoice"])];
   assert.equal(await Promise.all(concurrent.map(codeOf)), ["accepted", "KRON_ID_TAKEN"]);
   const accepted = [

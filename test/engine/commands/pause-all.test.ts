@@ -117,7 +117,7 @@ test("a pause survives a restart, and is lifted at startup if it has expired", a
   rig.start();
   rig.task("mail", mail.run);
   await rig.clock.advance("1s");
-  equal([mail.startedAt, rig.engine.data.pauses.all], [[4_200], []]);
+  equal([mail.startedAt, rig.engine.state.pauses.all], [[4_200], []]);
 });
 
 test("pausing again moves the end time but keeps the start time and reason", async () => {
@@ -130,7 +130,7 @@ test("pausing again moves the end time but keeps the start time and reason", asy
   // A resume proposed for the original end time is now stale.
   is((await rig.settle(rig.engine.logWriter.submit([Kind.ALL_RESUMED, "", first?.untilMs ?? 0]))).kind, "rejected");
   await rig.clock.advance("59m");
-  is(rig.engine.data.pauses.all.length, 1);
+  is(rig.engine.state.pauses.all.length, 1);
 });
 
 test("a tenant's pause affects only its own timers, and outlasts a global pause", async () => {
@@ -155,7 +155,7 @@ test("a tenant's pause affects only its own timers, and outlasts a global pause"
   is((await resume(rig)).runCount, 1);
   equal(ran.splice(0), ["globex"]);
   await rig.clock.advance("2h");
-  equal([ran, rig.engine.data.pauses.all], [["acme"], []]);
+  equal([ran, rig.engine.state.pauses.all], [["acme"], []]);
 });
 
 test("a start proposed just after a pause is rejected, and happens once the pause ends", async () => {
@@ -177,7 +177,7 @@ test("rejects an invalid end time or reason", async () => {
   const invalid = [{ for: "1h", until: "2027-01-01T00:00Z" }, { until: rig.clock.nowMs() }, { reason: "a\nb" }];
   for (const input of invalid) is(await codeOf(() => pause(rig, input)), "KRON_OPTION_INVALID");
   is(await codeOf(() => pause(rig, { for: "soon" })), "KRON_DURATION_INVALID");
-  equal(rig.engine.data.pauses.all, []);
+  equal(rig.engine.state.pauses.all, []);
 });
 
 test.run();

@@ -18,13 +18,13 @@ const timers = {
 /** Pauses one timer of each kind at midnight, resumes them at 9:00 the next day, and returns their run counts an hour later. */
 async function pauseOvernight(catchUp: boolean): Promise<{ readonly rig: EngineRig; readonly ran: string[] }> {
   const rig = new EngineRig();
-  const { data } = rig.engine;
+  const { state } = rig.engine;
   const entries = Object.entries(timers).map(([id, options]) => ({ id, options, work: new Work(rig, 10) }));
   for (const { id, options, work } of entries) {
     await rig.add(id, options, work.run);
     await rig.settle(rig.commands.pause(id));
-    const timerIndex = findTimer(data, id);
-    assert.is(nextDueMs(data, timerIndex), undefined, "a paused timer reports no due time");
+    const timerIndex = findTimer(state, id);
+    assert.is(nextDueMs(state, timerIndex), undefined, "a paused timer reports no due time");
   }
   await rig.clock.advance("33h");
   for (const { id } of entries) await rig.settle(rig.commands.resume(id, catchUp));

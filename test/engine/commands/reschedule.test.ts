@@ -71,7 +71,7 @@ test("the last call wins for any random sequence of concurrent calls", async () 
     const calls = [schedule()];
     if (random.chance(0.7)) await rig.clock.settle();
     for (let left = random.int(2, 7); left > 0; left--) {
-      const exists = rig.engine.data.timers.size > 0;
+      const exists = rig.engine.state.timers.size > 0;
       const choice = exists ? random.int(0, 5) : 0;
       if (choice < 3) calls.push(schedule());
       else if (choice === 3) calls.push(rig.commands.cancel("t", false));
@@ -93,10 +93,10 @@ test("the last call wins for any random sequence of concurrent calls", async () 
 test("coalesces a burst of reschedules, writing only the first and last", async () => {
   const rig = new EngineRig();
   await rig.add("t", { after: "1m" });
-  const before = rig.engine.data.appliedIndex;
+  const before = rig.engine.state.appliedIndex;
   const calls = Array.from({ length: 1_000 }, (_, number) => rig.schedule("t", { after: 60_001 + number }));
   const results = await rig.settle(Promise.all(calls));
-  assert.is(rig.engine.data.appliedIndex - before, 2);
+  assert.is(rig.engine.state.appliedIndex - before, 2);
   const actions = results.map(({ action }) => action);
   assert.equal([actions[0], actions.at(-1)], ["updated", "updated"]);
   assert.ok(actions.slice(1, -1).every((action) => action === "replaced"));

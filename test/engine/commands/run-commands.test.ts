@@ -16,7 +16,7 @@ function commandsOf(rig: EngineRig): RunCommands {
 }
 
 function timerIndexOf(rig: EngineRig, id: string): number {
-  return rig.engine.data.timers.indexOf(id) ?? -1;
+  return rig.engine.state.timers.indexOf(id) ?? -1;
 }
 
 async function assertRejects(rig: EngineRig, promise: Promise<unknown>, code: KronErrorCode): Promise<void> {
@@ -49,7 +49,7 @@ test("cancelling a job's run marks the job cancelled until a manual run succeeds
   };
   await rig.add("t", { after: "1s" }, work);
   await rig.clock.advance("2s");
-  const [run] = rig.engine.data.runs.ofTimer(timerIndexOf(rig, "t"));
+  const [run] = rig.engine.state.runs.ofTimer(timerIndexOf(rig, "t"));
   await rig.settle(commandsOf(rig).cancel(formatRunId(run?.id ?? 0)));
   assert.is(rig.view("t").state, "cancelled");
   isDown = false;
@@ -80,7 +80,7 @@ test("cancel() stops a run whose start is being written", async () => {
   );
   assert.is(rig.targets.attempts.length, 1, "the attempt started before the cancellation");
   for (const attempt of rig.targets.attempts) assert.equal([attempt.aborts.length, attempt.terminations], [1, 1]);
-  assert.is(rig.engine.data.runningCount, 0);
+  assert.is(rig.engine.state.runningCount, 0);
   assert.ok(rig.engine.scheduler.hasFreeSlot);
 });
 
@@ -180,7 +180,7 @@ test("retry() fails with a hint if the dead run's payload can't be read", async 
   const error = await rig.settle(commands.retry("t").then(String, (thrown: unknown) => thrown));
   assert.ok(isKronError(error, "KRON_SNAPSHOT_CORRUPT"), String(error));
   assert.match(error.hint ?? "", /`kron timer trigger --payload …`/);
-  assert.is(rig.engine.data.runs.size, 0);
+  assert.is(rig.engine.state.runs.size, 0);
 });
 
 test("retry() doesn't fall back to an older dead run's payload", async () => {
@@ -275,7 +275,7 @@ test("retry() makes a run due while its handler is gone, and the run starts when
   await rig.clock.advance("1s");
   rig.leave("t");
   assert.is((await rig.settle(commandsOf(rig).retry("t"))).state, "waiting");
-  assert.equal([rig.engine.data.runs.size, rig.engine.scheduler.startsProposed], [1, 0]);
+  assert.equal([rig.engine.state.runs.size, rig.engine.scheduler.startsProposed], [1, 0]);
   rig.rejoin("t");
   await rig.clock.advance("1s");
   assert.is(rig.view("t").state, "completed");

@@ -50,7 +50,7 @@ test("jobs with different tags share one definition", async () => {
       rig.commands.schedule(parseJobRegistration(customer, options, rig.engine.recurrences, rig.clock.nowMs())),
     );
   }
-  assert.equal([rig.engine.data.definitions.size, rig.view("3").tags], [1, ["customer:3"]]);
+  assert.equal([rig.engine.state.definitions.size, rig.view("3").tags], [1, ["customer:3"]]);
 });
 
 test("a job inherits its task's tags, even if it was created before the task was registered", async () => {
@@ -71,7 +71,7 @@ test("the state digest covers tags", async () => {
   const digests = ["a", "b"].map(async (tag) => {
     const rig = new EngineRig();
     await rig.add("t", { every: "1h", tags: [tag] });
-    return digest(rig.engine.data);
+    return digest(rig.engine.state);
   });
   assert.is(new Set(await Promise.all(digests)).size, 2);
 });
@@ -83,7 +83,7 @@ test("a lost worker's task tags apply only while no live worker has that task", 
     rig.settle(work.registerWorker({ id, tenant: null, tasks: ["mail"], tags: [["mail", tag]], leaseMs }));
   const tagsOfNew = async (id: string): Promise<readonly string[]> => {
     await rig.add(id, { task: "mail", after: "1d" });
-    return rig.engine.data.tagsOf(rig.engine.data.timers.indexOf(id) as number);
+    return rig.engine.state.tagsOf(rig.engine.state.timers.indexOf(id) as number);
   };
   await register("steady", "post", 3_600_000);
   await register("trial", "tried", 1_000);

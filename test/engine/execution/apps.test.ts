@@ -64,12 +64,12 @@ test("a handler in an app gets the same context as a local one, and its logs, pr
 test("an app isn't reported as a worker, and its handler names aren't written to the log", async () => {
   const { rig, app } = await startBusyApp(1_000);
   app.task("mail", hang);
-  const { workers } = rig.engine.data;
+  const { workers } = rig.engine.state;
   equal(
     Array.from(workers.values(), ({ tasks, runningCount }) => [tasks, runningCount]),
     [[[], 1]],
   );
-  equal([workers.aliveCount, workers.runningCount, checkState(rig.engine.data)], [0, 0, []]);
+  equal([workers.aliveCount, workers.runningCount, checkState(rig.engine.state)], [0, 0, []]);
   await rig.clock.advance("1s");
   app.attempts.leave();
   await rig.clock.settle();
@@ -233,7 +233,7 @@ for (const how of ["dies", "drains"] as const) {
     await rig.clock.settle();
     rig.log.release();
     await rig.clock.advance("1s");
-    equal([ran, lastEvent(rig), checkState(rig.engine.data)], [["second"], "RUN_SUCCEEDED 1", []]);
+    equal([ran, lastEvent(rig), checkState(rig.engine.state)], [["second"], "RUN_SUCCEEDED 1", []]);
   });
 }
 
@@ -256,7 +256,10 @@ test("a new engine immediately detects a dead process and records its spooled re
   app.kill();
   rig.start();
   await rig.clock.settle();
-  equal([lastEvent(rig), rig.runEvents("short"), rig.engine.data.workers.size], ["RUN_RETRYING 2", singleRunEvents, 0]);
+  equal(
+    [lastEvent(rig), rig.runEvents("short"), rig.engine.state.workers.size],
+    ["RUN_RETRYING 2", singleRunEvents, 0],
+  );
 });
 
 test("a new engine doesn't wait for an app that already shut down, even if its process is alive", async () => {
@@ -449,7 +452,7 @@ test("a timer that reuses an evicted timer's index doesn't inherit its apps", as
   const ids = Array.from({ length: 1_300 }, (_, number) => `t${number}`);
   await rig.settle(Promise.all(ids.map((id, number) => app.schedule(id, { after: number }, () => undefined))));
   await rig.clock.advance("2s");
-  const { timers } = rig.engine.data;
+  const { timers } = rig.engine.state;
   const { indexCount } = timers;
   await rig.settle(rig.commands.schedule(rig.registrationOf("new", { every: "1h" })));
   is(timers.indexCount, indexCount);
@@ -524,7 +527,7 @@ test("attempts outlive an engine that loses its log, and the next engine records
   for (let starts = 0; starts < 2; starts++) {
     rig.restart();
     await rig.clock.settle();
-    equal(checkState(rig.engine.data), []);
+    equal(checkState(rig.engine.state), []);
   }
   await app.connect();
   await rig.clock.advance("1m");

@@ -110,7 +110,7 @@ test("a retry waits until its handler is back", async () => {
   rig.leave("t");
   await rig.clock.advance("1h");
   assert.equal(starts, [1_000]);
-  assert.is(rig.engine.data.runs.size, 1);
+  assert.is(rig.engine.state.runs.size, 1);
   rig.rejoin("t");
   await rig.clock.advance("1s");
   assert.equal(starts, [1_000, 3_602_000]);
@@ -213,7 +213,7 @@ test("a start that's being written when the handler goes away is recorded as los
 test("a handler that disappears without notice doesn't cause early misses", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "10s", overlap: "skip" });
-  rig.callbacks.leave(rig.engine.data.timers.indexOf("t") ?? -1);
+  rig.callbacks.leave(rig.engine.state.timers.indexOf("t") ?? -1);
   await rig.clock.advance("69s");
   assert.equal(rig.historySummary("t"), []);
   await rig.clock.advance("1s");
@@ -225,7 +225,7 @@ test("a handler change notification ignores runnable timers and unused indexes",
   const work = new Work(rig, 0);
   await rig.add("t", { every: "1s", overlap: "skip" }, work.run);
   await rig.clock.advance("10s");
-  rig.engine.onRunnersChanged([rig.engine.data.timers.indexOf("t") ?? -1, 4_000]);
+  rig.engine.onRunnersChanged([rig.engine.state.timers.indexOf("t") ?? -1, 4_000]);
   await rig.clock.advance("10s");
   assert.is(work.startedAt.length, 20);
   assert.is(rig.engine.orphanDeadlines.nextDeadlineMs(), Number.POSITIVE_INFINITY);
@@ -234,14 +234,14 @@ test("a handler change notification ignores runnable timers and unused indexes",
 test("an evicted timer's missing handler doesn't delay the next timer at its index", async () => {
   const rig = new EngineRig({ limits: { maxEvictable: 0 } });
   await rig.add("old", { every: "1h" });
-  const timerIndex = rig.engine.data.timers.indexOf("old");
+  const timerIndex = rig.engine.state.timers.indexOf("old");
   rig.leave("old");
   await rig.clock.advance("2ms");
   await rig.settle(rig.commands.cancel("old", false));
   await rig.clock.advance("1ms");
   const work = new Work(rig, 0);
   await rig.add("new", { every: "1s", overlap: "skip" }, work.run);
-  assert.is(rig.engine.data.timers.indexOf("new"), timerIndex);
+  assert.is(rig.engine.state.timers.indexOf("new"), timerIndex);
   await rig.clock.advance("1500ms");
   assert.equal(work.startedAt, [1]);
 });
@@ -257,7 +257,7 @@ test("handler changes write nothing to the log, and are safe while draining", as
   rig.rejoin("t");
   rig.leave("t");
   await rig.clock.settle();
-  assert.is(rig.engine.state, "draining");
+  assert.is(rig.engine.phase, "draining");
   assert.is(
     rig.store
       .entries()

@@ -147,7 +147,7 @@ test("overlap replace terminates the old attempt, and starts the new run once it
 test("an attempt whose run was finished elsewhere is aborted once, then terminated after its grace period", async () => {
   for (const wasAborted of [false, true]) {
     const { rig, attempt, kinds } = await startAttempt({ ...once, grace: "1s" });
-    const [run] = rig.engine.data.runs.values();
+    const [run] = rig.engine.state.runs.values();
     assert.ok(run !== undefined);
     if (wasAborted) rig.engine.logWriter.propose([Kind.RUN_CANCEL_REQUESTED, run.id, "requested", 1]);
     rig.engine.logWriter.propose([Kind.RUN_CANCELLED, run.id, "requested", 0]);
@@ -165,7 +165,7 @@ test("an attempt whose run was finished elsewhere is aborted once, then terminat
 
 test("an attempt whose run was finished elsewhere isn't terminated if it stops in time", async () => {
   const { rig, attempt } = await startAttempt({ ...once, grace: "1s" });
-  const [run] = rig.engine.data.runs.values();
+  const [run] = rig.engine.state.runs.values();
   attempt.onAbort = () => attempt.end({ kind: "failed", error: new Error("stopped") });
   rig.engine.logWriter.propose([Kind.RUN_CANCELLED, run?.id ?? 0, "requested", 0]);
   await rig.clock.advance("1m");

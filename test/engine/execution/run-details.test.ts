@@ -16,7 +16,7 @@ function waitsOf(rig: EngineRig, ...ids: string[]): string[] {
 }
 
 function liveRun({ engine }: EngineRig) {
-  const [run] = engine.data.runs.values();
+  const [run] = engine.state.runs.values();
   return run && viewRun(engine, run);
 }
 

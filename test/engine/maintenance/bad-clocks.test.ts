@@ -88,17 +88,17 @@ test("existing due times don't move while the clock is behind", async () => {
       await machine.add("failing", { after: 0 });
       const dueTimes = () => [
         ...Object.keys(schedules).map((id) => rig.view(id).nextRunAtMs),
-        ...Array.from(rig.engine.data.runs.values(), ({ retryAtMs }) => retryAtMs),
+        ...Array.from(rig.engine.state.runs.values(), ({ retryAtMs }) => retryAtMs),
       ];
       const acknowledged = dueTimes();
       if (isReboot) await machine.reboot(10 * minuteMs, wrongTime);
       else rig.clock.set(wrongTime);
       await rig.clock.advance("5m");
-      assert.is(rig.engine.data.untrustedClock?.untilMs, startMs);
+      assert.is(rig.engine.state.untrustedClock?.untilMs, startMs);
       assert.is(rig.warnings.length, 1);
       machine.syncClock();
       await rig.clock.advance("5m");
-      assert.is(rig.engine.data.untrustedClock, undefined);
+      assert.is(rig.engine.state.untrustedClock, undefined);
       assert.equal(dueTimes(), acknowledged);
       assert.is(machine.runs.length, 1, wrongTime);
       assertLogVerifies(rig.store.entries());
@@ -144,7 +144,7 @@ test("delays that start while the clock is behind keep their duration", async ()
       [30 * dayMs, 7 * dayMs, 7 * dayMs],
     );
     assert.equal(
-      Array.from(rig.engine.data.runs.values(), ({ retryAtMs }) => retryAtMs - calledAtMs),
+      Array.from(rig.engine.state.runs.values(), ({ retryAtMs }) => retryAtMs - calledAtMs),
       [2 * hourMs],
     );
     assert.equal(
@@ -171,7 +171,7 @@ async function bootWithSavedClock(): Promise<{ machine: Machine; dueTimes: () =>
 
   const dueTimes = () => [
     ...["earlier", "at", "after", "delay"].map((id) => Number(rig.view(id).nextRunAtMs)),
-    ...Array.from(rig.engine.data.runs.values(), ({ retryAtMs }) => retryAtMs),
+    ...Array.from(rig.engine.state.runs.values(), ({ retryAtMs }) => retryAtMs),
   ];
   return { machine, dueTimes };
 }
@@ -319,9 +319,9 @@ test("a clock that catches up with the log is trusted again", async () => {
   await machine.add("minutely", { cron: "* * * * *" });
   await machine.reboot(0, startMs - 10 * minuteMs);
   await machine.rig.clock.advance("9m59s");
-  assert.ok(machine.rig.engine.data.untrustedClock);
+  assert.ok(machine.rig.engine.state.untrustedClock);
   await machine.rig.clock.advance("61s");
-  assert.equal([machine.rig.engine.data.untrustedClock, machine.runs.length], [undefined, 1]);
+  assert.equal([machine.rig.engine.state.untrustedClock, machine.runs.length], [undefined, 1]);
 });
 
 test("trusting a clock in 1970 writes no negative times", async () => {
@@ -397,7 +397,7 @@ async function simulate(random: Seeded): Promise<void> {
   }
   for (const id of oneTimeIds) assert.is(machine.timesOf(id).length, 1, id);
   assert.equal(rig.eventsOf("error"), []);
-  assert.equal(checkState(rig.engine.data), []);
+  assert.equal(checkState(rig.engine.state), []);
   assertLogVerifies(rig.store.entries());
 }
 

@@ -135,7 +135,7 @@ test("a retry scheduled before the clock ran ahead keeps its time", async () => 
   await rig.add("t", { after: 0, retry: { base: "1d", maxDelay: "1d", jitter: false } }, () => {
     throw new Error("Failed on purpose");
   });
-  const retryTimes = () => Array.from(rig.engine.data.runs.values(), ({ retryAtMs }) => retryAtMs);
+  const retryTimes = () => Array.from(rig.engine.state.runs.values(), ({ retryAtMs }) => retryAtMs);
   const before = retryTimes();
   for (const step of ["1h", "-1h"]) {
     rig.clock.stepWallClock(step);
@@ -171,8 +171,8 @@ test("a worker keeps its run when the new leader's clock is a year ahead", async
   rig.clock.stepWallClock("365d");
   work.restart();
   await rig.clock.advance("10s");
-  const { data, workerRegistry } = rig.engine;
-  const [run = 0] = Array.from(data.runs.values(), ({ id }) => id);
+  const { state, workerRegistry } = rig.engine;
+  const [run = 0] = Array.from(state.runs.values(), ({ id }) => id);
   assert.is(workerRegistry.leases.get(run)?.stopReason, undefined, "the run hasn't timed out");
   assert.equal(await work.succeed("w", claim), ["ok"]);
 });

@@ -60,7 +60,7 @@ class Shop {
   }
 
   isInState(id: string): boolean {
-    return this.rig.engine.data.timers.indexOf(id) !== undefined;
+    return this.rig.engine.state.timers.indexOf(id) !== undefined;
   }
 
   async ids(filter: InputOf<"timer.list">): Promise<string[]> {
@@ -167,7 +167,7 @@ test("a declared job that 0.1 evicted and that's then rescheduled isn't run agai
   const declare = (id: string) => rig.declare(id, { task: "mail", after: "1h" });
   for (const id of ids) await declare(id);
   await rig.clock.advance("2h");
-  const { timers } = rig.engine.data;
+  const { timers } = rig.engine.state;
   const references = ids.map((id) => timers.reference(timers.indexOf(id) as number));
   await rig.settle(rig.engine.logWriter.submit([Kind.TIMERS_EVICTED, references]));
   for (const id of ids) not(shop.isInState(id), id);
@@ -336,7 +336,7 @@ test("pruning history frees IDs, with a separate cutoff for dead jobs, and follo
   equal(await enqueueAgain(), ["unchanged", "created"]);
   const follower = new EngineRig({ limits: { maxEvictable: 5 }, isFollower: true });
   follower.replicate(rig);
-  is(digest(follower.engine.data), digest(rig.engine.data));
+  is(digest(follower.engine.state), digest(rig.engine.state));
 });
 
 test("a change that races with eviction waits for it, then restores the timer", async () => {
@@ -345,7 +345,7 @@ test("a change that races with eviction waits for it, then restores the timer", 
   for (let n = 0; n < 5; n++) await shop.enqueue("refund", `refund:${n}`, { payload: n });
   rig.log.isHeld = true;
   const sixth = shop.enqueue("refund", "refund:5");
-  while (rig.engine.data.evictable.size < 6) {
+  while (rig.engine.state.evictable.size < 6) {
     await rig.clock.settle();
     rig.log.commit();
   }
@@ -385,7 +385,7 @@ test("due jobs take priority over eviction, up to a limit, unless timers are bei
   const finishedCounts = async (isAdding: boolean): Promise<[peak: number, last: number]> => {
     const rig = new EngineRig({ limits: { maxEvictable: 500 }, concurrency: 4, wantsRoutineRuns: false });
     const shop = Object.assign(new Shop(), { rig });
-    const { evictable } = rig.engine.data;
+    const { evictable } = rig.engine.state;
     for (let from = 0; from < 3_000; from += 1_000) {
       await shop.call("job.enqueue", {
         jobs: Array.from({ length: 1_000 }, (_, n) => ({ task: "t", id: `t${from + n}` })),
@@ -431,7 +431,7 @@ test("evicts the oldest timers after a burst, except one that has run again", as
 test("eviction keeps up when thousands of timers finish per write", async () => {
   const [inFlight, total] = [6_000, 24_000];
   const rig = new EngineRig({ limits: { maxEvictable: 500 }, concurrency: inFlight, wantsRoutineRuns: false });
-  const { evictable } = rig.engine.data;
+  const { evictable } = rig.engine.state;
   let peak = 0;
   let count = 0;
   const add = (): void => void rig.schedule(`t${count++}`, { after: 0, task: "t" });
@@ -494,7 +494,7 @@ test("health counts dead and missed jobs after they're evicted, with or without 
   await rig.add("missed", tooLate, () => undefined);
   await shop.enqueue("mail", "missed mail", tooLate);
   await shop.expireJobs();
-  is(rig.engine.data.timers.size, 0);
+  is(rig.engine.state.timers.size, 0);
 
   const { checks } = await shop.call("health", {});
 

@@ -10,7 +10,7 @@ const retainedCount = 1_000;
 test("frees the handlers of all but the most recently finished timers", async () => {
   const rig = new EngineRig();
   const hasCallback = (id: string): boolean => {
-    const timerIndex = rig.engine.data.timers.indexOf(id);
+    const timerIndex = rig.engine.state.timers.indexOf(id);
     return timerIndex !== undefined && rig.engine.canRun(timerIndex);
   };
   const runJob = async (id: string): Promise<void> => {

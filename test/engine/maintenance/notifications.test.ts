@@ -48,7 +48,7 @@ class Rig extends EngineRig {
   }
 
   get jobCount(): number {
-    const { timers } = this.engine.data;
+    const { timers } = this.engine.state;
     return Array.from({ length: timers.indexCount }, (_, timerIndex) => timers.idOf(timerIndex)).filter((id) =>
       id?.startsWith("kron:"),
     ).length;
@@ -66,7 +66,7 @@ class Rig extends EngineRig {
   }
 
   assertConsistent(): void {
-    assert.equal(checkState(this.engine.data), []);
+    assert.equal(checkState(this.engine.state), []);
     assertLogVerifies(this.store.entries());
   }
 }
@@ -121,7 +121,7 @@ test("reports a lost node once, and its recovery unless it was removed", async (
   await write([Kind.NODE_LOST, "n3"]);
   await write([Kind.NODE_REMOVED, "n3"]);
   assert.equal(rig.lines, ["00:00:10 node-lost 1 n2", "02:00:10 recovered 1 n2", "03:00:10 node-lost 1 n3"]);
-  assert.equal([rig.engine.data.lostNodes.size, rig.engine.data.alerts.incidents.size], [0, 0]);
+  assert.equal([rig.engine.state.lostNodes.size, rig.engine.state.alerts.incidents.size], [0, 0]);
   rig.assertConsistent();
 });
 
@@ -170,7 +170,7 @@ test("merges excess causes into one message, and evicts causes that have stopped
   assert.equal(rig.lines.slice(9), ["00:00:10 dead 1 j", "00:00:10 dead 5 k"]);
   assert.match(rig.sent[10]?.text ?? "", "First of several errors: Error: error k");
   await rig.mail("z", "error z");
-  assert.is(rig.engine.data.alerts.groups.size, 1);
+  assert.is(rig.engine.state.alerts.groups.size, 1);
 });
 
 test("a relapse is reported promptly, and its recovery must then last for the repeat interval", async () => {
@@ -446,7 +446,7 @@ test("`expect` accepts a later run that succeeds in time", async () => {
 test("`expect` catches a late success that was logged before the deadline was checked", async () => {
   const rig = Rig.with({ on: ["late"] });
   await rig.add("t", { after: 0, expect: { within: "1s" } }, never);
-  const [run] = rig.engine.data.runs.values();
+  const [run] = rig.engine.state.runs.values();
   rig.crash();
   rig.store.append([
     Date.parse(rigStart) + 2_000,
@@ -558,7 +558,7 @@ test("reports a run once when it takes twice as long as the slowest success", as
     rig.sent[2]?.text ?? "",
     /started 2026-01-01 04:00:00 UTC, run_\w+; the longest successful run took 19m/,
   );
-  assert.is(rig.engine.data.alerts.slowRuns.size, 0);
+  assert.is(rig.engine.state.alerts.slowRuns.size, 0);
 });
 
 test("notifies each channel once, for the events and timers that its rules match", async () => {
@@ -606,7 +606,7 @@ test("a job's `expect` overrides its task's, and removing the option turns alert
   const other = new Rig();
   await other.add("t", { every: "1h", expect: { within: "1m" } });
   await other.add("t", { every: "1h" });
-  assert.is(other.engine.data.definitions.hasAlerts, false);
+  assert.is(other.engine.state.definitions.hasAlerts, false);
 });
 
 test("a notification commits with its cause, and the next leader sends it once", async () => {
@@ -616,7 +616,7 @@ test("a notification commits with its cause, and the next leader sends it once",
   rig.crash();
   const next = new Rig({ isFollower: true });
   next.replicate(rig);
-  assert.is(digest(next.engine.data), digest(rig.engine.data));
+  assert.is(digest(next.engine.state), digest(rig.engine.state));
   next.engine.step("lead");
   await next.clock.advance("1m");
   next.restart();
@@ -662,7 +662,7 @@ test("cancelling a stuck notification keeps its follow-up only while the rule ex
     await rig.clock.advance("11s");
     await rig.mail("b", "down");
     if (!hasRule) await rig.settle(rig.engine.logWriter.submit([Kind.RULES_DECLARED, "application", []]));
-    const [stuck] = rig.engine.data.alerts.groups.values();
+    const [stuck] = rig.engine.state.alerts.groups.values();
     await rig.settle(rig.commands.cancel(stuck?.id ?? "", false));
     rig.hook = "responds";
     await rig.clock.advance("1h");
@@ -761,13 +761,13 @@ test("a dead notification doesn't trigger another notification", async () => {
 
 test("doesn't batch into a job that was cancelled, replaced, or postponed by a wrong clock", async () => {
   const rig = Rig.with({ repeat: 0 });
-  const latestId = (): string => [...rig.engine.data.alerts.groups.values()][0]?.id ?? "";
+  const latestId = (): string => [...rig.engine.state.alerts.groups.values()][0]?.id ?? "";
   await rig.mail("a", "down");
   await rig.settle(rig.commands.cancel(latestId(), false));
   await rig.mail("b", "down");
   // The API rejects the reserved ID, so replace the job with a record.
   await rig.add("own", { at: "2026-02-01T00:00:00Z" });
-  const { timers } = rig.engine.data;
+  const { timers } = rig.engine.state;
   const [replaced, own] = [timers.indexOf(latestId()), timers.indexOf("own")] as [number, number];
   await rig.settle(
     rig.engine.logWriter.submit([
@@ -780,7 +780,7 @@ test("doesn't batch into a job that was cancelled, replaced, or postponed by a w
     ]),
   );
   await rig.mail("c", "down");
-  const { groups } = rig.engine.data.alerts;
+  const { groups } = rig.engine.state.alerts;
   for (const [key, item] of groups) groups.set(key, { ...item, dueMs: item.dueMs + 86_400_000 });
   await rig.mail("d", "down");
   await rig.clock.advance("1m");
@@ -797,7 +797,7 @@ test("alert state survives a restore and tracks at most 10,000 open problems", a
   const rig = Rig.with();
   await rig.mail("a", "down");
   await rig.mail("b");
-  const { alerts } = rig.engine.data;
+  const { alerts } = rig.engine.state;
   alerts.slowRuns.add(7);
   const copy = new Alerts();
   copy.restore(alerts.lists() ?? [[], [], [], [], [], []]);
@@ -825,7 +825,7 @@ test("onDead passes a dead job and its error to another task once, even across a
   const error = { name: "Error", message: "down" };
   const scheduledAtMs = Date.parse(rigStart);
   assert.equal(deadJobs, [{ timerId: "m", task: "mail", runId, scheduledAtMs, attempts: 2, error, payload: "down" }]);
-  assert.equal([rig.view(`acme\u241fkron:dead:${runId}`).state, rig.engine.data.timers.size], ["dead", 3]);
+  assert.equal([rig.view(`acme\u241fkron:dead:${runId}`).state, rig.engine.state.timers.size], ["dead", 3]);
   rig.assertConsistent();
 });
 

@@ -93,14 +93,14 @@ test("doesn't prefetch at-most-once or rate-limited jobs, or for an app that sha
   const rate = "100/s";
   for (const setup of [{ job: { retry: false } }, { limits: { rate } }, { app: { isOwn: true } }]) {
     const { rig } = await startBacklog(50, setup);
-    is(rig.engine.data.runningCount, 2);
+    is(rig.engine.state.runningCount, 2);
   }
 });
 
 test("jobs that wait too long go back in order", async () => {
   const { rig, work } = await startPrefetching(2 * maxPrefetchWaitMs, { limits: { concurrency: 1 } });
   await rig.clock.advance(maxPrefetchWaitMs);
-  is(rig.engine.data.runningCount, 1);
+  is(rig.engine.state.runningCount, 1);
   await assertDrainsInOrder(rig, work, 1);
 });
 
@@ -167,7 +167,7 @@ for (const [name, stop] of Object.entries<(rig: EngineRig, app: RigApp) => unkno
     const { rig, app, work } = await startPrefetching(30);
     stop(rig, app);
     await rig.clock.advance(40);
-    equal([work.contexts.length, rig.engine.data.runningCount], [2, 0]);
+    equal([work.contexts.length, rig.engine.state.runningCount], [2, 0]);
   });
 }
 

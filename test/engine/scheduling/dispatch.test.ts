@@ -44,7 +44,7 @@ function declare({ engine }: EngineRig, name: string, tasks: string[], limits: L
 }
 
 const startOrder = ({ contexts }: Work): string => contexts.map(({ timerId }) => timerId).join(" ");
-const delayOf = ({ engine }: EngineRig, id: string) => engine.scheduler.delayedBy(findTimer(engine.data, id));
+const delayOf = ({ engine }: EngineRig, id: string) => engine.scheduler.delayedBy(findTimer(engine.state, id));
 
 // The model: queue `a` has the tasks `a1` and `a2`, and is limited. Task `b` is alone in its queue.
 
@@ -170,7 +170,7 @@ function pick<Item>(items: readonly Item[], number: number): Item | undefined {
 
 /** Replays the new starts in log order, and checks that nothing else could have started. */
 function checkStarts({ engine }: EngineRig, model: Model): void {
-  const { runs, timers, workers } = engine.data;
+  const { runs, timers, workers } = engine.state;
   for (const run of [...runs.values()].sort((a, b) => a.token - b.token)) {
     const job = model.waiting.find(({ id }) => id === timers.idOf(run.timerIndex));
     if (job === undefined) continue;
@@ -278,7 +278,7 @@ for (const where of ["this process", "an app"]) {
     await rig.clock.advance(1);
     await enqueue(rig, ...ids.map((id) => ({ id: `${id}-child`, task: "child" })));
     await rig.clock.advance(1);
-    equal([rig.engine.data.runs.size, rig.view("c").state, rig.eventsOf("warning")], [0, "completed", []]);
+    equal([rig.engine.state.runs.size, rig.view("c").state, rig.eventsOf("warning")], [0, "completed", []]);
   });
 
   for (const limit of ["concurrency", "groupConcurrency"]) {
@@ -288,7 +288,7 @@ for (const where of ["this process", "an app"]) {
       await enqueue(rig, { id: "a", task: "work" }, { id: "a-child", task: "work" });
       await rig.clock.advance("5m");
       equal(
-        Array.from(findDeadlocks(rig.engine.scheduler, rig.engine.data), ({ config }) => config.name),
+        Array.from(findDeadlocks(rig.engine.scheduler, rig.engine.state), ({ config }) => config.name),
         ["work"],
       );
     });

@@ -14,7 +14,7 @@ test("never exceeds the concurrency limit, and eventually runs everything", asyn
   const work = new Work(rig, 1_000);
   for (let n = 0; n < 20; n++) await rig.add(`t${n}`, { at: "2026-01-01T00:00:10Z" }, work.run);
   await rig.clock.advance("10500ms");
-  assert.is(rig.engine.data.runningCount, 3);
+  assert.is(rig.engine.state.runningCount, 3);
   assert.is(rig.engine.scheduler.dueCount(rig.clock.nowMs()), 17);
   await rig.clock.advance("7s");
   assert.is(work.startedAt.length, 20);
@@ -169,7 +169,7 @@ test("rejects a long backlog only under memory pressure, and processes it in ord
     );
   const count = 10_200;
   await rig.settle(Promise.all(Array.from({ length: count }, (_, n) => trigger(n))));
-  backlogLimits.heap = rig.engine.data.runs.bytes + 10_000;
+  backlogLimits.heap = rig.engine.state.runs.bytes + 10_000;
   const results = await rig.settle(Promise.all(Array.from({ length: 200 }, (_, n) => trigger(-n))));
   assert.is(results[199], "KRON_QUEUE_FULL");
   backlogLimits.heap = Number.POSITIVE_INFINITY;
@@ -184,7 +184,7 @@ test("splits a burst of changes across several entries and applies them all", as
   const all: Promise<unknown>[] = [];
   for (let n = 0; n < 10_000; n++) all.push(rig.schedule(`t${n}`, { every: "1h" }));
   await rig.settle(Promise.all(all));
-  assert.is(rig.engine.data.timers.size, 10_000);
+  assert.is(rig.engine.state.timers.size, 10_000);
   assert.ok(rig.store.length >= 3 && rig.store.length < 10);
 });
 

@@ -46,7 +46,7 @@ test("an overdue handler doesn't block other timers, and cancelling its run aban
   });
   await rig.clock.advance("5m30s");
   assert.ok(otherRunCount >= 4, `${otherRunCount}`);
-  const [run] = [...rig.engine.data.runs.values()];
+  const [run] = [...rig.engine.state.runs.values()];
   assert.ok(run !== undefined);
   rig.engine.logWriter.propose([Kind.RUN_CANCEL_REQUESTED, run.id, "requested", 1]);
   await rig.clock.advance("1m");
@@ -121,7 +121,7 @@ for (const executor of ["engine", "app", "worker"] as const) {
     await advance(75);
     await rig.settle(rig.commands.remove("hung"));
     await advance(5);
-    assert.equal([rig.engine.data.timers.indexOf("hung"), [...rig.engine.scheduler.slots.values()]], [undefined, []]);
+    assert.equal([rig.engine.state.timers.indexOf("hung"), [...rig.engine.scheduler.slots.values()]], [undefined, []]);
   });
 }
 
@@ -132,7 +132,7 @@ test("a recurring timer with an overdue handler can be removed", async () => {
     await rig.clock.advance("5m");
     await rig.settle(rig.commands.remove("sync"));
     rig.restart();
-    assert.equal([rig.engine.data.timers.indexOf("sync"), rig.engine.data.runs.size], [undefined, 0]);
+    assert.equal([rig.engine.state.timers.indexOf("sync"), rig.engine.state.runs.size], [undefined, 0]);
   }
 });
 

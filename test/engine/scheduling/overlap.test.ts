@@ -204,7 +204,7 @@ test("replace: replacing a pending retry still requires a free slot", async () =
   });
   await rig.add("other", { after: "3s" }, otherWork.run);
   await rig.clock.advance(9_000);
-  assert.is(rig.engine.data.runningCount, 1);
+  assert.is(rig.engine.state.runningCount, 1);
   assert.equal(starts, [2]);
   await rig.clock.advance(4_500);
   assert.equal(starts.slice(0, 2), [2, 13]);

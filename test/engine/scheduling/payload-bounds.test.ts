@@ -28,7 +28,7 @@ test("large payloads limit their own queue's concurrency, and no other's", async
   assert.is(rig.view("other").state, "completed");
 
   await rig.clock.advance("1m");
-  assert.is(rig.engine.data.historyCount, jobCount + 1);
+  assert.is(rig.engine.state.historyCount, jobCount + 1);
 });
 
 test("a few large jobs are cleared over several entries, and then evicted", async () => {
@@ -42,7 +42,7 @@ test("a few large jobs are cleared over several entries, and then evicted", asyn
 
   for (const [, ...records] of rig.store.entries())
     assert.ok(records.filter(([kind]) => kind === Kind.TIMER_CANCELLED).length < 10);
-  assert.ok(engine.data.tombstones.size > 0);
+  assert.ok(engine.state.tombstones.size > 0);
 });
 
 test.run();

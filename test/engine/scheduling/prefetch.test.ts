@@ -69,7 +69,7 @@ async function warmUpAndStart(rig: EngineRig, workMs: number, add: () => void): 
 }
 
 /** Counts the attempts that the log shows as running, including prefetched ones. */
-const startedCount = ({ engine }: EngineRig): number => engine.data.runningCount;
+const startedCount = ({ engine }: EngineRig): number => engine.state.runningCount;
 
 test("prefetched jobs keep slots busy during a log write", async () => {
   const { rig, work } = await rigWithJobs(1);
@@ -179,7 +179,7 @@ test("doesn't prefetch jobs that can't afford an interruption", async () => {
 test("waiting jobs pick up new task options, even if the previous job used the old ones", async () => {
   const { rig } = await rigWithJobs(1);
   const attemptsOf = (id: string): number =>
-    rig.engine.taskDefaults.of(rig.engine.data.timers.indexOf(id) ?? -1).definition.retry.maxAttempts;
+    rig.engine.taskDefaults.of(rig.engine.state.timers.indexOf(id) ?? -1).definition.retry.maxAttempts;
   assert.is.not(attemptsOf("job-98"), 1);
   rig.engine.taskDefaults.set("work", { retry: false });
   assert.is(attemptsOf("job-99"), 1);
@@ -337,7 +337,7 @@ test("a timer that comes due during a write starts on time if a slot is free", a
 test("a prefetched job that's cancelled never executes", async () => {
   const { rig, work } = await rigWithJobs(50);
   rig.log.release();
-  const run = [...rig.engine.data.runs.values()].at(5);
+  const run = [...rig.engine.state.runs.values()].at(5);
   assert.is(run?.state, "running");
   await rig.settle(new RunCommands(rig.engine, rig.commands, rig.runHistory).cancel(formatRunId(run?.id ?? 0)));
   assert.equal(rig.historySummary("job-5"), ["CANCELLED(requested) @1"]);
@@ -350,7 +350,7 @@ test("a prefetched job still runs once if a full disk rejects its cancellation",
   const { rig, work } = await rigWithJobs(50);
   rig.log.isFull = true;
   rig.log.release();
-  const run = [...rig.engine.data.runs.values()].at(5);
+  const run = [...rig.engine.state.runs.values()].at(5);
   const cancelled = new RunCommands(rig.engine, rig.commands, rig.runHistory).cancel(formatRunId(run?.id ?? 0));
   assert.is(await rig.settle(cancelled.catch(({ code }) => code)), "KRON_DISK_FULL");
   await rig.clock.advance("10s");
@@ -367,7 +367,7 @@ test("shutdown releases prefetched jobs, so they don't count as interrupted", as
   rig.engine.dispatcher.abortAll();
   await rig.clock.settle();
   assert.equal(
-    [...rig.engine.data.runs.values()].slice(2).map(({ state, interruptions }) => [state, interruptions]),
+    [...rig.engine.state.runs.values()].slice(2).map(({ state, interruptions }) => [state, interruptions]),
     Array(20).fill(["waiting", 0]),
   );
   rig.restart();

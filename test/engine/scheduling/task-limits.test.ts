@@ -85,7 +85,7 @@ test("a rate limit carries over to a new leader", async () => {
   await leader.clock.advance("10s");
   leader.crash();
   follower.replicate(leader);
-  assert.is(digest(follower.engine.data), digest(leader.engine.data));
+  assert.is(digest(follower.engine.state), digest(leader.engine.state));
   await follower.clock.advance("20s");
   follower.task("mail", second.run, { rate: "2/1m" });
   follower.engine.step("lead");
@@ -170,7 +170,7 @@ test("a tenant's workers neither run nor limit other tenants' jobs", async () =>
   for (const id of ["c", "d"]) await rig.add(id, { task: "mail", after: 0 });
   assert.is((await workers.claim("w", { tenant: "acme", max: 10 })).length, 1);
   const { engine } = rig;
-  const reasons = ["c", scopedId("acme", "b")].map((id) => engine.scheduler.delayedBy(findTimer(engine.data, id)));
+  const reasons = ["c", scopedId("acme", "b")].map((id) => engine.scheduler.delayedBy(findTimer(engine.state, id)));
   assert.equal(reasons, ['no process handles task "mail"', "rate 1/1h"]);
   const work = new Work(rig, 100);
   rig.task("mail", work.run);
