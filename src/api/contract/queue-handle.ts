@@ -75,12 +75,8 @@ export function createQueueHandle(queue: string, call: QueueCaller): Queue {
   return withCallerStacks<Queue>({
     name: queue,
     async counts() {
-      const { waiting, scheduled, blocked, running, retrying, dead, oldestWaitingMs, isPaused } = await call(
-        "queue.get",
-        {
-          queue,
-        },
-      );
+      const view = await call("queue.get", { queue });
+      const { waiting, scheduled, blocked, running, retrying, dead, oldestWaitingMs, isPaused } = view;
       return { waiting, scheduled, blocked, running, retrying, dead, oldestWaitingMs, isPaused };
     },
     status: async () => call("queue.get", { queue }),

@@ -94,25 +94,33 @@ export type RouteOutput<Name extends HttpName> =
 
 /** Every route, by operation name. */
 export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries(
-  Object.entries<Operation>(operations).flatMap(([name, operation]) => {
-    const { http, input, output = string() } = operation;
-    if (http === undefined) return [];
-    const [method, path] = http.split(" ") as [Route["method"], string];
-    const [noun = "", verb = "get"] = name.split(".");
-    const id = `${verb}${noun.charAt(0).toUpperCase()}${noun.slice(1)}`;
-    const schemas: RouteSchemas = routeSchemas[name as keyof typeof routeSchemas] ?? {};
-    const defaults = { ...operation, method, path, id, action: name };
-    if (schemas.response !== undefined) return [[name, { ...defaults, ...schemas }]];
-    const pathParams = Array.from(path.matchAll(/:(\w+)/g), ([, param = ""]) => paramName(param));
-    // `tenant` comes from the token or `tenant_id`, `targets` from the token, and `isDeclared` isn't exposed over HTTP.
-    const requestSchema =
-      input === undefined ? undefined : without(input, ...pathParams, "tenant", "targets", "isDeclared");
-    const hasProperties = requestSchema !== undefined && Object.keys(requestSchema.json.properties).length > 0;
-    const inputSchemas =
-      hasProperties && (method === "DELETE" || method === "GET" ? { query: requestSchema } : { body: requestSchema });
-    return [[name, { ...defaults, ...inputSchemas, response: output, ...schemas }]];
-  }),
+  Object.entries<Operation>(operations).flatMap(([name, operation]) =>
+    operation.http === undefined ? [] : [[name, createRoute(name, operation, operation.http)]],
+  ),
 ) as { [Name in HttpName]: Route };
+
+function createRoute(name: string, operation: Operation, http: string): Route {
+  const [method, path] = http.split(" ") as [Route["method"], string];
+  const [noun = "", verb = "get"] = name.split(".");
+  const id = `${verb}${noun.charAt(0).toUpperCase()}${noun.slice(1)}`;
+  const defaults = { ...operation, method, path, id, action: name, response: operation.output ?? string() };
+
+  const schemas: RouteSchemas = routeSchemas[name as keyof typeof routeSchemas] ?? {};
+  if (schemas.response !== undefined) return { ...defaults, ...schemas };
+  return { ...defaults, ...requestSchemaOf(defaults), ...schemas };
+}
+
+/** Derives the schema of a route's query string or body from its operation's input. */
+function requestSchemaOf({ method, path, input }: Route): Pick<RouteSchemas, "query" | "body"> {
+  if (input === undefined) return {};
+
+  const pathParams = Array.from(path.matchAll(/:(\w+)/g), ([, param = ""]) => paramName(param));
+  // `tenant` comes from the token or `tenant_id`, `targets` from the token, and `isDeclared` isn't exposed over HTTP.
+  const schema = without(input, ...pathParams, "tenant", "targets", "isDeclared");
+  if (Object.keys(schema.json.properties).length === 0) return {};
+
+  return method === "DELETE" || method === "GET" ? { query: schema } : { body: schema };
+}
 
 /** Maps a path parameter to its input property. */
 export function paramName(name: string): string {

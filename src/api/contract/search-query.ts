@@ -76,8 +76,13 @@ export function parseSearchQuery(query: string | SearchQuery, timezone?: string)
     text: toArray(text),
     since: formatTimeParam(since, "since"),
     until: formatTimeParam(until, "until"),
-    late: late === false ? undefined : parseDuration(late === true ? minLateMs : late, "late", { minMs: 1 }),
+    late: parseLateMs(late),
   });
+}
+
+function parseLateMs(late: boolean | DurationInput): number | undefined {
+  if (late === false) return undefined;
+  return parseDuration(late === true ? minLateMs : late, "late", { minMs: 1 });
 }
 
 function toArray(value: unknown): unknown {

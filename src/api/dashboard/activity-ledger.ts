@@ -76,13 +76,8 @@ export class Ledger {
     for (const run of state.runs.ofTimer(timerIndex)) {
       if (run.startedAtMs === 0) continue;
       hasStarted = true;
-      this.#addAttempts(
-        run,
-        run.metadata,
-        run.failures?.list() ?? [],
-        createdAtMs,
-        isBackingOff(run) ? pendingUntilMs : 0,
-      );
+      const untilMs = isBackingOff(run) ? pendingUntilMs : 0;
+      this.#addAttempts(run, run.metadata, run.failures?.list() ?? [], createdAtMs, untilMs);
     }
     if (phase !== "waiting" && phase !== "retrying") return;
     const tally = this.#tallyAt(Math.max(pendingUntilMs, createdAtMs));
@@ -114,7 +109,8 @@ export class Ledger {
     for (const [at, { attempt, outcome, endedAtMs }] of failures.entries()) {
       if (outcome !== "CANCELLED") this.#tallyAt(endedAtMs).failed += 1;
       const next = failures[at + 1];
-      const nextStartMs = next !== undefined ? startOf(next) : attempt < lastAttempt ? run.startedAtMs : untilMs;
+      const lastBackoffEndMs = attempt < lastAttempt ? run.startedAtMs : untilMs;
+      const nextStartMs = next === undefined ? lastBackoffEndMs : startOf(next);
       this.#addPeriod("retrying", endedAtMs, nextStartMs);
     }
   }

@@ -181,7 +181,8 @@ async function loadRange(
   const coveredSinceMs = Math.max(Math.ceil(cutMs / stepMs) * stepMs, previousStopMs === 0 ? firstStartMs : 0);
   const down = downtimes(context);
   const coveredMs = (startMs: number, endMs: number): number => {
-    const [from, to] = [Math.max(startMs, coveredSinceMs), Math.min(endMs, unfinished.atMs + 1)];
+    const from = Math.max(startMs, coveredSinceMs);
+    const to = Math.min(endMs, unfinished.atMs + 1);
     const downMs = down.reduce((sum, d) => sum + Math.max(0, Math.min(to, d.toMs + 1) - Math.max(from, d.fromMs)), 0);
     return Math.max(0, to - from - downMs);
   };
@@ -250,9 +251,8 @@ function findBursts({ fromMs, stepMs }: BucketWindow, tallies: readonly (Tally |
     const earlier = tallies.slice(0, at).flatMap((before) => before?.arrived ?? []);
     const usual = Math.max(earlier.at(-1) ?? Number.POSITIVE_INFINITY, median(earlier) ?? 0);
     const count = tally?.arrived ?? 0;
-    return count >= Math.max(minBurstSize, burstFactor * usual)
-      ? [{ kind: "burst", atMs: fromMs + at * stepMs, count }]
-      : [];
+    const isBurst = count >= Math.max(minBurstSize, burstFactor * usual);
+    return isBurst ? [{ kind: "burst", atMs: fromMs + at * stepMs, count }] : [];
   });
 }
 

@@ -111,12 +111,14 @@ export class DueCounts {
     if (Math.max(this.#firstMs, dueMs + jitter) >= this.#untilMs) return;
     const { schedule } = state.definitionOf(timerIndex);
     if (state.runsLeftOf(timerIndex) <= maxListedRuns) {
-      for (const atMs of dueTimes(this.#engine, timerIndex, this.#firstMs, this.#untilMs, maxListedRuns) ?? [])
-        this.#addAt(atMs, atMs >= this.#firstMs && atMs < this.#untilMs ? 1 : 0);
-    } else if (schedule.kind === "every")
+      for (const atMs of dueTimes(this.#engine, timerIndex, this.#firstMs, this.#untilMs, maxListedRuns) ?? []) {
+        if (atMs >= this.#firstMs && atMs < this.#untilMs) this.#addAt(atMs, 1);
+      }
+    } else if (schedule.kind === "every") {
       this.#addInterval(dueMs + jitter, periodOf(state, timerIndex, schedule.everyMs));
-    else if (schedule.kind !== "cron") this.#addAt(dueMs + jitter, dueMs + jitter >= this.#firstMs ? 1 : 0);
-    else {
+    } else if (schedule.kind !== "cron") {
+      if (dueMs + jitter >= this.#firstMs) this.#addAt(dueMs + jitter, 1);
+    } else {
       const key =
         state.timers.definition.get(timerIndex) * (this.#steps.steps + 1) + Math.max(-1, this.#stepOf(dueMs + jitter));
       const group = this.#crons.get(key) ?? { recurrence: recurrences.of(state, timerIndex), dueMs, jitter, count: 0 };
@@ -149,7 +151,8 @@ export class DueCounts {
     const { fromMs, stepMs } = this.#steps;
     const firstMs = firstAtOrAfter(dueMs, periodMs, this.#firstMs);
     if (periodMs >= stepMs) {
-      const [sums, lengthMs] = [this.#sums, this.#untilMs - fromMs];
+      const sums = this.#sums;
+      const lengthMs = this.#untilMs - fromMs;
       for (let ms = firstMs - fromMs; ms < lengthMs; ms += periodMs) (sums[Math.floor(ms / stepMs)] as number) += 1;
     } else if (firstMs < this.#untilMs) {
       const next = this.#stepOf(firstMs) + 1;
@@ -222,10 +225,8 @@ function expectedDueMs(state: State, timerIndex: number): number | undefined {
 }
 
 function periodOf(state: State, timerIndex: number, everyMs: number): number {
-  return (
-    everyMs +
-    (isFixedDelay(state.definitionOf(timerIndex)) ? Math.round(state.timers.lastTookUs.get(timerIndex) / 1_000) : 0)
-  );
+  if (!isFixedDelay(state.definitionOf(timerIndex))) return everyMs;
+  return everyMs + Math.round(state.timers.lastTookUs.get(timerIndex) / 1_000);
 }
 
 /** Returns the first of `atMs`, `atMs + periodMs`, and so on that is at or after `fromMs`. */

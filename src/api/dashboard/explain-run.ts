@@ -36,10 +36,8 @@ export async function explainRun(
   const timerId = grouping.nameOf(id);
   const wantedRunId = runId === undefined ? undefined : (parseRunId(runId) ?? -1);
   const timerIndex = state.timers.indexOf(id);
-  const live =
-    timerIndex === undefined
-      ? undefined
-      : state.runs.ofTimer(timerIndex).find((run) => (wantedRunId ?? run.id) === run.id);
+  const liveRuns = timerIndex === undefined ? [] : state.runs.ofTimer(timerIndex);
+  const live = liveRuns.find((run) => (wantedRunId ?? run.id) === run.id);
   // Capture the live run first, because the state can change while we read the history.
   const liveDetails = live && {
     run: viewRun(engine, live),
@@ -63,6 +61,7 @@ export async function explainRun(
   const failures = row?.outcome === "DEAD" ? await similarFailures(context, grouping, row, deadline) : undefined;
   // Handlers have no output file, and looking for one means querying every cluster node.
   const target = liveTarget ?? row?.definition?.target;
+  const hasOutput = run !== 0 && dataDir !== undefined && (target === undefined || !isHandlerTarget(target));
   const isComplete = failures?.isComplete ?? true;
   const owner = await getTimer(context, { id, orNull: true });
   return {
@@ -72,10 +71,7 @@ export async function explainRun(
     isJob: owner !== null && hasJobPage(owner),
     timer: owner?.timer,
     typicalMs: typicalDurationMs(await lastRunsOf(context, id)),
-    output:
-      run === 0 || dataDir === undefined || (target !== undefined && isHandlerTarget(target))
-        ? []
-        : await tailOutput({ ...context, dataDir }, id, formatRunId(run), maxOutputLines),
+    output: hasOutput ? await tailOutput({ ...context, dataDir }, id, formatRunId(run), maxOutputLines) : [],
     group: isComplete ? failures?.groups[0] : undefined,
     succeededBefore: details.timerGroup.kind === "task" ? 0 : await countSuccessesBefore(context, id, row?.seq),
     latest: latest && viewRow(id, latest),

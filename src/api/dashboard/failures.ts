@@ -85,38 +85,25 @@ class FailureAggregate implements Aggregate {
     const { seq, timerId, finishedAtMs: atMs, attempts } = row;
     const error = errorOf(row);
     const hasRoom = this.groups.size < maxErrorGroups || this.groups.has(error.key);
-    const {
+    const overflowError = { key: "others", name: "Error", message: "Other errors" };
+    const { key, name: errorName, message } = hasRoom ? error : overflowError;
+    const group = getOrCreate(this.groups, key, () => ({
       key,
-      name: errorName,
-      message,
-    } = hasRoom ? error : { key: "others", name: "Error", message: "Other errors" };
-    const group = getOrCreate(this.groups, key, () => {
-      return {
-        key,
-        errorName,
-        byTimerGroup: new Map(),
-        firstAtMs: atMs,
-        messages: new Set<string>(),
-      };
-    });
+      errorName,
+      byTimerGroup: new Map(),
+      firstAtMs: atMs,
+      messages: new Set<string>(),
+    }));
     group.firstAtMs = Math.min(group.firstAtMs, atMs);
     const isRecent = atMs >= this.#detailsFromMs;
     // Keep old failures of recurring timers, since a weekly timer is still failing days later.
     if (!isRecent && row.isOneShot) return;
     if (group.messages.size < maxComparedMessages) group.messages.add(message);
-    const name = this.#grouping.nameOf(timerId);
-    const run = {
-      timerId: name,
-      runId: formatRunId(row.run),
-      atMs,
-      attempts,
-      message,
-    };
+
+    const run = { timerId: this.#grouping.nameOf(timerId), runId: formatRunId(row.run), atMs, attempts, message };
     const groupKey = this.#grouping.ofRow(row);
-    const timerGroup =
-      group.byTimerGroup.size < maxTimerGroups || group.byTimerGroup.has(formatGroupKey(groupKey))
-        ? groupKey
-        : overflowGroup;
+    const isListed = group.byTimerGroup.size < maxTimerGroups || group.byTimerGroup.has(formatGroupKey(groupKey));
+    const timerGroup = isListed ? groupKey : overflowGroup;
     const failures = getOrCreate(group.byTimerGroup, formatGroupKey(timerGroup), () => ({
       timerGroup,
       byMinute: new Map(),
@@ -124,8 +111,8 @@ class FailureAggregate implements Aggregate {
     }));
     if (atMs > failures.last.atMs) Object.assign(failures, { last: run, recovery: undefined });
     const previous = this.unresolved.get(timerId);
-    if (previous === undefined ? this.unresolved.size < maxUnresolvedFailures : previous.seq < seq)
-      this.unresolved.set(timerId, { seq, group, failures, run });
+    const shouldTrack = previous === undefined ? this.unresolved.size < maxUnresolvedFailures : previous.seq < seq;
+    if (shouldTrack) this.unresolved.set(timerId, { seq, group, failures, run });
     if (!isRecent) return;
     const minute = getOrCreate(failures.byMinute, floorToMultiple(atMs, minuteMs), () => ({
       count: 0,
@@ -323,8 +310,9 @@ async function findRecovery(
   const sinceMs = last.atMs + 1;
   if ((await newestRun(history, { timerId, sinceMs, outcomes: ["DEAD"] })) !== undefined) return cacheResult(undefined);
   // History is read newest first, so start with a short window in case the timer runs often.
-  for (let [fromMs, withinMs] = [sinceMs, minuteMs]; fromMs <= lastMs; fromMs += withinMs, withinMs *= 16) {
-    let [count, firstMs]: [number, number | undefined] = [0, undefined];
+  for (let fromMs = sinceMs, withinMs = minuteMs; fromMs <= lastMs; fromMs += withinMs, withinMs *= 16) {
+    let count = 0;
+    let firstMs: number | undefined;
     const successes = history.read({ timerId, sinceMs: fromMs, beforeMs: fromMs + withinMs, outcomes: ["SUCCEEDED"] });
     for await (const { rows } of successes) {
       count += rows.length;

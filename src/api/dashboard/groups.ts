@@ -82,13 +82,14 @@ export class TimerGrouping implements Scope {
     return cachedScan(context.engine, tenant, ["grouping"], async () => {
       const grouping = new TimerGrouping(state, tenant);
       const prefixIndex = grouping.#prefixIndex;
+      const classify = (timerIndex: number): number => {
+        if (!prefixIndex.load(state.timers.ids, timerIndex)) return Classification.OTHER_TENANT;
+        if (taskOfJob(state, timerIndex) !== undefined) return Classification.JOB;
+        return Classification.TIMER + prefixIndex.count();
+      };
+
       await scanAllTimers(context, (timerIndex) => {
-        const isInTenant = prefixIndex.load(state.timers.ids, timerIndex);
-        const kind = !isInTenant
-          ? Classification.OTHER_TENANT
-          : taskOfJob(state, timerIndex) !== undefined
-            ? Classification.JOB
-            : Classification.TIMER + prefixIndex.count();
+        const kind = classify(timerIndex);
         grouping.#classifications[timerIndex] = generationOf(state, timerIndex) * generationUnit + kind;
       });
       const shared = prefixIndex.all

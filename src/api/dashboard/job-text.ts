@@ -127,10 +127,10 @@ export function confirmJobAction(action: JobAction, state: JobState, jobs: strin
   const object = typeof jobs === "string" ? "job" : subject;
   const [they, them, their] = isOne ? ["It", "it", "its"] : ["They", "them", "their"];
   const each = isOne ? "It" : "Each job";
+
+  const again = state === "retrying" ? " again" : "";
   const cancelled =
-    state === "running"
-      ? `Kron signals ${them} to stop and won't retry ${them}.`
-      : `${they} won't run${state === "retrying" ? " again" : ""}.`;
+    state === "running" ? `Kron signals ${them} to stop and won't retry ${them}.` : `${they} won't run${again}.`;
   const [verb, suffix, description] = {
     cancel: ["Cancel", "", cancelled],
     prioritize: ["Move", " to the front", `Changes ${their} priority to go ahead of the other waiting jobs.`],
@@ -140,11 +140,13 @@ export function confirmJobAction(action: JobAction, state: JobState, jobs: strin
     retry: ["Retry", "", `${each} gets a fresh set of attempts, with the same payload and idempotency key.`],
     dismiss: ["Dismiss", "", `${they} will no longer count as an issue, for anyone. You can still retry ${them}.`],
   }[action] as [string, string, string];
+
+  const keepLabel = isOne ? "Keep job" : "Keep jobs";
   return {
     title: `${verb} ${subject}${suffix}?`,
     description,
     confirmLabel: `${verb} ${object}`,
-    closeLabel: action === "cancel" ? `Keep ${isOne ? "job" : "jobs"}` : "Close",
+    closeLabel: action === "cancel" ? keepLabel : "Close",
   };
 }
 
@@ -199,10 +201,8 @@ export function describeJobRow(job: JobRow, times: Times): readonly [detail: str
     case "retrying":
       return [message, formatCountdown(atMs, times)];
     case "scheduled":
-      return [
-        job.isRecurring ? "Recurring timer" : job.isSnoozed ? "Snoozed" : "Delayed",
-        formatCountdown(atMs, times),
-      ];
+      if (job.isRecurring) return ["Recurring timer", formatCountdown(atMs, times)];
+      return [job.isSnoozed ? "Snoozed" : "Delayed", formatCountdown(atMs, times)];
     case "completed":
       return [formatDurationLabel(job.durationMs ?? 0), times.when(atMs)];
     case "missed":
@@ -220,7 +220,9 @@ function formatCountdown(atMs: number, { nowMs }: Times): string {
 export function explainJob({ job, conditions, history }: JobDetails, times: Times, waitMs?: number): string {
   const { atMs, attempt, maxAttempts } = job;
   const next = `${formatCountdown(atMs, times)}, ${times.at(atMs)}`;
-  switch (job.state === "dismissed" && history[0]?.outcome === "MISSED" ? "missed" : job.state) {
+  const isDismissedMiss = job.state === "dismissed" && history[0]?.outcome === "MISSED";
+
+  switch (isDismissedMiss ? "missed" : job.state) {
     case "waiting":
       return explainWait(job, conditions, times, waitMs);
     case "running":
@@ -291,9 +293,9 @@ export function listRelatedJobs({ job, dependencies, dependents }: JobDetails): 
 function explainWait(job: JobRow, conditions: readonly StartCondition[], times: Times, waitMs?: number): string {
   const blocker = conditions.find(({ kind, isBlocking }) => isBlocking && kind !== "position");
   const aheadCount = aheadCountOf(conditions);
+  const qualifier = job.group === undefined ? "about" : "at least";
   const estimate =
-    waitMs !== undefined &&
-    `which will take ${job.group === undefined ? "about" : "at least"} ${formatRoughDuration(waitMs)} at the current rate`;
+    waitMs !== undefined && `which will take ${qualifier} ${formatRoughDuration(waitMs)} at the current rate`;
   return sentences(
     blocker === undefined ? `Due since ${times.when(job.atMs)}.` : describeBlocker(blocker, job),
     aheadCount === 0 && "It's next in line.",
@@ -385,12 +387,9 @@ export function describeCondition(
     case "rate":
     case "groupRate": {
       const { startCount, limit } = condition;
-      return [
-        condition.kind === "rate" ? "Rate limit" : "Group rate limit",
-        limit === undefined
-          ? "No limit"
-          : `${formatCount(startCount)} of ${limit.replace("/", " starts in the last ")}`,
-      ];
+      const name = condition.kind === "rate" ? "Rate limit" : "Group rate limit";
+      if (limit === undefined) return [name, "No limit"];
+      return [name, `${formatCount(startCount)} of ${limit.replace("/", " starts in the last ")}`];
     }
     case "position": {
       const { aheadCount } = condition;

@@ -151,7 +151,9 @@ export function arrivalsPerMinute({ buckets }: ActivitySeries): number | undefin
 export function describeWork({ waiting, running }: Pick<QueueView, "waiting" | "running">): string {
   if (waiting === 0)
     return running === 0 ? "Nothing is waiting or running." : `${pluralize(running, "job is", "jobs are")} running.`;
-  return `${pluralize(waiting, "job is", "jobs are")} waiting and ${running === 0 ? "none are" : pluralize(running, "is", "are")} running.`;
+
+  const runningText = running === 0 ? "none are" : pluralize(running, "is", "are");
+  return `${pluralize(waiting, "job is", "jobs are")} waiting and ${runningText} running.`;
 }
 
 /** Says whether a missing process, a paused group, or a concurrency limit is holding up a queue's waiting jobs. Returns an empty string otherwise. */
@@ -164,9 +166,8 @@ export function describeBottleneck({ queue, groups }: QueueDetails): string {
     return `${pluralize(queue.pausedGroupCount, "group is", "groups are")} paused.`;
   const limit = limits.groupConcurrency ?? Infinity;
   const full = groups.find(({ waitingCount, runningCount }) => waitingCount > 0 && runningCount >= limit);
-  return full === undefined
-    ? ""
-    : `Group ${bidiIsolate(full.group)} is at its concurrency limit of ${formatCount(limit)}.`;
+  if (full === undefined) return "";
+  return `Group ${bidiIsolate(full.group)} is at its concurrency limit of ${formatCount(limit)}.`;
 }
 
 /** Previews the effect of new limits. The count is an upper bound, since the rate limit and the process's own limit also apply. */

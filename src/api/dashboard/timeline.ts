@@ -90,11 +90,8 @@ class PastAggregate implements Aggregate {
     if (known !== undefined) return known;
     if (this.#match !== undefined && !group.id.toLowerCase().includes(this.#match)) return undefined;
     const hasRow = this.rows.size < (isImportant ? maxRows : maxTimerRows) || this.rows.has(formatGroupKey(group));
-    const row = getOrCreate(
-      this.rows,
-      formatGroupKey(hasRow ? group : overflowGroup),
-      () => new PastRow(hasRow ? group : overflowGroup),
-    );
+    const shownGroup = hasRow ? group : overflowGroup;
+    const row = getOrCreate(this.rows, formatGroupKey(shownGroup), () => new PastRow(shownGroup));
     if (this.#shared.size >= maxSharedRows) this.#shared.clear();
     if (group.kind !== "timer") this.#shared.set(group, row);
     return row;
@@ -102,8 +99,8 @@ class PastAggregate implements Aggregate {
 
   add(run: FinishedRun): void {
     const { outcome, count, scheduledAtMs } = run;
-    const [fromMs, toMs] =
-      run.run === 0 ? [scheduledAtMs, run.lastScheduledAtMs] : [firstStartOf(run), run.finishedAtMs];
+    const fromMs = run.run === 0 ? scheduledAtMs : firstStartOf(run);
+    const toMs = run.run === 0 ? run.lastScheduledAtMs : run.finishedAtMs;
     const row = fromMs < this.#untilMs ? this.rowOf(this.#grouping.ofRow(run)) : undefined;
     // Ignore occurrences skipped on purpose, by a pause, an update or an overlap policy.
     if (row === undefined || (run.run === 0 && !isUnexpectedMiss(run))) return;
@@ -140,9 +137,8 @@ function headingOf(tags: readonly string[]): string | undefined {
 
 function firstStartOf(run: FinishedRun): number {
   const first = run.attempts > 1 ? run.detail?.failures?.[0] : undefined;
-  return first === undefined
-    ? run.startedAtMs || run.finishedAtMs
-    : Math.round(first.endedAtMs - first.durationUs / 1_000);
+  if (first === undefined) return run.startedAtMs || run.finishedAtMs;
+  return Math.round(first.endedAtMs - first.durationUs / 1_000);
 }
 
 /** The current state of a row's timers. */
@@ -368,11 +364,12 @@ function sumCounts(all: readonly StepCounts[]): StepCounts {
 }
 
 function compareRows(a: TimelineRow, b: TimelineRow): number {
-  const [keyA, keyB] = [a, b].map(({ needsAttention, kind, tag, id }) => {
-    const section = needsAttention
-      ? "0"
-      : { others: "4", task: "3", timer: "", prefix: "" }[kind] || (tag === undefined ? "2" : `1${tag}`);
-    return `${section}\n${id}`;
-  }) as [string, string];
-  return keyA < keyB ? -1 : 1;
+  return `${sectionKeyOf(a)}\n${a.id}` < `${sectionKeyOf(b)}\n${b.id}` ? -1 : 1;
+}
+
+function sectionKeyOf({ needsAttention, kind, tag }: TimelineRow): string {
+  if (needsAttention) return "0";
+  if (kind === "others") return "4";
+  if (kind === "task") return "3";
+  return tag === undefined ? "2" : `1${tag}`;
 }

@@ -89,7 +89,8 @@ async function scan(context: QueryContext, scope: Scope, query: Query) {
     if (match !== undefined && !nameOf(timerIndex).toLowerCase().includes(match)) return;
     if (state?.includes(timerStateOf(engine, timerIndex)) === false) return;
     const key = keyOf(engine, timerIndex);
-    collector.add(key === undefined ? noKey : descending ? -key : key, timerIndex, nameOf);
+    if (key === undefined) collector.add(noKey, timerIndex, nameOf);
+    else collector.add(descending ? -key : key, timerIndex, nameOf);
   };
   for (const name of new Set(query.ids)) {
     const timerIndex = engine.state.timers.indexOf(scope.idOf(name));

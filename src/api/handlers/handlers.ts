@@ -343,26 +343,16 @@ function requireUpdatable(state: State, timerIndex: number, hasSchedule: boolean
 
 /** Merges `updates` into `before`, removing options that are null. A new target replaces the old one entirely. */
 function mergeOptions(before: RawOptions, updates: RawOptions, timezone: string | undefined): RawOptions {
-  const dropped = [
-    ...(hasOneOf(updates, scheduleChoices)
-      ? [...scheduleChoices, ...(hasOneOf(updates, ["cron"]) ? [] : cronOnlyNames)]
-      : []),
-    ...(hasOneOf(updates, ["after", "at"]) ? recurringOnlyNames : []),
-    ...(hasOneOf(updates, targetChoices) ? targetOptionNames : []),
-  ];
+  const dropped = supersededBy(updates);
   const retained = Object.fromEntries(Object.entries(before).filter(([name]) => !dropped.includes(name)));
   const options: Record<string, unknown> = { ...retained, ...updates };
   // The attempt limit and the backoff can be updated independently.
   if (isPlainObject(updates.retry) || (updates.retry === undefined && updates.maxAttempts !== undefined)) {
-    const maxAttempts = updates.maxAttempts ?? updates.retry?.maxAttempts;
-    const atMostOnce = maxAttempts === undefined ? { maxAttempts: 1, maxInterruptions: 0 } : {};
-    const old = before.retry === false ? atMostOnce : (before.retry as RawOptions | undefined);
-    const replaced = updates.maxAttempts === undefined ? {} : { maxAttempts: undefined };
-    const retry = Object.entries({ ...old, ...replaced, ...updates.retry });
-    options.retry = Object.fromEntries(retry.map(([name, value]) => [name, value ?? undefined]));
+    options.retry = mergeRetry(before, updates);
   }
   for (const name of ["misfire", "jitter", "history"]) {
-    const [old, changes] = [before[name], updates[name]];
+    const old = before[name];
+    const changes = updates[name];
     if (!isPlainObject(old) || !isPlainObject(changes)) continue;
     // One misfire mode's limits may be invalid in another.
     if (name !== "misfire" || (changes.mode ?? old.mode) === old.mode) options[name] = { ...old, ...changes };
@@ -370,6 +360,29 @@ function mergeOptions(before: RawOptions, updates: RawOptions, timezone: string 
   const remaining = Object.entries(options).filter(([name, value]) => value !== null || name === "payload");
   const result = Object.fromEntries(remaining) as RawOptions;
   return result.cron !== undefined && result.timezone === undefined ? { ...result, timezone } : result;
+}
+
+/** Returns the names of the options that belong to a schedule or target that `updates` replaces. */
+function supersededBy(updates: RawOptions): readonly string[] {
+  const names: string[] = [];
+  if (hasOneOf(updates, scheduleChoices)) {
+    names.push(...scheduleChoices);
+    if (!hasOneOf(updates, ["cron"])) names.push(...cronOnlyNames);
+  }
+  if (hasOneOf(updates, ["after", "at"])) names.push(...recurringOnlyNames);
+  if (hasOneOf(updates, targetChoices)) names.push(...targetOptionNames);
+  return names;
+}
+
+function mergeRetry(before: RawOptions, updates: RawOptions): RawOptions {
+  const changes = updates.retry as RawOptions | undefined;
+  const maxAttempts = updates.maxAttempts ?? changes?.maxAttempts;
+  const atMostOnce = maxAttempts === undefined ? { maxAttempts: 1, maxInterruptions: 0 } : {};
+  const old = before.retry === false ? atMostOnce : (before.retry as RawOptions | undefined);
+
+  const replaced = updates.maxAttempts === undefined ? {} : { maxAttempts: undefined };
+  const retry = Object.entries({ ...old, ...replaced, ...changes });
+  return Object.fromEntries(retry.map(([name, value]) => [name, value ?? undefined]));
 }
 
 function hasOneOf(options: RawOptions, names: readonly string[]): boolean {

@@ -94,9 +94,12 @@ async function endPause(
 
   if (changed && input.dryRun !== true) {
     engine.requireWritable();
-    changed =
-      (await engine.logWriter.submit([Kind.ALL_RESUMED, tenant ?? "", 0], undefined, call?.receipt(result))).kind !==
-      "rejected";
+    const outcome = await engine.logWriter.submit(
+      [Kind.ALL_RESUMED, tenant ?? "", 0],
+      undefined,
+      call?.receipt(result),
+    );
+    changed = outcome.kind !== "rejected";
   }
   return { ...result, changed };
 }

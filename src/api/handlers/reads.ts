@@ -48,14 +48,11 @@ export async function getTimer(
   const timerIndex = orNull === true ? engine.state.timers.indexOf(id) : findTimer(engine.state, id);
   if (timerIndex === undefined) return null;
   const row = createTimerViewer(engine.state, maxPayloadSize)(timerIndex, timerStateOf(engine, timerIndex));
-  const reason =
-    engine.scheduler.isInPause(timerIndex) && row.timer.delayedBy === undefined
-      ? undefined
-      : engine.scheduler.delayedBy(timerIndex);
-  const running =
-    row.timer.runningCount === 0
-      ? undefined
-      : engine.state.runs.ofTimer(timerIndex).find(({ state }) => state === "running");
+  const isIdleInPause = engine.scheduler.isInPause(timerIndex) && row.timer.delayedBy === undefined;
+  const reason = isIdleInPause ? undefined : engine.scheduler.delayedBy(timerIndex);
+
+  const runs = row.timer.runningCount === 0 ? [] : engine.state.runs.ofTimer(timerIndex);
+  const running = runs.find(({ state }) => state === "running");
   const progress = running && viewRun(engine, running).progress;
   return {
     ...row,
@@ -140,7 +137,8 @@ export async function* paginate<Name extends ListName, Sent>(
       const size = Number.isFinite(maxBytes) ? bytesOf(sent) : 0;
       if (items.length === maxItems || (items.length > 0 && bytes + size > maxBytes)) {
         yield { items, next: String(last) };
-        [items, bytes] = [[], 0];
+        items = [];
+        bytes = 0;
         await timeSlice.next();
       }
       items.push(sent);
@@ -209,7 +207,8 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
   for (const id of sortIncrementally(ids)) {
     if (id === undefined || chunk.length === rowsPerChunk || chunkBytes >= maxChunkBytes) {
       yield chunk;
-      [chunk, chunkBytes] = [[], 0];
+      chunk = [];
+      chunkBytes = 0;
     }
     // An ID can appear twice if its timer was evicted, or removed and recreated, during the scan.
     if (id === undefined || id === last) continue;
@@ -297,7 +296,9 @@ function* sortIncrementally(ids: string[]): Generator<string | undefined> {
     const step = Math.floor(part.length / pivotSampleSize);
     const pivot =
       Array.from({ length: pivotSampleSize }, (_, at) => part[at * step]).sort()[pivotSampleSize >> 1] ?? "";
-    const [low, high]: [string[], string[]] = [[], []];
+
+    const low: string[] = [];
+    const high: string[] = [];
     for (let at = 0; at < part.length; at++) {
       const id = part[at] as string;
       (id < pivot ? low : high).push(id);

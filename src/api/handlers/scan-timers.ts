@@ -26,7 +26,8 @@ export async function scanTimers(
   { signal, clock = systemClock(), isCheap = false, isDescending = false }: ScanOptions = {},
 ): Promise<number> {
   const timeSlice = new TimeSlice(clock);
-  const [first, step] = isDescending ? [timers.indexCount - 1, -1] : [0, 1];
+  const first = isDescending ? timers.indexCount - 1 : 0;
+  const step = isDescending ? -1 : 1;
   let scanMs = 0;
   let fromMs = clock.monotonicMs();
 

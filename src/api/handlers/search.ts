@@ -141,11 +141,13 @@ export function parseSearchFilter(
     // `until` is inclusive in a query, but exclusive in a filter.
     const isAfter = label === "until";
     if (typeof time === "string") return parseMoment(time, label, timeContext, isAfter);
-    return time === undefined ? undefined : parseInstant(time, label) + (isAfter ? 1 : 0);
+    if (time === undefined) return undefined;
+    return parseInstant(time, label) + (isAfter ? 1 : 0);
   };
+
   // URL query parameters are always strings.
-  const lateMs =
-    late === undefined ? undefined : parseDuration(late === "true" ? minLateMs : late, "late", { minMs: 1 });
+  const minLate = late === "true" ? minLateMs : late;
+  const lateMs = minLate === undefined ? undefined : parseDuration(minLate, "late", { minMs: 1 });
   parseTags(fields.tags);
   const parsed = { ...fields, since: parseTime(since, "since"), until: parseTime(until, "until"), late: lateMs };
   // `mergeFilters` drops undefined properties.

@@ -184,10 +184,13 @@ class HealthMonitor {
   /** Looks up why occurrences were missed. Those that a user caused, by pausing or changing a timer, aren't issues. */
   async #addMisses({ engine, history }: HealthContext, scan: WorkloadScan): Promise<void> {
     const misses = new Map<number, Miss | null>();
-    let [above, below] = [Number.POSITIVE_INFINITY, 0];
+    let above = Number.POSITIVE_INFINITY;
+    let below = 0;
     for (const seq of scan.missed.keys()) {
       misses.set(seq, this.#misses.get(seq) ?? null);
-      if (!this.#misses.has(seq)) [above, below] = [Math.min(above, seq - 1), Math.max(below, seq + 1)];
+      if (this.#misses.has(seq)) continue;
+      above = Math.min(above, seq - 1);
+      below = Math.max(below, seq + 1);
     }
     for await (const { rows } of below === 0 ? [] : history.read({ outcomes: ["MISSED"], above, below })) {
       for (const row of rows) {
@@ -198,7 +201,8 @@ class HealthMonitor {
     }
     this.#misses = misses;
     for (const [seq, reference] of scan.missed) {
-      const [miss, timerIndex] = [misses.get(seq), engine.state.timers.resolve(reference)];
+      const miss = misses.get(seq);
+      const timerIndex = engine.state.timers.resolve(reference);
       if (!miss || timerIndex === undefined) continue;
       const { atMs, ...missed } = miss;
       scan.addMissed(timerIndex, missed, atMs);

@@ -92,16 +92,13 @@ export function explainWaits(
 
   for (const [workload, timerIndex] of oldestJobs) {
     const { waiting, isPaused, hasProcess, lastActiveMs, task, tenant } = workload;
+    if (waiting === undefined) continue;
+
     // A tenant mustn't learn the names of other tenants' tasks.
-    if (
-      waiting !== undefined &&
-      !hasProcess &&
-      task !== undefined &&
-      tenant === null &&
-      !scheduler.router.hasProcessFor(task)
-    )
+    if (!hasProcess && task !== undefined && tenant === null && !scheduler.router.hasProcessFor(task)) {
       waiting.hint = didYouMean(task, scheduler.router.knownTasks(), (name) => `"${name}"`);
-    if (waiting === undefined || isPaused || !hasProcess) continue;
+    }
+    if (isPaused || !hasProcess) continue;
 
     const lane = scheduler.dueLaneOf(timerIndex);
     const queue = lane?.groupState.queue;

@@ -54,7 +54,8 @@ function roleOf(context: HealthContext): RuntimeFacts["role"] {
   if (!isLive(context)) return "stopped";
   // A follower only checks its own state if it couldn't get a response from the leader.
   if (engine.phase === "following") return "no-leader";
-  return engine.isInService ? "leading" : engine.phase === "draining" ? "unknown" : "stopped";
+  if (engine.isInService) return "leading";
+  return engine.phase === "draining" ? "unknown" : "stopped";
 }
 
 /** Returns the free space if it may not be enough for a checkpoint, which writes new files before it deletes the old ones. */

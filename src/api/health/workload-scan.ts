@@ -354,7 +354,8 @@ export class WorkloadScan {
 
     const isLong = isRunning && this.nowMs - run.startedAtMs > thresholds.hungMarginMs;
     const isInStreak = hasSetback(run) && state.streaks.get(run.timer) !== undefined;
-    const draft = task ?? (isLong || isInStreak ? this.#timerOf(run.timerIndex) : undefined);
+    const needsOwnWorkload = task === undefined && (isLong || isInStreak);
+    const draft = needsOwnWorkload ? this.#timerOf(run.timerIndex) : task;
     if (draft === undefined) return;
 
     draft.hasSetback ||= hasSetback(run);
@@ -456,8 +457,8 @@ export class WorkloadScan {
     const existing = tenant.timers.get(timers.reference(timerIndex));
     if (existing !== undefined) return existing;
 
-    const { target, severity = isOutage ? "critical" : "warning" } =
-      this.#engine.taskDefaults.of(timerIndex).definition;
+    const { definition } = this.#engine.taskDefaults.of(timerIndex);
+    const { target, severity = isOutage ? "critical" : "warning" } = definition;
     const task = target.kind === "task" ? target.task : undefined;
     const timerId = splitScopedId(timers.idOf(timerIndex) ?? "").name;
     if (check !== undefined && !this.#admit(tenant, check, severity, { timerId, ...(task && { task }) }))

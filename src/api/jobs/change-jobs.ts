@@ -180,7 +180,9 @@ class BulkChange {
       const outcome = progress.listed.get(name);
       return outcome === undefined ? this.#explainMismatch(name) : toBulkItem(input, name, outcome);
     });
-    const [matchedCount, changedCount] = [Math.max(progress.matchedCount, items.length), progress.changedCount];
+
+    const matchedCount = Math.max(progress.matchedCount, items.length);
+    const { changedCount } = progress;
     return {
       action: input.action,
       isDryRun: input.dryRun === true,
@@ -331,11 +333,8 @@ class BulkChange {
     const id = input.tenant === undefined ? name : (lookupId(input.tenant || null, name) ?? "");
     const timerIndex = state.timers.indexOf(id);
     const exists = timerIndex === undefined ? isEvicted(state, id) : scope === "timers" || state.isJob(timerIndex);
-    return toBulkItem(
-      input,
-      name,
-      exists ? rejected("KRON_TIMER_STATE", "It doesn't match the filter") : notFound[scope],
-    );
+    const rejection = exists ? rejected("KRON_TIMER_STATE", "It doesn't match the filter") : notFound[scope];
+    return toBulkItem(input, name, rejection);
   }
 }
 

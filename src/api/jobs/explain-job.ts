@@ -124,7 +124,9 @@ async function countPeers(context: QueryContext, id: string, signal: AbortSignal
   const task = scheduler.router.taskOf(timerIndex);
   const status = liveStatusOf(engine, timerIndex, clock.nowMs());
   if (task === undefined || status[0] === "running" || isFinishedState(status[0])) return peers;
-  const [tenant, group] = [timers.tenantOf(timerIndex), timers.groups.get(timerIndex)];
+
+  const tenant = timers.tenantOf(timerIndex);
+  const group = timers.groups.get(timerIndex);
   const { name, key } = queues.of(task, tenant);
   const position = positionOf(engine, timerIndex, status);
   // A shared queue's limits count every tenant's attempts.
@@ -168,9 +170,8 @@ function conditionsOf(engine: Engine, timerIndex: number, [state, atMs]: TimerSt
   if (state !== "waiting") return conditions;
   if (scheduler.isAwaitingSharedSlot(timerIndex)) conditions.push({ kind: "sharedSlots", isBlocking: true });
   const { aheadCount } = peers;
-  return task === undefined
-    ? conditions
-    : [...conditions, { kind: "position", isBlocking: aheadCount > 0, aheadCount }];
+  if (task !== undefined) conditions.push({ kind: "position", isBlocking: aheadCount > 0, aheadCount });
+  return conditions;
 }
 
 function queueConditionsOf(engine: Engine, timerIndex: number, task: string, peers: Peers): StartCondition[] {

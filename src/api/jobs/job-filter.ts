@@ -207,7 +207,8 @@ export class JobMatcher {
   async *#readOldestFirst(range: RowRange): AsyncGenerator<{ readonly jobs: readonly EvictedJob[] }, void> {
     const parts: RowRange[] = [];
     for await (const { jobs } of this.readEvicted(this.states, range)) {
-      const [newest, oldest] = [jobs[0], jobs.at(-1)];
+      const newest = jobs[0];
+      const oldest = jobs.at(-1);
       if (newest && oldest) parts.push({ above: oldest.row.seq - 1, below: newest.row.seq + 1 });
     }
 

@@ -37,29 +37,10 @@ const maxPreviewChars = 120;
 const maxPreviewBytes = 4 * 1024;
 
 /** Returns a job's public view. */
-export function toJobView({
-  row,
-  payload,
-  tags,
-  isPaused = false,
-  isCancelling = false,
-  run,
-  last,
-}: JobSnapshot): JobView {
-  const {
-    id,
-    tenant,
-    task,
-    queue,
-    state,
-    atMs,
-    attempt: attempts,
-    maxAttempts,
-    delayedBy,
-    priority,
-    group,
-    createdAtMs,
-  } = row;
+export function toJobView(job: JobSnapshot): JobView {
+  const { row, payload, tags, isPaused = false, isCancelling = false, run, last } = job;
+  const { id, tenant, task, queue, state, atMs, createdAtMs } = row;
+  const { attempt: attempts, maxAttempts, delayedBy, priority, group } = row;
   const entry = last && viewRow(last.timerId, last);
   const { runId, failures = [], progress, cursor, startedAtMs, scheduledAtMs } = run ?? entry ?? {};
   const isPending = state !== "running" && !isFinishedState(state);
@@ -180,9 +161,8 @@ export function nameProcesses({ state }: Engine, workers: readonly number[]): st
   const processes = workers.map((worker): { readonly name: string; readonly pid?: number } => {
     const id = state.workers.displayIdOf(worker);
     if (id !== undefined) return splitScopedId(id);
-    return worker === 0
-      ? processName()
-      : (parseProcess(state.workers.get(worker)?.process ?? "") ?? { name: "application" });
+    if (worker === 0) return processName();
+    return parseProcess(state.workers.get(worker)?.process ?? "") ?? { name: "application" };
   });
   const counts = new Map<string, number>();
   for (const { name } of processes) counts.set(name, (counts.get(name) ?? 0) + 1);

@@ -129,10 +129,9 @@ function processesOf(
       .find((each) => each.name === name);
     return queue === undefined ? [] : [{ worker, slots: queues.concurrencyOf(queue, worker) || undefined }];
   });
-  const names = nameProcesses(
-    engine,
-    processes.map(({ worker }) => worker),
-  );
+
+  const workers = processes.map(({ worker }) => worker);
+  const names = nameProcesses(engine, workers);
   return processes
     .map(({ worker, slots }, at) => ({
       name: names[at] as string,

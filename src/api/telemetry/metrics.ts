@@ -71,15 +71,7 @@ async function collectOwnMetrics(context: MetricsContext, input: InputOf<"runtim
   const health = await readFromLeader(context, "health", request, undefined, () => checkHealth(context, request));
   const pause = engine.state.pauses.of(tenant || null);
   return [
-    ...(tenant === undefined
-      ? [
-          ...engineMetrics(stats.read()),
-          ...backlogMetrics(engine),
-          ...outboxMetrics(engine),
-          channelMetric(engine),
-          ...clusterMetrics(context.cluster?.()?.view()),
-        ]
-      : []),
+    ...(tenant === undefined ? serverWideMetrics(context, stats) : []),
     gauge("kron_paused", "Whether all timers and jobs are paused.", pause !== undefined),
     gauge("kron_timers_failing", "Recurring timers whose last run is dead.", failing.size),
     gauge(
@@ -91,6 +83,17 @@ async function collectOwnMetrics(context: MetricsContext, input: InputOf<"runtim
     ...(await queueMetrics(context, tenant)),
     ...(await taskMetrics(series.tasks, tenant, stats, lastRuns)),
     ...(await timerMetrics(engine, series.timers, failing, lastRuns)),
+  ];
+}
+
+function serverWideMetrics(context: MetricsContext, stats: Stats): Metric[] {
+  const { engine } = context;
+  return [
+    ...engineMetrics(stats.read()),
+    ...backlogMetrics(engine),
+    ...outboxMetrics(engine),
+    channelMetric(engine),
+    ...clusterMetrics(context.cluster?.()?.view()),
   ];
 }
 
@@ -149,7 +152,8 @@ function backlogMetrics({ backPressure, state }: Engine): Metric[] {
 function healthMetrics({ checks, issues }: Health): Metric[] {
   const issueSamples = issues.map((issue): Sample => {
     const { check, kind, severity, tenant, queue, task, timerId: timer } = issue;
-    const name = check !== "runtime" ? undefined : "names" in issue ? issue.names[0] : "rule" in issue && issue.rule;
+    const subject = "names" in issue ? issue.names[0] : "rule" in issue && issue.rule;
+    const name = check === "runtime" && subject;
     const labels = Object.entries({ check, kind, severity, tenant, queue, task, timer, name });
     return {
       labels: Object.fromEntries(labels.flatMap(([label, text]) => (text ? [[label, `${text}`]] : []))),
@@ -269,10 +273,10 @@ async function selectSeries(engine: Engine, tenant: string | undefined, maxTimer
     const isFailing = mayBeFailing(state, timerIndex);
     recurringCount += 1;
     if (isFailing) maybeFailing.push(timers.reference(timerIndex));
-    const tier =
-      candidatesOf(timerTenant)[
-        state.tagsOf(timerIndex).includes(priorityTag) ? "tagged" : isFailing ? "failing" : "others"
-      ];
+
+    const { tagged, failing, others } = candidatesOf(timerTenant);
+    const untaggedTier = isFailing ? failing : others;
+    const tier = state.tagsOf(timerIndex).includes(priorityTag) ? tagged : untaggedTier;
     if (tier.length < maxTimers) tier.push(timers.reference(timerIndex));
   });
   const all = [...byTenant.values()];
@@ -312,7 +316,8 @@ async function confirmFailing(
     const timerIndex = timers.resolve(reference);
     if (timerIndex === undefined || outcomeOf(timers.lastOutcome.get(timerIndex)) === "DEAD") continue;
     const timerId = timers.idOf(timerIndex) ?? "";
-    const [succeeded, dead] = [timers.succeededCount.get(timerIndex), timers.deadCount.get(timerIndex)];
+    const succeeded = timers.succeededCount.get(timerIndex);
+    const dead = timers.deadCount.get(timerIndex);
     const succeededAtMs = await lastRuns.find("SUCCEEDED", `timer ${timerId}`, { timerId }, succeeded, 0);
     const diedAtMs = await lastRuns.find("DEAD", `timer ${timerId}`, { timerId }, dead, 0);
     if (diedAtMs !== undefined && (succeededAtMs ?? 0) > diedAtMs) failing.delete(reference);
@@ -334,10 +339,9 @@ function addLoad(load: TaskLoad, { state: engineState }: Engine, timerIndex: num
   }
   const dueMs = timers.liveRuns.get(timerIndex) === 0 ? dueWithJitterMs(engineState, timerIndex) : undefined;
   if (dueMs !== undefined && dueMs <= nowMs) addWaiting(dueMs);
-  const [outcome, finishedAtMs] = [
-    outcomeOf(timers.lastOutcome.get(timerIndex)),
-    timers.lastFinishedAtMs.get(timerIndex),
-  ];
+
+  const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
+  const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
   if (outcome === "SUCCEEDED") load.succeededAtMs = Math.max(load.succeededAtMs, finishedAtMs);
   if (outcome === "DEAD") load.diedAtMs = Math.max(load.diedAtMs, finishedAtMs);
 }
@@ -433,22 +437,17 @@ async function timerMetrics(
     const { name, tenant } = splitScopedId(timerId);
     const labels = { timer: name, ...(tenant !== null && { tenant }) };
     const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
-    const [succeeded, finishedAtMs] = [timers.succeededCount.get(timerIndex), timers.lastFinishedAtMs.get(timerIndex)];
-    const [dead, missed, skipped] = [
-      timers.deadCount.get(timerIndex),
-      timers.missedCount.get(timerIndex),
-      timers.skippedCount.get(timerIndex),
-    ];
+    const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
+    const succeeded = timers.succeededCount.get(timerIndex);
+    const dead = timers.deadCount.get(timerIndex);
+    const missed = timers.missedCount.get(timerIndex);
+    const skipped = timers.skippedCount.get(timerIndex);
+    const isPaused = timers.status.get(timerIndex) === Status.PAUSED || state.pauseOf(timerIndex) !== undefined;
     const knownMs = outcome === "SUCCEEDED" ? finishedAtMs : 0;
     rows.push({
       outcomes: samplesBy("outcome", labels, { succeeded, dead, missed, skipped }),
       failing: [{ labels, value: Number(failing.has(reference)) }],
-      paused: [
-        {
-          labels,
-          value: Number(timers.status.get(timerIndex) === Status.PAUSED || state.pauseOf(timerIndex) !== undefined),
-        },
-      ],
+      paused: [{ labels, value: Number(isPaused) }],
       created: seconds(labels, timers.createdAtMs.get(timerIndex)),
       next: seconds(labels, dueWithJitterMs(state, timerIndex)),
       duration: seconds(labels, finishedAtMs === 0 ? undefined : timers.lastTookUs.get(timerIndex) / 1_000),

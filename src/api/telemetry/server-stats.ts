@@ -83,21 +83,13 @@ export interface Histogram {
 
 /** Returns a server's current status. */
 export function serverStatus(runtime: ServedRuntime): ApiStatus {
-  const { state, logWriter } = runtime.engine;
-  const phase = runtime.phase();
+  const { state } = runtime.engine;
   const cluster = runtime.cluster?.()?.view();
-  const lacksQuorum = phase === "running" && cluster !== undefined && clusterHealthOf(cluster).status === "no-quorum";
-  const isReady = phase === "running" && logWriter.isWritable;
-  const self = cluster?.nodes.find(({ id }) => id === cluster.nodeId);
   const leader = cluster?.nodes.find(({ role }) => role === "leader");
+
   return {
-    state: isReady ? "ready" : phase === "running" ? "read-only" : phaseStates[phase],
-    reason: isReady
-      ? undefined
-      : (logWriter.checkWritable()?.message ?? (logWriter.isWritable ? phase : "The disk is full")),
-    ...(lacksQuorum && { state: "no-quorum", reason: "This node can't reach a leader or a majority of the nodes" }),
-    role:
-      cluster === undefined || self?.role === "leader" ? "leader" : self?.role === "learner" ? "learner" : "follower",
+    ...readinessOf(runtime, cluster),
+    role: roleIn(cluster),
     isClockBehind: state.untrustedClock !== undefined,
     leaderId: leader?.id ?? null,
     leaderHttp: leader?.http ?? null,
@@ -108,6 +100,25 @@ export function serverStatus(runtime: ServedRuntime): ApiStatus {
     appliedIndex: state.appliedIndex,
     appliedTerm: state.appliedTerm,
   };
+}
+
+function readinessOf(runtime: ServedRuntime, cluster: ClusterView | undefined): Pick<ApiStatus, "state" | "reason"> {
+  const { logWriter } = runtime.engine;
+  const phase = runtime.phase();
+  if (phase === "running" && cluster !== undefined && clusterHealthOf(cluster).status === "no-quorum") {
+    return { state: "no-quorum", reason: "This node can't reach a leader or a majority of the nodes" };
+  }
+  if (phase === "running" && logWriter.isWritable) return { state: "ready", reason: undefined };
+
+  const reason = logWriter.checkWritable()?.message ?? (logWriter.isWritable ? phase : "The disk is full");
+  return { state: phase === "running" ? "read-only" : phaseStates[phase], reason };
+}
+
+function roleIn(cluster: ClusterView | undefined): ApiStatus["role"] {
+  if (cluster === undefined) return "leader";
+
+  const role = cluster.nodes.find(({ id }) => id === cluster.nodeId)?.role;
+  return role === "leader" || role === "learner" ? role : "follower";
 }
 
 const phaseStates = {

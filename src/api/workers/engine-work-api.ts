@@ -152,12 +152,9 @@ export class EngineWorkApi {
     parseInteger(reports.length, "the number of reports", 0, maxBatchSize);
     const worker = this.#workers.find(workerId, tenant ?? null);
     if (worker !== undefined) this.#engine.workerRegistry.monitor.heartbeat(worker.number);
-    return await this.#reports.record(
-      worker?.number ?? 0,
-      tenant,
-      reports,
-      requestKey(`report ${workerId}`, tenant, requestId),
-    );
+
+    const key = requestKey(`report ${workerId}`, tenant, requestId);
+    return await this.#reports.record(worker?.number ?? 0, tenant, reports, key);
   }
 }
 
@@ -418,14 +415,15 @@ class KnownWorkers {
       this.#engine.workerRegistry.heartbeat(existing.number);
       return existing;
     }
-    const record = [Kind.WORKER_REGISTERED, name, taskNames, lease] as const;
+
+    const required = [Kind.WORKER_REGISTERED, name, taskNames, lease] as const;
+    let record: LogRecord = required;
+    if (tags.length > 0) record = [...required, queues, process ?? null, tags];
+    else if (queues.length > 0 || process !== undefined) record = [...required, queues, process ?? null];
+
     this.#engine.requireWritable();
-    const hasNoOptionalFields = queues.length + tags.length === 0 && process === undefined;
-    const extendedRecord = [...record, queues, process ?? null] as const;
-    const outcome = await this.#engine.logWriter.submit(
-      hasNoOptionalFields ? record : tags.length === 0 ? extendedRecord : [...extendedRecord, tags],
-      64 + 3 * fingerprint.length,
-    );
+    const estimatedBytes = 64 + 3 * fingerprint.length;
+    const outcome = await this.#engine.logWriter.submit(record, estimatedBytes);
     if (outcome.kind === "rejected")
       throw new KronError(outcome.code, `Cannot register worker "${id}": ${outcome.reason}`);
     const worker = this.find(id, tenant);
