@@ -29,6 +29,7 @@ export async function callOperation<Name extends MethodName<"read" | "change"> |
 ): Promise<ResponseOf<Name>> {
   // The compiler can't resolve an operation's types while its name is generic.
   if (!isList(name)) return (caller as Pick<IpcClient, "call">).call(name, input, options) as Promise<ResponseOf<Name>>;
+
   const { items, gaps } = await fetchList<ListName>(caller, name, input as InputOf<ListName>, options);
   if (gaps !== undefined) onGaps?.(gaps);
   return items as ResponseOf<Name>;
@@ -45,6 +46,7 @@ export async function fetchList<Name extends ListName>(
   const { signal, unlink } = linkSignals([options.signal, timeout.signal]);
   const onTimeout = (): void =>
     timeout.abort(new KronError("KRON_DEADLINE", `Kron sent no response for ${pageTimeoutMs} ms`));
+
   const clock = systemClock();
   const items: OutputOf<Name>[] = [];
   let last: Page<unknown> | undefined;
@@ -61,6 +63,7 @@ export async function fetchList<Name extends ListName>(
     cancel();
     unlink();
   }
+
   return { ...last, items, next: last?.next };
 }
 

@@ -212,6 +212,7 @@ function createBulkChanges(call: JobCaller, name: "job.change" | "timer.change",
 
     return call(name, parseInput(name, { ...withTask(fields, task), ...validOptions, action }));
   };
+
   const methods = bulkActions.map((action) => [
     action,
     (filter: unknown, options: unknown) => change(action, filter, options),
@@ -224,6 +225,7 @@ export function requireCondition(filter: RawOptions): void {
   // Blank text and empty lists match everything, except that an empty list of IDs matches nothing.
   const isCondition = (name: string): boolean => name !== "timezone" && /[^\s"]/.test(String(filter[name] ?? ""));
   if (filter.all === true || filter.ids !== undefined || Object.keys(filterFields).some(isCondition)) return;
+
   throw optionError(
     "filter",
     "The filter is empty",

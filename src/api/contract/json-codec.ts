@@ -25,6 +25,7 @@ export function jsonSchemaOf(schema: JsonSchema): JsonSchema {
   if (items !== undefined) return { ...schema, items: jsonSchemaOf(items) };
   if (anyOf !== undefined) return { ...schema, anyOf: anyOf.map(jsonSchemaOf) };
   if (properties === undefined) return schema;
+
   const fields = Object.entries(properties).map(([name, field]) => [jsonName(name, field), jsonSchemaOf(field)]);
   const requiredNames = required?.map((name) => jsonName(name, properties[name]));
   return { ...schema, properties: Object.fromEntries(fields), required: requiredNames };
@@ -85,6 +86,7 @@ function createCodec(schema: JsonSchema): Codec {
   const { type, anyOf } = schema as SchemaKeywords;
   const types = [type ?? []].flat();
   const { write, read } = structureCodec(schema);
+
   return {
     write,
     read(json, label) {
@@ -125,6 +127,7 @@ function objectCodec(properties: Readonly<Record<string, JsonSchema>>, required:
     codec: optionProperties.has(name) ? optionCodec : codecOf(schema),
     isRequired: required.includes(name),
   }));
+
   return {
     write(value) {
       const json: Record<string, unknown> = {};
@@ -144,6 +147,7 @@ function objectCodec(properties: Readonly<Record<string, JsonSchema>>, required:
         const field = (json as Readonly<Record<string, unknown>>)[wireName];
         // Other Kron versions may not send this property.
         if (field === undefined) continue;
+
         // Views use null, not undefined, for "no tenant".
         const decoded = name === "tenant" ? field : codec.read(field, wireName);
         if (decoded !== undefined || isRequired) value[name] = decoded;

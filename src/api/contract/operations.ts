@@ -1305,6 +1305,7 @@ export const timerChanges = (Object.keys(operations) as OperationName[])
       const flag = `--${property.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
       return [type === "boolean" ? flag : `${flag} <${property}>`, lowerFirst(String(description))] as const;
     });
+
     const requiresArguments = input.json.required.length > 1;
     const verb = name.slice("timer.".length) as VerbOf<TimerOperationName>;
     return {

@@ -112,6 +112,7 @@ export interface PauseAllOptions {
 export function parsePauseOptions(name: "all.pause" | "all.resume", options: PauseAllOptions): InputOf<"all.pause"> {
   const propertyNames = Object.keys(operations[name].input.json.properties).filter((property) => property !== "tenant");
   validateOptions(options, `the ${name.slice("all.".length)}All() options`, "", new Set(propertyNames));
+
   const { for: length, until } = options;
   return parseInput(name, {
     ...options,
@@ -144,6 +145,7 @@ export function parseFilter<Name extends keyof typeof filters>(
     const hint = `Write { ${names[0]}: ${describe(filter)} }`;
     throw optionError("filter", `Expected ${label} to be an object, got ${describe(filter)}`, hint);
   }
+
   const fields = validateOptions(filter, label, "", new Set([...names, ...extraNames]));
   const { state, ...rest } = Object.fromEntries(names.map((property) => [property, fields[property]]));
   return parseInput(name, { ...rest, state: state === undefined ? undefined : [state] });
@@ -167,15 +169,18 @@ export function toPlainOptions(options: TimerChanges): RawOptions {
   if (!isPlainObject(options as unknown)) {
     throw optionError("options", `Expected the options to be an object, got ${describe(options)}`);
   }
+
   const { payload, ...rest } = options;
   const { at, starts, module, retry } = rest;
   rejectRetryWhen(retry);
+
   const plain = {
     ...rest,
     at: at === undefined || at === null ? at : formatInstant(parseInstant(at, "at")),
     starts: starts === undefined || starts === null ? starts : formatInstant(parseInstant(starts, "starts")),
     module: typeof module === "object" && module !== null ? module.href : module,
   };
+
   const copy = copyValue(plain, "options", maxPayloadBytes) as RawOptions;
   return { ...copy, ...omitUndefined({ payload: copyPayload(payload) }) };
 }

@@ -151,16 +151,19 @@ export function buildRequest<Name extends HttpName>(
     remaining.delete(paramName(param));
     return encodeId(String(id));
   });
+
   const take = (schema: ObjectSchema<object> | undefined): object => {
     if (schema === undefined) return {};
     for (const property of Object.keys(schema.json.properties)) remaining.delete(property);
     return toJson(schema, input) as object;
   };
+
   const parameters = new URLSearchParams();
   for (const [property, value] of Object.entries(take(query))) {
     for (const item of [value].flat()) parameters.append(property, String(item));
   }
   if (tenant !== undefined) parameters.set("tenant_id", tenant);
+
   const requestBody = { ...take(body), ...Object.fromEntries(remaining) };
   return {
     method,

@@ -68,6 +68,7 @@ export function parseSearchQuery(query: string | SearchQuery, timezone?: string)
   const { outcome, state, text, since, until, late = false, ...rest } = fields;
   if (typeof text === "number")
     throw optionError("text", `Expected text to be a string, got ${describe(text)}`, `Write "${text}"`);
+
   return parseInput("search", {
     ...rest,
     timezone: fields.timezone ?? timezone,

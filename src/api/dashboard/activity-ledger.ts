@@ -55,6 +55,7 @@ export class Ledger {
     const { outcome, attempts, scheduledAtMs, startedAtMs, finishedAtMs, createdAtMs } = row;
     if (outcome === "SUCCEEDED") this.#tallyAt(finishedAtMs).completed += 1;
     if (outcome === "DEAD") this.#tallyAt(finishedAtMs).dead += 1;
+
     if (startedAtMs === 0) {
       // Occurrences that a recurring timer missed or skipped were never in the backlog.
       const dueMs = Math.max(row.isManual ? row.dueAtMs : scheduledAtMs, createdAtMs);
@@ -72,6 +73,7 @@ export class Ledger {
     const [phase, dueMs] = statusOf(state, timerIndex, nowMs);
     const createdAtMs = state.timers.createdAtMs.get(timerIndex);
     const pendingUntilMs = phase === "waiting" ? dueMs : nowMs;
+
     let hasStarted = false;
     for (const run of state.runs.ofTimer(timerIndex)) {
       if (run.startedAtMs === 0) continue;
@@ -79,6 +81,7 @@ export class Ledger {
       const untilMs = isBackingOff(run) ? pendingUntilMs : 0;
       this.#addAttempts(run, run.metadata, run.failures?.list() ?? [], createdAtMs, untilMs);
     }
+
     if (phase !== "waiting" && phase !== "retrying") return;
     const tally = this.#tallyAt(Math.max(pendingUntilMs, createdAtMs));
     tally[phase] += 1;
@@ -105,6 +108,7 @@ export class Ledger {
     const snoozedStartMs = metadata?.snoozeCount && (run.isManual ? run.dueAtMs : run.scheduledAtMs) + lateMs;
     const firstStartMs = snoozedStartMs || (failures[0] === undefined ? run.startedAtMs : startOf(failures[0]));
     this.#addWait(Math.max(firstStartMs - lateMs, createdAtMs), firstStartMs);
+
     const lastAttempt = "attempts" in run ? run.attempts : run.attempt;
     for (const [at, { attempt, outcome, endedAtMs }] of failures.entries()) {
       if (outcome !== "CANCELLED") this.#tallyAt(endedAtMs).failed += 1;
@@ -148,6 +152,7 @@ export function sumLedgers(ledgers: readonly Ledger[], { fromMs, stepMs, steps }
       if (sum !== undefined) for (const name of tallyNames) sum[name] += tally[name];
     }
   }
+
   for (const sum of sums.toReversed()) {
     const { waiting, retrying } = sum;
     Object.assign(sum, level);

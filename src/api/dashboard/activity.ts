@@ -58,10 +58,12 @@ export async function activity(
   const unfinished = await scanUnfinished(context, tenant);
   const hour = await loadRange(context, tenant, "1h", unfinished, deadline);
   const shown = range === "1h" ? hour : await loadRange(context, tenant, range, unfinished, deadline);
+
   const seriesOf = (name: string | undefined): ActivitySeries => ({
     buckets: shown.tallies(name).map((tally) => tally && withoutArrivals(tally)),
     recent: summarizeRecent(hour, hour.tallies(name), unfinished.atMs),
   });
+
   const timeSlice = new TimeSlice(systemClock());
   const queues: (Activity["queues"][number] & { readonly load: number })[] = [];
   for (const name of byQueue ? shown.queueNames : []) {
@@ -70,6 +72,7 @@ export async function activity(
     if (load > 0) queues.push({ name, load, ...series });
     if (timeSlice.isOver) await timeSlice.next();
   }
+
   const { fromMs, stepMs } = shown.window;
   const events = [...recordedEvents(context, tenant ?? null, queue), ...findBursts(shown.window, shown.tallies(queue))];
   return {
@@ -131,9 +134,11 @@ function scanUnfinished(context: DashboardContext, tenant: TenantFilter): Promis
     const atMs = clock.nowMs();
     const historyCount = history.count;
     const ledgers = new TaskLedgers(tenant, minuteMs, windowOf("7d", atMs).fromMs);
+
     await scanAllTimers(context, (timerIndex) => {
       const isUnfinished = isAlive(state, timerIndex);
       if (!isUnfinished && state.timers.lastRow.get(timerIndex) <= historyCount) return;
+
       const owner = state.timers.tenantOf(timerIndex);
       if (tenant !== undefined && owner !== tenant) return;
       const { target } = state.definitionOf(timerIndex);
@@ -141,6 +146,7 @@ function scanUnfinished(context: DashboardContext, tenant: TenantFilter): Promis
       if (isUnfinished) ledger.addUnfinished(state, timerIndex, atMs);
       else ledger.addJustFinished(state, timerIndex, atMs);
     });
+
     return { atMs, historyCount, ledgers };
   });
 }
@@ -166,6 +172,7 @@ async function loadRange(
   const { engine, history } = context;
   const window = windowOf(range, unfinished.atMs);
   const { fromMs, stepMs } = window;
+
   // The aggregate is rebuilt once per span, which drops the buckets that have slid out of the window.
   const key = ["activity", range, tenant === undefined, floorToMultiple(fromMs, activityRanges[range].spanMs)];
   const incremental = cached(engine, tenant ?? null, key, () => {
@@ -174,11 +181,13 @@ async function loadRange(
   // Runs that finished after the scan began are already in it, and would be counted twice.
   const isComplete = await incremental.catchUp(context, deadline, unfinished.historyCount);
   const { aggregate } = incremental;
+
   const { prunedUntilMs = 0 } = await history.gaps({ sinceMs: fromMs });
   // If older history is missing, start at the first whole bucket, since a partial one would look like a dip.
   const cutMs = Math.max(aggregate.sinceMs, prunedUntilMs, isComplete ? 0 : aggregate.oldestMs);
   const [, , firstStartMs = 0, previousStopMs] = engine.state.restarts.all[0] ?? [];
   const coveredSinceMs = Math.max(Math.ceil(cutMs / stepMs) * stepMs, previousStopMs === 0 ? firstStartMs : 0);
+
   const down = downtimes(context);
   const coveredMs = (startMs: number, endMs: number): number => {
     const from = Math.max(startMs, coveredSinceMs);
@@ -189,6 +198,7 @@ async function loadRange(
   const isGap = Array.from({ length: window.steps }, (_, at) => {
     return coveredMs(fromMs + at * stepMs, fromMs + (at + 1) * stepMs) === 0;
   });
+
   const all = [...aggregate.byTask, ...unfinished.ledgers.byTask];
   const byQueue = new Map<string, Ledger[]>();
   for (const [taskKey, ledger] of all) {
@@ -196,6 +206,7 @@ async function loadRange(
     const { tenant: owner, name: task } = splitScopedId(taskKey);
     getOrCreate(byQueue, engine.queues.of(task, owner).name, () => []).push(ledger);
   }
+
   return {
     window,
     isComplete,
@@ -222,11 +233,13 @@ function withoutArrivals({ arrived: _, ...bucket }: Tally): Omit<Tally, "arrived
 function summarizeRecent(hour: LoadedRange, minutes: readonly (Tally | null)[], atMs: number): RecentActivity {
   const sum = (name: keyof Tally, count: number): number =>
     minutes.slice(-count - 1).reduce((total, tally) => total + (tally?.[name] ?? 0), 0);
+
   const currentMs = floorToMultiple(atMs, minuteMs);
   const coveredMs = hour.coveredMs(currentMs - rateMinutes * minuteMs, atMs + 1);
   const perMinute = (name: keyof Tally): number | undefined =>
     coveredMs === 0 ? undefined : (sum(name, rateMinutes) * minuteMs) / Math.max(coveredMs - 1, minSampleMs);
   const attemptCount = sum("completed", errorRateMinutes) + sum("failed", errorRateMinutes);
+
   // Measure from the peak. Otherwise a backlog that was enqueued a minute ago would count as growing while it drains.
   const [peak] = minutes
     .slice(-rateMinutes - 1, -1)
@@ -237,6 +250,7 @@ function summarizeRecent(hour: LoadedRange, minutes: readonly (Tally | null)[], 
     .sort((a, b) => b.waiting - a.waiting || a.agoMs - b.agoMs);
   const waiting = minutes.at(-1)?.waiting ?? 0;
   const isDraining = peak !== undefined && waiting > 0 && waiting < peak.waiting;
+
   return {
     completedPerMinute: perMinute("completed"),
     failedPerMinute: perMinute("failed"),
@@ -264,12 +278,15 @@ function recordedEvents(context: DashboardContext, tenant: Tenant, queue: string
     atMs,
     process: name,
   }));
+
   for (const { name, tasks, unresponsiveSinceMs: atMs } of processesOf(context, tenant)) {
     const isRelevant = queue === undefined || tasks.some((task) => queues.of(task, tenant).name === queue);
     if (atMs !== undefined && isRelevant) events.push({ kind: "unresponsive", atMs, process: name });
   }
+
   const pause = state.pauses.of(tenant);
   if (pause !== undefined) events.push({ kind: "pause", atMs: pause.sinceMs });
+
   const addChange = (kind: "pause" | "limits", key: string, atMs: number, by: string | undefined): void => {
     const { tenant: owner, name } = splitScopedId(key);
     if ((owner !== null && owner !== tenant) || (queue !== undefined && name !== queue)) return;

@@ -50,8 +50,10 @@ const scanQuotas = new WeakMap<Engine, TenantQuota>();
 export function cached<Value>(engine: Engine, tenant: Tenant, key: readonly unknown[], create: () => Value): Value {
   const cache: Cache = caches.get(engine) ?? new Map();
   caches.set(engine, cache);
+
   const cacheKey = JSON.stringify([tenant, key]);
   const value = (cache.get(cacheKey)?.value ?? create()) as Value;
+
   evict(cache, cacheKey);
   cache.set(cacheKey, { owner: tenant, value, cancelEviction: scheduleEviction(new WeakRef(cache), cacheKey) });
   if (cache.size > maxCacheEntries) evict(cache, pickEviction(cache));
@@ -82,16 +84,19 @@ export function cachedScan<Result>(
   maxTtlMs = Number.POSITIVE_INFINITY,
 ): Promise<Result> {
   if (engine.state.timers.size < minTimersToCacheScans) return scan();
+
   const entry = cached<{ result?: Promise<Result>; staleAtMs: number }>(engine, tenant, ["scan", ...key], () => ({
     staleAtMs: 0,
   }));
   const startMs = clock.monotonicMs();
   if (entry.result !== undefined && startMs < entry.staleAtMs) return entry.result;
+
   const quota = scanQuotas.get(engine) ?? new TenantQuota(maxConcurrentScans);
   scanQuotas.set(engine, quota);
   if (!quota.tryAcquire(tenant)) {
     throw new KronError("KRON_QUEUE_FULL", "Too many concurrent dashboard queries", { hint: "Try again in a moment" });
   }
+
   entry.staleAtMs = Number.POSITIVE_INFINITY;
   entry.result = scan();
   const onSettled = (ttlFactor: number) => (): void => {
@@ -174,14 +179,17 @@ export class IncrementalAggregate<State extends Aggregate> {
   async #read(history: QueryContext["history"], deadline: Deadline, throughSeq = history.count): Promise<boolean> {
     const timeSlice = new TimeSlice(clock);
     let cost = 0;
+
     if (throughSeq > this.#lastSeenSeq) {
       this.#unreadRanges.push({ above: this.#lastSeenSeq, below: throughSeq + 1 });
       this.#lastSeenSeq = throughSeq;
     }
+
     for (let range = this.#unreadRanges.at(-1); range !== undefined; range = this.#unreadRanges.at(-1)) {
       for await (const { rows, below } of history.read({ ...this.#filter, ...range })) {
         const excluded = this.#isExcluded && (await Promise.all(rows.map(this.#isExcluded)));
         for (const row of excluded ? rows.filter((_, at) => !excluded[at]) : rows) this.aggregate.add(row);
+
         // Every row scanned costs 0.1, matching or not. A match adds 1, or 10 for a dead run, whose error makes it slower to read.
         cost +=
           (range.below - below) / 10 + rows.reduce((total, { outcome }) => total + (outcome === "DEAD" ? 10 : 1), 0);
@@ -191,6 +199,7 @@ export class IncrementalAggregate<State extends Aggregate> {
       }
       this.#unreadRanges.pop();
     }
+
     return true;
   }
 }

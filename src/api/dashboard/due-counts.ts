@@ -53,6 +53,7 @@ export class PeakFinder {
   add(timerIndex: number): void {
     const dueMs = jitteredDueMs(this.#state, timerIndex);
     if (dueMs === undefined || dueMs < this.#fromMs || dueMs >= this.#untilMs) return;
+
     const atMs = floorToMultiple(dueMs, 1_000);
     const second = getOrCreate(this.#bySecond, atMs, () => ({ atMs, count: 0, ids: [] }));
     if (second.count++ < maxPeakIds) second.ids.push(this.#state.timers.idOf(timerIndex) ?? "");
@@ -106,9 +107,11 @@ export class DueCounts {
     const { state, recurrences } = this.#engine;
     const dueMs = expectedDueMs(state, timerIndex);
     if (dueMs === undefined) return;
+
     const jitter = jitterOf(state, timerIndex, dueMs);
     this.#nextAtMs = Math.min(this.#nextAtMs, dueMs + jitter);
     if (Math.max(this.#firstMs, dueMs + jitter) >= this.#untilMs) return;
+
     const { schedule } = state.definitionOf(timerIndex);
     if (state.runsLeftOf(timerIndex) <= maxListedRuns) {
       for (const atMs of dueTimes(this.#engine, timerIndex, this.#firstMs, this.#untilMs, maxListedRuns) ?? []) {
@@ -136,6 +139,7 @@ export class DueCounts {
       if (timeSlice.isOver) await timeSlice.next();
     }
     this.#crons.clear();
+
     let rate = 0;
     let total = 0;
     this.counts = Array.from(this.#sums, (sum, step) => {
@@ -198,6 +202,7 @@ export function dueTimes(
   const periodMs = schedule.kind === "every" ? periodOf(state, timerIndex, schedule.everyMs) : undefined;
   const after = (atMs: number, lastMs: number): number | undefined =>
     periodMs === undefined ? nextOccurrence(recurrence, lastMs) : firstAtOrAfter(atMs, periodMs, lastMs + 1);
+
   const times: number[] = [];
   let atMs = expectedDueMs(state, timerIndex);
   let runsLeft = state.runsLeftOf(timerIndex);
@@ -208,6 +213,7 @@ export function dueTimes(
       runsLeft -= 1 + (recurrence.cron?.count(atMs, beforeMs) ?? Math.floor((beforeMs - atMs) / (periodMs ?? 1)));
     atMs = after(atMs, fromMs - 1);
   }
+
   for (; atMs !== undefined && atMs < untilMs && times.length < runsLeft; atMs = after(atMs, atMs)) {
     if (times.push(atMs + jitterMs(definition, id, atMs)) > max) return undefined;
   }
@@ -218,6 +224,7 @@ export function dueTimes(
 function expectedDueMs(state: State, timerIndex: number): number | undefined {
   const dueMs = nextDueMs(state, timerIndex);
   if (dueMs !== undefined || state.timers.status.get(timerIndex) !== Status.ACTIVE) return dueMs;
+
   const definition = state.definitionOf(timerIndex);
   const { schedule } = definition;
   if (schedule.kind !== "every" || !isFixedDelay(definition) || state.runsLeftOf(timerIndex) === 0) return undefined;

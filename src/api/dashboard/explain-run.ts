@@ -38,6 +38,7 @@ export async function explainRun(
   const timerIndex = state.timers.indexOf(id);
   const liveRuns = timerIndex === undefined ? [] : state.runs.ofTimer(timerIndex);
   const live = liveRuns.find((run) => (wantedRunId ?? run.id) === run.id);
+
   // Capture the live run first, because the state can change while we read the history.
   const liveDetails = live && {
     run: viewRun(engine, live),
@@ -45,6 +46,7 @@ export async function explainRun(
     payload: decodeValue(payloadOfRun(state, live)),
   };
   const liveTarget = live && state.definitionOf(live.timerIndex).target;
+
   const row = liveDetails === undefined ? await newestRun(history, { timerId: id, run: wantedRunId }) : undefined;
   const details =
     liveDetails ??
@@ -55,6 +57,7 @@ export async function explainRun(
       hint: "The timer hasn't run yet, or its history has been pruned",
     });
   }
+
   const run = live?.id ?? row?.run ?? 0;
   const scheduledAtMs = live?.scheduledAtMs ?? row?.scheduledAtMs ?? 0;
   const latest = row && (await newestRun(history, { timerId: id, above: row.seq }));
@@ -64,6 +67,7 @@ export async function explainRun(
   const hasOutput = run !== 0 && dataDir !== undefined && (target === undefined || !isHandlerTarget(target));
   const isComplete = failures?.isComplete ?? true;
   const owner = await getTimer(context, { id, orNull: true });
+
   return {
     ...details,
     isComplete,

@@ -95,6 +95,7 @@ class FailureAggregate implements Aggregate {
       messages: new Set<string>(),
     }));
     group.firstAtMs = Math.min(group.firstAtMs, atMs);
+
     const isRecent = atMs >= this.#detailsFromMs;
     // Keep old failures of recurring timers, since a weekly timer is still failing days later.
     if (!isRecent && row.isOneShot) return;
@@ -110,10 +111,12 @@ class FailureAggregate implements Aggregate {
       last: run,
     }));
     if (atMs > failures.last.atMs) Object.assign(failures, { last: run, recovery: undefined });
+
     const previous = this.unresolved.get(timerId);
     const shouldTrack = previous === undefined ? this.unresolved.size < maxUnresolvedFailures : previous.seq < seq;
     if (shouldTrack) this.unresolved.set(timerId, { seq, group, failures, run });
     if (!isRecent) return;
+
     const minute = getOrCreate(failures.byMinute, floorToMultiple(atMs, minuteMs), () => ({
       count: 0,
       firstAtMs: atMs,
@@ -156,6 +159,7 @@ export async function listFailures(
     );
   });
   const isComplete = await incremental.catchUp(context, deadline);
+
   const timeSlice = new TimeSlice(systemClock());
   const unresolved = await findUnresolved(context, incremental.aggregate, period, timeSlice);
   const matches: (readonly [ErrorGroup, FailureGroup])[] = [];
@@ -164,9 +168,11 @@ export async function listFailures(
     if (view !== undefined) matches.push([group, view]);
     if (timeSlice.isOver) await timeSlice.next();
   }
+
   matches.sort(
     ([, a], [, b]) => Math.sign(b.openCount) - Math.sign(a.openCount) || b.count - a.count || b.lastAtMs - a.lastAtMs,
   );
+
   const starts = isComplete ? startsOf(engine.state, tenant) : [];
   const groups: FailureGroup[] = [];
   for (const [group, view] of matches.slice(0, displayLimits.groups)) {
@@ -182,6 +188,7 @@ export async function listFailures(
       afterStart: await findPrecedingStart(context, grouping, group, view, starts),
     });
   }
+
   const count = matches.reduce((total, [, { counts }]) => counts.reduce((a, b) => a + b, total), 0);
   return { atMs, isComplete, fromMs: period.fromMs, count, groupCount: matches.length, groups };
 }
@@ -203,12 +210,14 @@ async function findUnresolved(
         ? tombstone?.lastRow === seq && stateOfTombstone(tombstone) === "dead"
         : isDead(state, timerIndex) && state.timers.lastRow.get(timerIndex) === seq;
     const isDueAgain = timerIndex !== undefined && state.timers.nextAtMs.get(timerIndex) !== 0;
+
     if (!isUnresolved) aggregate.unresolved.delete(id);
     else if (run.atMs < period.toMs && (run.atMs >= period.fromMs || isDueAgain)) {
       getOrCreate(unresolved, failures, () => []).push(run);
     }
     if (timeSlice.isOver) await timeSlice.next();
   }
+
   return unresolved;
 }
 
@@ -225,6 +234,7 @@ function toFailureGroup(
     const earlier = openRuns.filter(({ atMs }) => atMs < fromMs);
     let count = earlier.length;
     let firstAtMs = earlier.reduce((first, { atMs }) => Math.min(first, atMs), toMs);
+
     for (const [minute, counted] of failures.byMinute) {
       if (minute < fromMs || minute >= toMs) continue;
       const bucket = Math.floor(((minute - fromMs) / (toMs - fromMs)) * chartBuckets);
@@ -232,17 +242,20 @@ function toFailureGroup(
       count += counted.count;
       firstAtMs = Math.min(firstAtMs, counted.firstAtMs);
     }
+
     if (count === 0) return [];
     const lastOpen = openRuns.reduce((a, b) => (a === undefined || b.atMs > a.atMs ? b : a), openRuns[0]);
     return [{ ...failures.timerGroup, count, firstAtMs, last: failures.last, openCount: openRuns.length, lastOpen }];
   });
   if (timerGroups.length === 0) return undefined;
+
   const latest = timerGroups.reduce((a, b) => (b.last.atMs > a.last.atMs ? b : a)).last;
   const hasLaterRuns = [...group.byTimerGroup.values()].some(({ last }) => last.atMs >= toMs);
   const openIds = [...group.byTimerGroup.values()]
     .flatMap((failures) => unresolved.get(failures) ?? [])
     .map(({ timerId }) => timerId);
   timerGroups.sort((a, b) => Math.sign(b.openCount) - Math.sign(a.openCount) || b.last.atMs - a.last.atMs);
+
   return {
     key: group.key,
     parts: differingParts(latest.message, [...group.messages]),
@@ -300,13 +313,16 @@ async function findRecovery(
   const timerId = lookupId(tenant, last.timerId) as string;
   const timerIndex = engine.state.timers.indexOf(timerId);
   if (timerGroup.kind !== "timer" || timerIndex === undefined || isDead(engine.state, timerIndex)) return undefined;
+
   const deadCount = engine.state.timers.deadCount.get(timerIndex);
   if (failures.recovery?.deadCount === deadCount) return failures.recovery.sinceMs;
+
   const lastMs = engine.state.timers.lastFinishedAtMs.get(timerIndex);
   const cacheResult = (sinceMs: number | undefined): number | undefined => {
     failures.recovery = { deadCount, sinceMs };
     return sinceMs;
   };
+
   const sinceMs = last.atMs + 1;
   if ((await newestRun(history, { timerId, sinceMs, outcomes: ["DEAD"] })) !== undefined) return cacheResult(undefined);
   // History is read newest first, so start with a short window in case the timer runs often.
@@ -321,6 +337,7 @@ async function findRecovery(
     }
     if (count > 0) return cacheResult(firstMs);
   }
+
   return undefined;
 }
 
@@ -338,8 +355,10 @@ async function findPrecedingStart(
   const { firstAtMs } = group;
   const start = starts.find(({ atMs }) => atMs <= firstAtMs);
   if (start === undefined || firstAtMs !== view.firstAtMs || start.atMs < firstAtMs - hourMs) return undefined;
+
   const first = view.timerGroups.find((timerGroup) => timerGroup.firstAtMs === firstAtMs);
   if (first === undefined) return undefined;
+
   const filter = first.kind === "task" ? { task: first.id } : { timerId: lookupId(tenant, first.last.timerId) };
   const before = {
     tenant,

@@ -92,6 +92,7 @@ export class TimerGrouping implements Scope {
         const kind = classify(timerIndex);
         grouping.#classifications[timerIndex] = generationOf(state, timerIndex) * generationUnit + kind;
       });
+
       const shared = prefixIndex.all
         .filter(({ count, text }) => count >= minPrefixGroupSize || text === reservedPrefix)
         .sort((a, b) => b.count - a.count);
@@ -149,6 +150,7 @@ export class TimerGrouping implements Scope {
   /** Returns the task's group, or without a task, the prefix group of the most recently loaded ID. */
   #sharedGroup(task: string | undefined): Prefix["timerGroup"] {
     if (task === undefined) return this.#prefixIndex.lookup()?.timerGroup;
+
     let group = this.#byTask.get(task);
     if (group === undefined) {
       group = { kind: "task", id: task };

@@ -175,6 +175,7 @@ export function describeJobResult(
     if (changedCount > 0) return done(nameJobs(jobs));
     return `This job was no longer ${state}, so nothing changed.`;
   }
+
   const skippedCount = jobs - changedCount;
   return sentences(
     done(nameJobs(changedCount)),
@@ -191,6 +192,7 @@ export function describeJobRow(job: JobRow, times: Times): readonly [detail: str
   const { atMs, error } = job;
   const age = formatRoughDuration(times.nowMs - atMs);
   const message = error === undefined ? "" : summarizeMessage(error.message) || error.name;
+
   switch (job.state) {
     case "waiting":
       return [job.delayedBy?.replace(/^concurrency$/, "concurrency limit") ?? "", age];
@@ -296,6 +298,7 @@ function explainWait(job: JobRow, conditions: readonly StartCondition[], times: 
   const qualifier = job.group === undefined ? "about" : "at least";
   const estimate =
     waitMs !== undefined && `which will take ${qualifier} ${formatRoughDuration(waitMs)} at the current rate`;
+
   return sentences(
     blocker === undefined ? `Due since ${times.when(job.atMs)}.` : describeBlocker(blocker, job),
     aheadCount === 0 && "It's next in line.",

@@ -18,9 +18,11 @@ interface CachedRuns {
 export async function lastRunsOf(context: QueryContext, timerId: string): Promise<readonly LastRun[]> {
   const { rowCount, lastRow } = historyOf(context, timerId);
   if (rowCount === 0) return [];
+
   const cache = cacheOf(context);
   const previous = cache.get(timerId) ?? { seq: 0, runs: [] };
   if (previous.seq === lastRow) return previous.runs;
+
   const wanted = Math.min(maxLastRuns, rowCount);
   const newer: LastRun[] = [];
   for await (const { rows } of context.history.read({ timerId, above: previous.seq, below: lastRow + 1 })) {
@@ -29,6 +31,7 @@ export async function lastRunsOf(context: QueryContext, timerId: string): Promis
     }
     if (newer.length >= wanted) break;
   }
+
   const runs = [...previous.runs, ...newer].slice(-wanted);
   if (cache.size >= maxCachedTimers) cache.clear();
   cache.set(timerId, { seq: lastRow, runs });

@@ -25,6 +25,7 @@ export async function overview(context: QueryContext, grouping: TimerGrouping, d
     await grouping.forEachTimer(context, (timerIndex, shared) => scan.visit(timerIndex, shared));
     return scan;
   });
+
   const completedScan = await withFirstRequestDeadline(engine, tenant, ["overview"], pendingScan, deadline);
   const scan = completedScan ?? new OverviewScan(context, grouping);
   return {
@@ -64,8 +65,10 @@ class OverviewScan {
     this.storedCount += 1;
     if (shared?.kind === "task" || shared?.id === reservedPrefix || !isAlive(state, timerIndex)) return;
     this.timerCount += 1;
+
     const dueMs = nextDueMs(state, timerIndex);
     if (dueMs === undefined) return;
+
     const definition = state.definitionOf(timerIndex);
     const { schedule } = definition;
     if (schedule.kind === "cron" && this.#crons.size < maxCronTimers && !this.#crons.has(definition)) {
@@ -75,6 +78,7 @@ class OverviewScan {
         schedule,
       });
     }
+
     const startMs = dueMs + jitterOf(state, timerIndex, dueMs);
     if (startMs <= this.atMs) return;
     this.#addUpcoming(timerIndex, shared, startMs);
@@ -95,6 +99,7 @@ class OverviewScan {
     const entry = shared && upcoming.find(({ timerGroup }) => timerGroup === shared);
     if (entry?.atMs === atMs) entry.count += 1;
     if (atMs >= ((entry ?? upcoming[maxUpcoming - 1])?.atMs ?? Number.POSITIVE_INFINITY)) return;
+
     if (entry !== undefined) Object.assign(entry, { atMs, count: 1 });
     else upcoming.push({ timerGroup: shared ?? this.#grouping.ungroupedKeyOf(timerIndex), atMs, count: 1 });
     upcoming.sort((a, b) => a.atMs - b.atMs).splice(maxUpcoming);

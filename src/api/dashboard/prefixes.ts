@@ -68,6 +68,7 @@ export class PrefixIndex {
 
   #add(): Prefix | undefined {
     if (this.#end === 0 || this.all.length >= maxPrefixes || this.#byHash.has(this.#hash)) return undefined;
+
     const bytes = Buffer.from(this.#bytes.subarray(this.#tenantPrefix.length, this.#end));
     const prefix = { number: this.all.length + 1, text: bytes.toString(), bytes, count: 0, timerGroup: undefined };
     this.#byHash.set(this.#hash, prefix);
@@ -80,6 +81,7 @@ export class PrefixIndex {
     const from = this.#tenantPrefix.length;
     this.#end = 0;
     if (length <= from || !this.#matchesAt(0, this.#tenantPrefix)) return false;
+
     let delimiterEnd = 0;
     let digitAt = 0;
     for (let at = length - 1; at >= from; at--) {
@@ -90,6 +92,7 @@ export class PrefixIndex {
       } else if (byte === separator[0] && at + separator.length <= length && this.#matchesAt(at, separator))
         return false;
     }
+
     const isJoined = delimiterEnd === 0 && digitAt > from + 1 && joiners.includes(bytes[digitAt - 1] as number);
     this.#end = isJoined ? digitAt : delimiterEnd;
     let hash = 0;

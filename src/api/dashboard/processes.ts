@@ -112,11 +112,13 @@ function workersOf({ engine }: DashboardContext, tenant: Tenant): ProcessRow[] {
   const served = new Set(
     all.flatMap(({ id, isLost, tasks }) => (isLost || ![null, tenant].includes(splitScopedId(id).tenant) ? [] : tasks)),
   );
+
   return all.flatMap(({ id, number, isLost, tasks, runningCount, registeredAtMs, seenAtMs }): ProcessRow[] => {
     const { name, tenant: workerTenant } = splitScopedId(id);
     const row = { kind: "worker", name, tasks, runningCount, startedAtMs: registeredAtMs } as const;
     if (workerTenant !== tenant) return [];
     if (!isLost) return [{ ...row, state: "ready" }];
+
     const unresponsiveSinceMs = engine.workerRegistry.monitor.lastSeenAtMs(number) ?? seenAtMs;
     const isNeeded = unresponsiveSinceMs > engine.clock.nowMs() - dayMs && tasks.some((task) => !served.has(task));
     return isNeeded ? [{ ...row, state: "unresponsive", unresponsiveSinceMs }] : [];
@@ -130,11 +132,13 @@ export function startsOf({ restarts, workers }: State, tenant: Tenant): ProcessS
     if (kind === "application") return [{ kind, atMs, name }];
     return lastMs === 0 ? [] : [{ kind: "runtime", atMs, name }];
   });
+
   for (const { id, number, registeredAtMs } of workers.values()) {
     const { name, tenant: workerTenant } = splitScopedId(id);
     if (!workers.isApp(number) && workerTenant === tenant)
       starts.push({ kind: "application", atMs: registeredAtMs, name });
   }
+
   return starts.sort((a, b) => b.atMs - a.atMs);
 }
 

@@ -28,6 +28,7 @@ export function queueStatus(queue: QueueView, health: Health | undefined): Queue
   if (health !== undefined && issue !== undefined)
     return { label: describeIssue(issue, health.asOfMs).label, severity: issue.severity, issue };
   if (queue.isPaused) return { label: "Paused", severity: "warning" };
+
   // The list of issues is capped, so this queue's may have been left out.
   const isFullyChecked =
     health?.issues.length === health?.issueCount && health?.checks.every(({ status }) => status !== "pending");
@@ -92,6 +93,7 @@ export function drainsIn(queue: QueueView, recent: RecentActivity | undefined): 
   if (queue.waiting === 0) return { label: "" };
   if (queue.isPaused) return { label: "Paused" };
   if (queue.processCount === 0) return { label: "Stalled", severity: "critical" };
+
   const { drainsInMs, isGrowing } = recent ?? {};
   if (drainsInMs !== undefined)
     return { label: drainsInMs < minuteMs ? "< 1 min" : `~${formatRoughDuration(drainsInMs)}` };
@@ -164,6 +166,7 @@ export function describeBottleneck({ queue, groups }: QueueDetails): string {
   if (slots !== undefined && running >= slots) return "Every slot is in use.";
   if (queue.pausedGroupCount !== undefined)
     return `${pluralize(queue.pausedGroupCount, "group is", "groups are")} paused.`;
+
   const limit = limits.groupConcurrency ?? Infinity;
   const full = groups.find(({ waitingCount, runningCount }) => waitingCount > 0 && runningCount >= limit);
   if (full === undefined) return "";
@@ -180,6 +183,7 @@ export function previewLimits({ queue, groups }: QueueDetails, limits: QueueLimi
       sum + Math.max(0, waitingCount - Math.max(0, groupConcurrency - runningCount)),
     0,
   );
+
   const count = Math.min(waiting - heldCount, slots - running);
   if (count <= 0) return "No additional jobs would start now. Lowering a limit never stops a running job.";
   if (slots === Infinity) return "Waiting jobs would start as each process's shared slots free up.";

@@ -89,9 +89,11 @@ class PastAggregate implements Aggregate {
     const known = group.kind === "timer" ? undefined : this.#shared.get(group);
     if (known !== undefined) return known;
     if (this.#match !== undefined && !group.id.toLowerCase().includes(this.#match)) return undefined;
+
     const hasRow = this.rows.size < (isImportant ? maxRows : maxTimerRows) || this.rows.has(formatGroupKey(group));
     const shownGroup = hasRow ? group : overflowGroup;
     const row = getOrCreate(this.rows, formatGroupKey(shownGroup), () => new PastRow(shownGroup));
+
     if (this.#shared.size >= maxSharedRows) this.#shared.clear();
     if (group.kind !== "timer") this.#shared.set(group, row);
     return row;
@@ -104,11 +106,13 @@ class PastAggregate implements Aggregate {
     const row = fromMs < this.#untilMs ? this.rowOf(this.#grouping.ofRow(run)) : undefined;
     // Ignore occurrences skipped on purpose, by a pause, an update or an overlap policy.
     if (row === undefined || (run.run === 0 && !isUnexpectedMiss(run))) return;
+
     row.tag ??= headingOf(run.tags);
     const step = Math.floor(fromMs / this.#stepMs);
     if (outcome === "SUCCEEDED") increment(row.succeeded, step);
     else if (outcome === "MISSED") this.#spread(row.missed, step, Math.floor(toMs / this.#stepMs), count);
     else if (outcome === "DEAD") increment(row.dead, step);
+
     if (row.marks === undefined) return;
     const runId = run.run === 0 ? undefined : formatRunId(run.run);
     const dueAtMs = Math.min(run.isManual ? run.dueAtMs : scheduledAtMs, fromMs);
@@ -173,10 +177,12 @@ export async function timeline(
   const spanMs = parseDuration(span, "span", { minMs: 10_000, maxMs: 62 * dayMs });
   const atMs = engine.clock.nowMs();
   const stepMs = Math.ceil(spanMs / wanted);
+
   // Rounding down can start the first step before the window, so we add one more step.
   const startMs = since === undefined ? atMs - spanMs / 2 : parseUtcMoment(since, "since", atMs);
   const window = { fromMs: floorToMultiple(startMs, stepMs), stepMs, steps: wanted + 1 };
   if (!(grouping instanceof TimerGrouping)) return forecast(context, grouping, window, atMs);
+
   const { tenant, prefixes } = grouping;
   const toMs = window.fromMs + window.steps * stepMs;
   // As the window slides forward, it reuses the same aggregate for a quarter of its width.
@@ -188,12 +194,14 @@ export async function timeline(
     return new IncrementalAggregate(past, { tenant, sinceMs, beforeMs: toMs + spanMs + dayMs });
   });
   const { aggregate } = incremental;
+
   const failures = await listFailures(context, grouping, lastPeriod(context, dayMs), deadline.halfway().halfway());
   const unhealthyRows = new Set(
     failures.groups
       .flatMap(({ timerGroups }) => timerGroups.filter(({ openCount }) => openCount > 0))
       .map(({ kind, id }) => aggregate.rowOf({ kind, id }, true)),
   );
+
   const pendingScan = grouping.shareScan(context, [...key, window.fromMs], () =>
     scanPresent(context, grouping, window, (timerIndex, shared) =>
       aggregate.rowOf(shared ?? grouping.ungroupedKeyOf(timerIndex)),
@@ -201,6 +209,7 @@ export async function timeline(
   );
   const present = await withFirstRequestDeadline(engine, tenant, key, pendingScan, deadline);
   const isComplete = (await incremental.catchUp(context, deadline)) && failures.isComplete && present !== undefined;
+
   const timeSlice = new TimeSlice(systemClock());
   const rows: TimelineRow[] = [];
   for (const past of aggregate.rows.values()) {
@@ -213,6 +222,7 @@ export async function timeline(
     if (isShown) rows.push({ ...row, needsAttention: isLate || unhealthyRows.has(past) });
     if (timeSlice.isOver) await timeSlice.next();
   }
+
   return {
     atMs,
     isComplete,
@@ -240,6 +250,7 @@ async function forecast(
     peaks.add(timerIndex);
     return past;
   });
+
   const row = { ...toTimelineRow(past, rows.get(past), window), needsAttention: false };
   const timeline = { atMs, isComplete: true, scanMs, ...window, all: row.counts, rows: [row] };
   return { ...timeline, starts: [], downtimes: [], peaks: peaks.finish() };
@@ -257,11 +268,13 @@ async function scanPresent(
   const { timers } = state;
   const { fromMs, stepMs, steps } = window;
   const nowMs = engine.clock.nowMs();
+
   const rows = new Map<PastRow, PresentRow>();
   const newRow = (): PresentRow => {
     const due = new DueCounts(engine, { fromMs, stepMs, steps, nowMs });
     return { due, running: [], timerCount: 0, pausedCount: 0, waitingCount: 0 };
   };
+
   const markRunning = (row: PresentRow, timerIndex: number): void => {
     for (const run of state.runs.ofTimer(timerIndex)) {
       if (run.state !== "running" || row.running.length >= maxRunningMarks) continue;
@@ -270,25 +283,30 @@ async function scanPresent(
       row.running.push({ outcome: "RUNNING", ...named, dueAtMs, fromMs: run.startedAtMs, toMs: nowMs, count: 1 });
     }
   };
+
   const scanMs = await scope.forEachTimer(context, (timerIndex, shared) => {
     const past = isAlive(state, timerIndex) ? rowOf(timerIndex, shared) : undefined;
     if (past === undefined) return;
+
     const row = getOrCreate(rows, past, newRow);
     row.timerCount += 1;
     if (row.timerCount === 1) row.tag = headingOf(state.tagsOf(timerIndex));
     if (timers.status.get(timerIndex) === Status.PAUSED) row.pausedCount += 1;
+
     // A delay of under a second doesn't count as waiting.
     const sinceMs = waitingSince(state, timerIndex, nowMs - 1_000);
     if (sinceMs !== undefined) {
       row.waitingCount += 1;
       row.waitingSinceMs = Math.min(sinceMs, row.waitingSinceMs ?? sinceMs);
     }
+
     if (timers.runningRuns.get(timerIndex) > 0) markRunning(row, timerIndex);
     row.due.add(timerIndex);
     if (past.group.kind !== "timer") return;
     row.schedule = state.definitionOf(timerIndex).schedule;
     row.dueTimes = dueTimes(engine, timerIndex, Math.max(nowMs, fromMs), fromMs + steps * stepMs, maxMarks);
   });
+
   const timeSlice = new TimeSlice(systemClock());
   for (const { due } of rows.values()) await due.finish(timeSlice);
   return { rows, scanMs };
@@ -304,11 +322,13 @@ function waitingSince(state: State, timerIndex: number, beforeMs: number): numbe
   const hasRun = timers.liveRuns.get(timerIndex) > 0;
   if (!hasRun && (sinceMs >= beforeMs || state.dependencies.isBlocked(timerIndex))) return undefined;
   if (timers.runningRuns.get(timerIndex) > 0 || timers.status.get(timerIndex) === Status.PAUSED) return undefined;
+
   if (hasRun) {
     const runs = state.runs.ofTimer(timerIndex);
     const retrying = runs.find((run) => run.state === "retrying");
     sinceMs = retrying?.retryAtMs ?? (runs[0] as Run).dueAtMs;
   } else sinceMs += jitterOf(state, timerIndex, sinceMs);
+
   return sinceMs < beforeMs ? sinceMs : undefined;
 }
 
@@ -321,9 +341,11 @@ function toTimelineRow(
   const toCounts = (counts: Map<number, number>): number[] =>
     Array.from({ length: steps }, (_, at) => counts.get(fromMs / stepMs + at) ?? 0);
   const ran = { succeeded: toCounts(past.succeeded), dead: toCounts(past.dead) };
+
   const finished = past.marks?.filter((mark) => mark.toMs >= fromMs && mark.fromMs < fromMs + steps * stepMs);
   const hasAllMarks = finished !== undefined && finished.length <= maxMarks;
   const marks = hasAllMarks ? finished : [];
+
   const {
     due,
     running = [],

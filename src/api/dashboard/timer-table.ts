@@ -44,11 +44,13 @@ export async function timerTable(
   const { state } = context.engine;
   const { page, ...scanned } = await scope.shareScan(context, ["table", query], () => scan(context, scope, query));
   const history = hasLastRuns ? await readLastRuns(context, scope, page, deadline) : undefined;
+
   const view = createTimerViewer(state, 0);
   const rows = page.positions.flatMap((position): TableTimer | [] => {
     const timerIndex = state.timers.indexOf(scope.idOf(position.id));
     // The timer was removed after the scan.
     if (timerIndex === undefined) return [];
+
     const { definition, anchorMs, timer } = view(timerIndex, timerStateOf(context.engine, timerIndex));
     const lastRuns = history?.runs.get(position.id) ?? [];
     return {
@@ -68,6 +70,7 @@ export async function timerTable(
       typicalMs: typicalDurationMs(lastRuns),
     };
   });
+
   const { offset, total, next } = page;
   return { ...scanned, isComplete: history?.isComplete ?? true, rows, offset, total, next };
 }
@@ -79,6 +82,7 @@ async function scan(context: QueryContext, scope: Scope, query: Query) {
   const atMs = engine.clock.nowMs();
   const collector = new TablePager({ cursor, before, limit, hasDescendingIds: descending && sort === "id" });
   const summary = query.summary === true ? new SummaryCollector(engine.state, query) : undefined;
+
   const keyOf = sortKeys[sort];
   const nameOf = (timerIndex: number): string => scope.nameOf(engine.state.timers.idOf(timerIndex) ?? "");
   const visit = (timerIndex: number, group?: GroupKey): void => {
@@ -88,10 +92,12 @@ async function scan(context: QueryContext, scope: Scope, query: Query) {
     if (task !== undefined && engine.scheduler.router.taskOf(timerIndex) !== task) return;
     if (match !== undefined && !nameOf(timerIndex).toLowerCase().includes(match)) return;
     if (state?.includes(timerStateOf(engine, timerIndex)) === false) return;
+
     const key = keyOf(engine, timerIndex);
     if (key === undefined) collector.add(noKey, timerIndex, nameOf);
     else collector.add(descending ? -key : key, timerIndex, nameOf);
   };
+
   for (const name of new Set(query.ids)) {
     const timerIndex = engine.state.timers.indexOf(scope.idOf(name));
     if (timerIndex !== undefined) visit(timerIndex);
@@ -111,6 +117,7 @@ async function readLastRuns(context: QueryContext, scope: Scope, { positions }: 
   const runs = new Map<string, readonly LastRun[] | undefined>();
   let isComplete = true;
   let lateReads = 0;
+
   for (const { id } of positions) {
     const cached = peekLastRuns(context, scope.idOf(id));
     const canRead = !deadline.isExpired || (cached.runs === undefined && lateReads++ < minHistoryReads);
@@ -118,6 +125,7 @@ async function readLastRuns(context: QueryContext, scope: Scope, { positions }: 
     isComplete &&= canRead || cached.isCurrent;
     if (timeSlice.isOver) await timeSlice.next();
   }
+
   return { runs, isComplete };
 }
 
@@ -173,14 +181,17 @@ class SummaryCollector {
   add(timerIndex: number, groupKey: GroupKey | undefined): boolean {
     const state = this.#state;
     if (isOmitted(state, timerIndex, false)) return false;
+
     this.#count(this.#counts, timerIndex);
     if (!this.#isGrouped || groupKey === undefined) return true;
+
     const { schedule } = state.definitionOf(timerIndex);
     const group = getOrCreate(
       this.#groups,
       groupKey,
       (): Group => ({ counts: zeroCounts(), nextAtMs: noKey, schedule }),
     );
+
     this.#count(group.counts, timerIndex);
     group.nextAtMs = Math.min(group.nextAtMs, jitteredDueMs(state, timerIndex) ?? noKey);
     if (group.schedule !== undefined && group.schedule !== schedule)

@@ -94,6 +94,7 @@ export function openApi(
   const feeds = new EventFeeds(runtime, replay);
   const stats = statsOf(runtime);
   const leader = createLeaderGuard(runtime);
+
   const createReads = (source: ServedRuntime): Pick<ServerApi, "call" | "pages" | "workers"> => ({
     call: (name, input, signal, callerTenant) => {
       const { kind, requiresLeader, isLocal }: Operation = operations[name];
@@ -106,6 +107,7 @@ export function openApi(
     workers: (tenant) =>
       readFromLeader(source, "worker.list", { tenant }, undefined, async () => listWorkers(runtime, { tenant })),
   });
+
   const api: ServerApi = {
     targets,
     ...createReads(runtime),

@@ -142,6 +142,7 @@ export function executeOperation<Name extends HandlerName>(
 ): Promise<ResponseOf<Name>> {
   // The compiler can't resolve an operation's types while its name is generic.
   if (isList(name)) return listAll<ListName>(context, name, input as InputOf<ListName>) as Promise<ResponseOf<Name>>;
+
   const handler = handlers[name as keyof typeof handlers] as (...args: unknown[]) => unknown;
   try {
     return Promise.resolve(
@@ -197,11 +198,13 @@ async function changeTenantRun<Result>(
   change: (runs: RunCommands) => Promise<Result>,
 ): Promise<Result> {
   if (tenant === undefined) return change(runCommands(context));
+
   // Replace the usual error, whose hint could mention other tenants' runs.
   const hint = "List the runs to see which are still unfinished";
   const notFound = new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" doesn't exist or has already finished`, {
     hint,
   });
+
   const isLive = context.engine.state.runs.get(parseRunId(runId) ?? 0) !== undefined;
   if (isLive && getRun(context, { runId, tenant }) === null) throw notFound;
   return change(runCommands(context)).catch((error: unknown) => {
@@ -219,6 +222,7 @@ async function enqueueJobs(
   const jobs = parseJobs(input.jobs, systemRandom()).map(({ id, options }) =>
     parseJobRegistration(id, options, recurrences, clock.nowMs()),
   );
+
   const traceparent = parseTraceparent(input.traceparent);
   const scoped = jobs.map((job) => scopeToTenant(input.tenant || null, traceparent ? { ...job, traceparent } : job));
   return new Jobs(engine).enqueue(scoped, false, call);
@@ -236,6 +240,7 @@ async function copyJob(context: QueryContext, { id, copyId }: InputOf<"job.copy"
       hint: "Trigger it instead",
     });
   }
+
   const options = Object.entries(timer.options).filter(([name]) => name in jobOptions && !(name in scheduleOptions));
   const job = { ...Object.fromEntries(options), id: copyId, task: target.task, payload: timer.payload };
   const input = { jobs: [job], tenant: timer.tenant ?? undefined };
@@ -254,6 +259,7 @@ async function nextRunsInSlices(engine: Engine, timerIndex: number, count = 10):
   const wanted = Math.min(parseInteger(count, "count", 0, maxNextRuns), state.runsLeftOf(timerIndex));
   const id = state.timers.idOf(timerIndex) ?? "";
   const recurrence = recurrences.of(state, timerIndex);
+
   const timeSlice = new TimeSlice(systemClock());
   const runs: number[] = [];
   let atMs = nextDueMs(state, timerIndex);
@@ -274,11 +280,13 @@ function scheduleTimer(
   const { tenant, name } = splitScopedId(id);
   const requestedAtMs = imported?.fromMs ?? engine.clock.nowMs();
   const registration = scopeToTenant(tenant, parseRegistration(name, options, engine.recurrences, requestedAtMs));
+
   if (registration.definition.target.kind === "callback" && imported === undefined) {
     const hint = 'Only an app can schedule its own functions. To refer to one by name, pass task: "remind"';
     throw optionError("options", "The timer has no target: set task, module, command or http", hint);
   }
   checkMayDefine(registration.definition, input.targets);
+
   const build = (timerIndex: number | undefined): Registration => {
     if (ifAbsent === true && timerIndex !== undefined && !engine.state.isIdFree(timerIndex)) {
       throw new KronError("KRON_CONFLICT", `Timer ${quote(name)} already exists`);
@@ -314,12 +322,14 @@ function updateTimer(
         hint,
       });
     }
+
     const payload = state.timers.payload(timerIndex);
     const labels = { tags: state.timers.ownTags(timerIndex), group: state.timers.groups.get(timerIndex) };
     const before = { ...scheduleOptionsOf(definition, state.timers.anchorMs.get(timerIndex)), payload, ...labels };
     // An `onDead` job can be updated even though its ID is reserved, so the options are validated under a placeholder ID.
     const options = mergeOptions(before, updates, input.timezone);
     const registration = { ...parseRegistration("update", options, engine.recurrences, clock.nowMs()), id };
+
     if (registration.definition.target.kind === "callback" && definition.target.kind !== "callback") {
       throw optionError(
         "options",
@@ -328,9 +338,11 @@ function updateTimer(
       );
     }
     checkMayDefine(registration.definition, input.targets);
+
     const isJob = isOneShot(registration.definition);
     return { ...registration, isDeclared: false, intent: isJob && !hasSchedule ? "edit" : "move" };
   };
+
   return commands.scheduleWithLock(id, build, call);
 }
 
@@ -346,10 +358,12 @@ function mergeOptions(before: RawOptions, updates: RawOptions, timezone: string 
   const dropped = supersededBy(updates);
   const retained = Object.fromEntries(Object.entries(before).filter(([name]) => !dropped.includes(name)));
   const options: Record<string, unknown> = { ...retained, ...updates };
+
   // The attempt limit and the backoff can be updated independently.
   if (isPlainObject(updates.retry) || (updates.retry === undefined && updates.maxAttempts !== undefined)) {
     options.retry = mergeRetry(before, updates);
   }
+
   for (const name of ["misfire", "jitter", "history"]) {
     const old = before[name];
     const changes = updates[name];
@@ -357,6 +371,7 @@ function mergeOptions(before: RawOptions, updates: RawOptions, timezone: string 
     // One misfire mode's limits may be invalid in another.
     if (name !== "misfire" || (changes.mode ?? old.mode) === old.mode) options[name] = { ...old, ...changes };
   }
+
   const remaining = Object.entries(options).filter(([name, value]) => value !== null || name === "payload");
   const result = Object.fromEntries(remaining) as RawOptions;
   return result.cron !== undefined && result.timezone === undefined ? { ...result, timezone } : result;
@@ -418,6 +433,7 @@ function planTestNotification(
   if (target.kind === "task" && !engine.scheduler.router.hasProcessFor(target.task, null)) {
     return { notification: { ...notification, error: "No process handles this task right now" } };
   }
+
   const atMs = engine.clock.nowMs();
   const times = { firstAtMs: atMs, lastAtMs: atMs };
   const ruleFields = { ...(name !== "" && { name }), ...(dashboardUrl && { dashboardUrl }) };

@@ -38,6 +38,7 @@ export class LeaderGuard {
     isWritten: (result: Result) => boolean = wasWritten,
   ): Promise<Result> {
     this.#requireLeader();
+
     let result: Result;
     try {
       result = await change();
@@ -45,6 +46,7 @@ export class LeaderGuard {
       if (isStateError(error)) await this.#confirmLeadership();
       throw error;
     }
+
     if (!isWritten(result)) await this.#confirmLeadership();
     return result;
   }

@@ -83,11 +83,13 @@ interface ListPart {
 /** Returns the `read` option for `paginate`, which on a follower fetches the list from the leader. */
 export function listReaderOf<Name extends ListName>(runtime: ServedRuntime, signal?: AbortSignal): ListReader<Name> {
   if (!isFollower(runtime)) return readList;
+
   return async function* (context, name, wholeInput, onGaps) {
     const listId = randomId(systemRandom());
     for (let input = wholeInput; ; ) {
       const response = await queryLeader<ListPart>(runtime, "list.part", { name, input, listId }, signal);
       if (response === undefined) return yield* readList(context, name, input, onGaps);
+
       const { chunk, gaps } = response.result;
       yield chunk as Chunk<OutputOf<Name>>;
       if (gaps !== undefined) return onGaps(gaps);
@@ -116,6 +118,7 @@ export async function readListPart(
   const open = openLists.get(listId);
   open?.cancelExpiry();
   openLists.delete(listId);
+
   const next = open?.next ?? openList(runtime, request);
   const part = await next(input.limit, signal);
   if (part.gaps === undefined && openLists.size < maxOpenLists) {
@@ -130,6 +133,7 @@ function openList(runtime: ServedRuntime, { name, input }: ListRequest): ListSou
   const chunks = (async function* () {
     yield* readList(runtime, name, input, (newGaps) => Object.assign(gaps, newGaps));
   })();
+
   return async (remaining, signal) => {
     const timeSlice = new TimeSlice(runtime.realClock);
     const chunk: Chunk<unknown>[number][] = [];
@@ -141,6 +145,7 @@ function openList(runtime: ServedRuntime, { name, input }: ListRequest): ListSou
         chunk.push(entry);
         bytes += roughBytes(entry[0]);
       }
+
       if (timeSlice.isOver) await timeSlice.next();
       signal.throwIfAborted();
     }

@@ -57,11 +57,13 @@ async function startPause(
   let pause = pauseOf(tenant ?? "", before?.sinceMs ?? nowMs, untilMs, reason);
   const endMs = untilMs || nowMs + indefinitePauseForecastMs;
   const changed = !isSamePause(before, pause);
+
   if (before === undefined && tenant !== null && pauses.all.length >= maxPauses) {
     throw new KronError("KRON_QUEUE_FULL", `Too many paused tenants (limit: ${maxPauses})`, {
       hint: "Resume some of them, or pause everything",
     });
   }
+
   if (changed && input.dryRun !== true) {
     engine.requireWritable();
     const receipt = call?.progressReceipt(() => ({ changed, pause, endMs }));
@@ -88,6 +90,7 @@ async function endPause(
   const otherPause = (timerTenant: Tenant): Pause | undefined => pauses.get(tenant === null ? timerTenant : null);
   const isResumed = (timerTenant: Tenant): boolean =>
     changed && isCoveredBy(timerTenant, tenant) && (timerTenant === null || otherPause(timerTenant) === undefined);
+
   const effect = await computeEffect(engine, engine.clock.nowMs(), isResumed);
   const pause = tenant === null ? undefined : otherPause(tenant);
   const result = { changed, ...(pause !== undefined && { pause }), ...effect };
@@ -144,12 +147,14 @@ function parseUntilMs({ for: length, until }: Pick<InputOf<"all.pause">, "for" |
     throw optionError("until", "Pass either `for` or `until`, not both");
   }
   if (length !== undefined) return Math.min(maxInstantMs, nowMs + parseDuration(length, "for", { minMs: 1 }));
+
   const untilMs = until === undefined ? 0 : parseInstant(until as string, "until");
   // Forecasting the effect takes longer the longer the pause is, so `until` has the same limit as `for`.
   if (untilMs > nowMs + maxDurationMs) {
     const message = `Expected until to be within 100 years, got ${formatInstant(untilMs)}`;
     throw optionError("until", message, "To pause indefinitely, leave it out");
   }
+
   if (until === undefined || untilMs > nowMs) return untilMs;
   const hint = "To end a pause now, resume instead";
   throw optionError("until", `Expected until to be in the future, got ${formatInstant(untilMs)}`, hint);
@@ -168,26 +173,31 @@ async function computeEffect(engine: Engine, asOfMs: number, isWanted: (tenant: 
   const { timers, runs } = engine.state;
   const totals = { timerCount: 0, pausedCount: 0, runningCount: 0, waitingCount: 0, runCount: 0, missedCount: 0 };
   let mostAffected: readonly PausedTimer[] = [];
+
   await scanTimers(engine.state, (timerIndex) => {
     if (!isWanted(timers.tenantOf(timerIndex))) return;
     for (const { state, retryAtMs } of runs.ofTimer(timerIndex)) {
       if (state === "running") totals.runningCount += 1;
       else if (retryAtMs <= asOfMs) totals.waitingCount += 1;
     }
+
     const status = timers.status.get(timerIndex);
     if (status === Status.PAUSED) totals.pausedCount += 1;
     if (status === Status.PAUSED || isFinishedStatus(status)) return;
     totals.timerCount += 1;
+
     const misfires = forecastMisfires(engine, timerIndex, asOfMs);
     if (misfires === undefined) return;
     totals.runCount += misfires.runCount;
     totals.missedCount += misfires.missedCount;
+
     if (mostAffected.length < maxListedTimers || misfires.missedCount > (mostAffected.at(-1)?.missedCount ?? 0)) {
       mostAffected = [...mostAffected, misfires]
         .sort((a, b) => b.missedCount - a.missedCount)
         .slice(0, maxListedTimers);
     }
   });
+
   return { asOfMs, ...totals, dueCount: totals.runCount + totals.missedCount, timers: mostAffected };
 }
 
@@ -197,6 +207,7 @@ function forecastMisfires({ state, recurrences }: Engine, timerIndex: number, as
   if (firstMs === 0 || state.dependencies.isBlocked(timerIndex)) return undefined;
   const untilMs = asOfMs - jitterOf(state, timerIndex, firstMs);
   if (firstMs > untilMs) return undefined;
+
   let recurrence: Recurrence;
   try {
     recurrence = recurrences.of(state, timerIndex);
@@ -205,6 +216,7 @@ function forecastMisfires({ state, recurrences }: Engine, timerIndex: number, as
     if (isKronError(error, "KRON_ZONE_INVALID")) return undefined;
     throw error;
   }
+
   const { lastAtMs, count } = occurrencesUntil(recurrence, firstMs, untilMs);
   const runAtMs = firstToRunMs(recurrence, firstMs, untilMs, lastAtMs);
   const eligibleCount = runAtMs === undefined ? 0 : countOccurrences(recurrence, runAtMs, lastAtMs);

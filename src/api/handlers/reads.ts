@@ -45,8 +45,10 @@ export async function getTimer(
 ): Promise<TimerRow | null> {
   const evicted = isEvicted(engine.state, id) ? await readEvictedTimer(engine.state, history, id) : undefined;
   if (evicted !== undefined) return createEvictedViewer(maxPayloadSize)(evicted);
+
   const timerIndex = orNull === true ? engine.state.timers.indexOf(id) : findTimer(engine.state, id);
   if (timerIndex === undefined) return null;
+
   const row = createTimerViewer(engine.state, maxPayloadSize)(timerIndex, timerStateOf(engine, timerIndex));
   const isIdleInPause = engine.scheduler.isInPause(timerIndex) && row.timer.delayedBy === undefined;
   const reason = isIdleInPause ? undefined : engine.scheduler.delayedBy(timerIndex);
@@ -54,6 +56,7 @@ export async function getTimer(
   const runs = row.timer.runningCount === 0 ? [] : engine.state.runs.ofTimer(timerIndex);
   const running = runs.find(({ state }) => state === "running");
   const progress = running && viewRun(engine, running).progress;
+
   return {
     ...row,
     timer: {
@@ -131,6 +134,7 @@ export async function* paginate<Name extends ListName, Sent>(
   let last: string | number = "";
   let count = 0;
   const gaps: HistoryGaps = {};
+
   for await (const chunk of read(context, name, input, (newGaps) => Object.assign(gaps, newGaps))) {
     for (const [item, cursor] of chunk) {
       const sent = serialize(item);
@@ -141,14 +145,17 @@ export async function* paginate<Name extends ListName, Sent>(
         bytes = 0;
         await timeSlice.next();
       }
+
       items.push(sent);
       bytes += size;
       last = cursor;
       count += 1;
     }
+
     if (timeSlice.isOver) await timeSlice.next();
     signal?.throwIfAborted();
   }
+
   // A list that stopped at its limit may have more items.
   yield {
     items,
@@ -168,6 +175,7 @@ export async function listAll<Name extends ListName>(
   if (name === "run.list") {
     return [...listRuns(context, input as InputOf<"run.list">)].flat().map(([item]) => item as OutputOf<Name>);
   }
+
   const pageOptions = { maxItems: Number.POSITIVE_INFINITY, maxBytes: Number.POSITIVE_INFINITY };
   const { value } = await paginate(context, name, input, { ...pageOptions, serialize: (item) => item }).next();
   return value?.items ?? [];
@@ -181,6 +189,7 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
   const tags = input.tags && parseTags(input.tags);
   const { state: engineState, scheduler } = engine;
   const { timers } = engineState;
+
   const matches = (timerIndex: number): boolean =>
     !(input.omitJobs === true && engineState.isEnqueued(timerIndex)) &&
     (task === undefined || scheduler.router.taskOf(timerIndex) === task) &&
@@ -189,6 +198,7 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
     (state === undefined || state.includes(timerStateOf(engine, timerIndex)));
   const isWanted = (id: string): boolean =>
     id > cursor && (prefix === undefined || hasPrefix(splitScopedId(id), prefix));
+
   const ids: string[] = [];
   const collect = (timerIndex: number): void => {
     if (!belongsToTenant(engine, timerIndex, tenant) || !matches(timerIndex)) return;
@@ -204,15 +214,18 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
   let last = "";
   let chunk: [TimerRow, string][] = [];
   let chunkBytes = 0;
+
   for (const id of sortIncrementally(ids)) {
     if (id === undefined || chunk.length === rowsPerChunk || chunkBytes >= maxChunkBytes) {
       yield chunk;
       chunk = [];
       chunkBytes = 0;
     }
+
     // An ID can appear twice if its timer was evicted, or removed and recreated, during the scan.
     if (id === undefined || id === last) continue;
     last = id;
+
     const timerIndex = timers.indexOf(id);
     const evictedTimer =
       timerIndex === undefined ? (evicted.get(id) ?? (await readEvictedTimer(engineState, history, id))) : undefined;
@@ -221,6 +234,7 @@ async function* listTimers(context: QueryContext, input: InputOf<"timer.list">):
         ? view(timerIndex, timerStateOf(engine, timerIndex))
         : evictedTimer && viewEvicted(evictedTimer);
     if (row === undefined || state?.includes(row.timer.state) === false) continue;
+
     chunk.push([row, id]);
     chunkBytes += roughBytes(row.timer.payload);
     remaining -= 1;
@@ -260,6 +274,7 @@ async function* findEvicted(
     (candidate) => state?.includes(candidate) ?? (isFiltered || candidate === "dead"),
   );
   const filter = { tenant: tenant === "" ? null : tenant, task, tags, sinceMs: since };
+
   const evictedById = new Map<string, EvictedTimer>();
   let bytes = 0;
   for await (const rows of lastRowsOf(engineState, history, states, filter)) {
@@ -267,6 +282,7 @@ async function* findEvicted(
       if (!isWanted(row.timerId) || row.createdAtMs < (since ?? 0)) continue;
       if (omitJobs === true && row.definition !== undefined && isEnqueued(row.definition)) continue;
       ids.push(row.timerId);
+
       const evicted =
         bytes < maxEvictedBytes && tombstone.rowCount === 1 ? evictedTimerOf(tombstone, [row]) : undefined;
       if (evicted === undefined) continue;
@@ -293,6 +309,7 @@ function* sortIncrementally(ids: string[]): Generator<string | undefined> {
       yield* part.sort();
       continue;
     }
+
     const step = Math.floor(part.length / pivotSampleSize);
     const pivot =
       Array.from({ length: pivotSampleSize }, (_, at) => part[at * step]).sort()[pivotSampleSize >> 1] ?? "";
@@ -329,17 +346,20 @@ async function* listHistory(
   const beforeMs = parseTimeParam(engine, input.before, "before") ?? Number.POSITIVE_INFINITY;
   const below = parseCursor(input.cursor) ?? Number.POSITIVE_INFINITY;
   let { limit: remaining = Number.POSITIVE_INFINITY } = input;
+
   const { timers } = engine.state;
   // The history may still have rows for a timer that has been evicted from the state.
   const last = timers.indexOf(timerId) === undefined ? await lastRowOf(engine.state, history, timerId) : undefined;
   const timerIndex = last === undefined ? findTimer(engine.state, timerId) : undefined;
   const definition = timerIndex === undefined ? last?.definition : engine.state.definitionOf(timerIndex);
   const createdAtMs = timerIndex === undefined ? (last?.createdAtMs ?? 0) : timers.createdAtMs.get(timerIndex);
+
   // If we find as many rows as the timer has ever had, nothing is missing, whatever else was pruned.
   let unseenRows = timerIndex === undefined ? Number.POSITIVE_INFINITY : timers.historyCount.get(timerIndex);
   let visibleRows = definition?.history?.count ?? history.retention.count;
   // The retention count applies from the newest row, even on later pages.
   const filter = Number.isFinite(visibleRows) ? { timerId } : { timerId, sinceMs, beforeMs, below };
+
   const removedJobs = new RemovedJobs({ engine, history });
   for await (const batch of history.read(filter)) {
     const rows = [];
@@ -350,16 +370,19 @@ async function* listHistory(
       .filter(({ seq, finishedAtMs }) => seq < below && finishedAtMs >= sinceMs && finishedAtMs < beforeMs)
       .slice(0, remaining);
     yield wanted.map((row) => [viewRow(timerId, row), row.seq]);
+
     const hidden = rows[visibleRows];
     visibleRows -= rows.length;
     remaining -= wanted.length;
     unseenRows -= rows.length;
     if (remaining === 0) return onGaps(await history.gaps({ sinceMs: Number.POSITIVE_INFINITY }));
     if (hidden === undefined) continue;
+
     // Rows beyond the retention count are reported as pruned.
     const gaps = await history.gaps({ sinceMs: Number.POSITIVE_INFINITY });
     return onGaps({ ...gaps, ...(hidden.finishedAtMs >= sinceMs && { prunedUntilMs: hidden.finishedAtMs }) });
   }
+
   if (unseenRows <= 0) return;
   const scope = { isOneShot: definition !== undefined && isOneShot(definition), ageMs: definition?.history?.ageMs };
   onGaps(await history.gaps({ ...scope, sinceMs: Math.max(sinceMs, createdAtMs) }));
@@ -373,6 +396,7 @@ function* listRuns({ engine }: QueryContext, input: InputOf<"run.list">): Iterab
   const after = parseCursor(cursor) ?? 0;
   const lastId = engineState.recordCount;
   if (timerId !== undefined && isEvicted(engineState, timerId)) return;
+
   const isWanted = (run: Run): boolean =>
     run.id > after &&
     run.state !== "finished" &&

@@ -74,11 +74,13 @@ export function readOutput(
   const run = parseRunId(runId);
   if (run === undefined)
     throw new KronError("KRON_RUN_NOT_FOUND", `Expected a run ID such as ${formatRunId(1)}, got ${describe(runId)}`);
+
   // An attempt's output reaches the file before its result is recorded.
   const isComplete = (): boolean => !follow || signal.aborted || runtime.engine.state.runs.get(run) === undefined;
   const cluster = runtime.cluster?.();
   const wait = () => sleep(runtime.realClock, pollIntervalMs, signal);
   if (cluster !== undefined) return readFromNodes(cluster, timerId, formatRunId(run), isComplete, wait);
+
   const path = runLogPath(runtime.dataDir, timerId, formatRunId(run));
   return follow ? followLog(path, { clock: runtime.realClock, isComplete }) : readRunLog(path);
 }
@@ -99,6 +101,7 @@ async function* readFromNodes(
     const [oldest] = [...responses]
       .flatMap(([nodeId, part]) => (part !== undefined && part.bytes.length > 0 ? [{ nodeId, ...part }] : []))
       .sort((a, b) => a.modifiedMs - b.modifiedMs);
+
     if (oldest === undefined && wasComplete) return;
     if (oldest === undefined) await wait();
     else {

@@ -42,6 +42,7 @@ class TimerWaiters {
     this.#unsubscribe ??= this.#events.subscribe(new Set(["run", "missed", "timer"]), (_name, event) => {
       for (const callback of [...(this.#byTimer.get((event as RunEvent).timerId) ?? [])]) callback();
     });
+
     return () => {
       if (callbacks.delete(wake) && callbacks.size === 0) this.#byTimer.delete(timerId);
       if (this.#byTimer.size > 0) return;
@@ -67,8 +68,10 @@ export async function waitForRunResult(
   const { timers } = state;
   const last = timers.indexOf(awaited.id) === undefined ? await findEvictedResult(runtime, awaited) : undefined;
   if (last !== undefined) return toResultEntry(last);
+
   const resolved = resolveRun(state, awaited);
   if (resolved.timerIndex === undefined) return await findResultByRunId(runtime, awaited.id, resolved.run);
+
   const { timerIndex, run } = resolved;
   const timerId = timers.idOf(timerIndex) ?? "";
   const reference = timers.reference(timerIndex);
@@ -77,8 +80,10 @@ export async function waitForRunResult(
   const hasRun = (): boolean => timers.lastRow.get(timerIndex) !== rowBefore && !wasLastSkipped(state, timerIndex);
   // A recurring timer with a backlog always has a due occurrence, so only wait for the first one that runs.
   const isWaiting = (): boolean => run === undefined && !hasRun() && isDue(state, timerIndex, engine.clock.nowMs());
+
   while (timers.resolve(reference) === timerIndex && (isPending(state, timerIndex, run) || isWaiting()))
     await nextTimerEvent(events, timerId, signal);
+
   const timerExists = timers.resolve(reference) === timerIndex;
   const lastSeq = timerExists ? timers.lastRow.get(timerIndex) : history.count;
   const above = timerExists && run === undefined ? Math.max(0, lastSeq - 1) : 0;
@@ -86,6 +91,7 @@ export async function waitForRunResult(
   // Whoever was already waiting when a job was removed still learns how it ended.
   const row = await (run === undefined || wasPending ? newestRun(history, filter) : findVisibleRun(runtime, filter));
   if (row !== undefined) return toResultEntry(row);
+
   throw new KronError("KRON_RUN_NOT_FOUND", `The history of timer "${timerId}" has no ${awaited.runId ?? "run"}`, {
     hint: "It may have been pruned from the history",
   });
@@ -114,6 +120,7 @@ function resolveRun(
   if (runId !== undefined || run === undefined || timers.indexOf(id) !== undefined) {
     return { timerIndex: findTimer(state, id), run: runId === undefined ? undefined : (parseRunId(runId) ?? -1) };
   }
+
   const live = runs.get(run);
   const isVisibleToTenant = live !== undefined && (tenant === null || timers.tenantOf(live.timerIndex) === tenant);
   return isVisibleToTenant ? { timerIndex: live.timerIndex, run } : { timerIndex: undefined, run };
@@ -164,6 +171,7 @@ function isPending(state: State, timerIndex: number, run: number | undefined): b
 function nextTimerEvent(events: EventHub, timerId: string, signal: AbortSignal): Promise<void> {
   const waiters = waitersByHub.get(events) ?? new TimerWaiters(events);
   waitersByHub.set(events, waiters);
+
   return new Promise((resolve, reject) => {
     signal.throwIfAborted();
     const settle = (): void => {

@@ -66,10 +66,12 @@ export function createBytePrefilter(words: readonly string[]): ((bytes: Uint8Arr
   const withoutDates = words.map((word) => word.replace(/(?:^|:)\d{4}-\d\d.*/, ""));
   // Names and values are encoded separately, and case-insensitive byte matching only works for ASCII.
   const parts = withoutDates.flatMap((word) => word.split(/[^ -9;-~]/).map((part) => part.trim()));
+
   const number = parts.find((part) => /^[1-9]\d{3,8}$/.test(part));
   const [longest] = parts.filter(isText).sort((a, b) => b.length - a.length);
   const source = number === undefined ? longest && escapeBytes(Buffer.from(longest)) : numberPattern(Number(number));
   if (source === undefined) return undefined;
+
   const pattern = new RegExp(source, "i");
   return ({ buffer, byteOffset, byteLength }) =>
     pattern.test(Buffer.from(buffer, byteOffset, byteLength).toString("latin1"));

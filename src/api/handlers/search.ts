@@ -53,6 +53,7 @@ export async function search(
   const { after, below } = parseCursor(cursor);
   const filter = state.map(parseKind).reduce(mergeFilters, parseSearchFilter(query, context.engine.clock.nowMs()));
   const matcher = new Matcher(filter, tenant === "" ? null : tenant);
+
   const timeSlice = new TimeSlice(clock);
   const items: SearchItem[] = [];
   let bytes = 0;
@@ -64,6 +65,7 @@ export async function search(
     await timeSlice.next();
     signal.throwIfAborted();
   };
+
   if (below === undefined && matcher.wantsUnfinished) {
     const unfinished = new UnfinishedSearch(context.engine, matcher, limit, after);
     const considerAll = async (candidates: readonly Candidate[]): Promise<void> => {
@@ -90,6 +92,7 @@ export async function search(
     }
   }
   if (!matcher.wantsFinished) return { items };
+
   const shown = new Set(items.map(({ runId }) => runId));
   const removedJobs = new RemovedJobs(context);
   const deadlineMs = clock.monotonicMs() + budgetMs;
@@ -99,6 +102,7 @@ export async function search(
     const sinceMs = page.next === undefined ? filter.since : (page.searchedToMs ?? Number.POSITIVE_INFINITY);
     return { ...page, ...(await context.history.gaps({ outcomes: historyFilter.outcomes, sinceMs })) };
   };
+
   for await (const chunk of context.history.read({ ...historyFilter, below })) {
     for (const row of chunk.rows) {
       const isNew = row.run === 0 || !shown.has(formatRunId(row.run));
@@ -108,9 +112,11 @@ export async function search(
       }
       if (timeSlice.isOver) await yieldToEventLoop();
     }
+
     const reachedMs = chunk.reachedMs ?? chunk.rows.at(-1)?.finishedAtMs;
     if (reachedMs !== undefined) reached = { searchedToMs: Math.min(reachedMs, reached.searchedToMs ?? reachedMs) };
     signal.throwIfAborted();
+
     // Every page must make progress.
     const hasAdvanced = chunk.below < (below ?? context.history.count + 1) && chunk.below > 1;
     if (hasAdvanced && clock.monotonicMs() >= deadlineMs)
@@ -137,6 +143,7 @@ export function parseSearchFilter(
 ): SearchFilter {
   const { query: words = "", timezone = "UTC", since, until, late, ...fields } = query;
   const timeContext: TimeContext = { nowMs, zone: systemZones().get(timezone) };
+
   const parseTime = (time: string | number | undefined, label: string): number | undefined => {
     // `until` is inclusive in a query, but exclusive in a filter.
     const isAfter = label === "until";
@@ -149,6 +156,7 @@ export function parseSearchFilter(
   const minLate = late === "true" ? minLateMs : late;
   const lateMs = minLate === undefined ? undefined : parseDuration(minLate, "late", { minMs: 1 });
   parseTags(fields.tags);
+
   const parsed = { ...fields, since: parseTime(since, "since"), until: parseTime(until, "until"), late: lateMs };
   // `mergeFilters` drops undefined properties.
   const filter = mergeFilters(parseSearchQuery(words, timeContext), parsed as SearchFilter);
@@ -307,6 +315,7 @@ class UnfinishedSearch {
     const { timerIndex, run } = candidate;
     const { state } = this.#engine;
     if (run === undefined ? state.timers.nextAtMs.get(timerIndex) === 0 : run.state === "finished") return;
+
     // A job keeps its position when it becomes a run, unless that run is cancelled, since a follow-up may then take the position.
     const usesTimerPosition =
       run === undefined ||
@@ -316,6 +325,7 @@ class UnfinishedSearch {
       : [run.dueAtMs, timerIndex, run.id];
     if (this.#after !== undefined && compare(position, this.#after) <= 0) return;
     if (compare(position, this.matches.cutoff?.position ?? position) > 0) return;
+
     const item = this.#itemOf(candidate);
     if (item === undefined) return;
 
@@ -350,6 +360,7 @@ class UnfinishedSearch {
     const atMs = scheduledAtMs + (run?.isManual === true ? 0 : jitterOf(engineState, timerIndex, scheduledAtMs));
     const state = this.#stateOf({ timerIndex, run });
     const task = scheduler.router.taskOf(timerIndex);
+
     const isMatch =
       state !== undefined &&
       matcher.wants(state) &&
@@ -360,12 +371,14 @@ class UnfinishedSearch {
       (lateMs === undefined || ((run && lateMsOf(run, run.metadata)) ?? this.#nowMs - atMs) >= lateMs) &&
       (matcher.tenant === undefined || engineState.timers.tenantOf(timerIndex) === matcher.tenant);
     if (!isMatch) return undefined;
+
     const tags = engineState.tagsOf(timerIndex);
     if (!hasTags(tags, filter.tags)) return undefined;
     const detail = run && { ...this.#engine.output.metadataOf(run), failures: run.failures?.list() ?? [] };
     const group = engineState.timers.groups.get(timerIndex);
     const searchable = { timerId: engineState.timers.idOf(timerIndex) ?? "", task, group, tags, detail };
     if (!matcher.matchesText(searchable, () => this.#readPayload(timerIndex, run))) return undefined;
+
     const view = run && viewRun(this.#engine, run);
     const delay = state === "running" ? undefined : scheduler.delayedBy(timerIndex);
     return itemOf(searchable, {

@@ -130,6 +130,7 @@ export function directorySizes(directory: string, disk: Disk): DirectorySizes {
   const bytesOf = (path: string): number => disk.stat(path)?.bytes ?? 0;
   const segments = [...findSealed(names).map(({ name }) => name), ...names.filter((name) => name === activeName)];
   const snapshots = backendKinds.flatMap((kind) => [snapshotPath(directory, kind), olderSnapshotPath(directory, kind)]);
+
   const sum = (sizes: readonly number[]): number => sizes.reduce((total, size) => total + size, 0);
   return {
     segments: segments.length,

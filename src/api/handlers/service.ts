@@ -100,6 +100,7 @@ function createMethod(runtime: ServedRuntime, leader: LeaderGuard, reads: BurstL
     const send = streams[name as keyof Streams] as Streams["stats"];
     return { kind, open: (params, stream) => send(runtime, parseInput(name, params), stream) };
   }
+
   const handler = handlerOf(name);
   return {
     kind: "unary",
@@ -191,6 +192,7 @@ export async function removeNode(
 async function checkLocalPrerequisites(runtime: ServedRuntime): Promise<NodePrerequisiteReport> {
   const { state } = runtime.engine;
   const findMissingPrerequisite = createPreflightCheck(state, { baseDir: process.cwd(), searchPath: process.env.PATH });
+
   const timers: { timerId: string; missing: string }[] = [];
   let count = 0;
   await scanTimers(runtime.engine.state, (timerIndex) => {
@@ -199,6 +201,7 @@ async function checkLocalPrerequisites(runtime: ServedRuntime): Promise<NodePrer
     count += 1;
     if (timers.length < maxListedTimers) timers.push({ timerId: state.timers.idOf(timerIndex) ?? "", missing });
   });
+
   return { nodeId: runtime.cluster?.()?.view().nodeId ?? 1, count, timers };
 }
 
@@ -212,30 +215,36 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
     views.set(task, view);
     return view;
   };
+
   for (const { pid, tasks } of runtime.taskProcesses()) for (const task of tasks) viewOf(task).pids.push(pid);
   for (const { id, isLost, tasks } of workers.values()) {
     if (!isLost) for (const task of tasks) viewOf(task).workers.push(splitScopedId(id).name);
   }
+
   const nowMs = runtime.engine.clock.nowMs();
   const add = (timerIndex: number): void => {
     const task = scheduler.router.taskOf(timerIndex);
     if (task === undefined) return;
+
     const view = viewOf(task);
     const runs = timers.liveRuns.get(timerIndex) === 0 ? [] : engineState.runs.ofTimer(timerIndex);
     for (const run of runs) {
       const state = runStatusOf(run, nowMs)[0];
       if (state !== "scheduled") view[`${state}Count`] += 1;
     }
+
     // With a live run, "unclaimed" may describe that run, which is already counted.
     const isActive = runs.length === 0 && timers.status.get(timerIndex) === Status.ACTIVE;
     const isDue = isActive && scheduler.blockedReasonOf(timerIndex) === "unclaimed";
     if (isDue || scheduler.lanes.laneOf(timerIndex) !== undefined) view.waitingCount += 1;
     if (isDead(engineState, timerIndex)) view.deadCount += 1;
   };
+
   await scanTimers(runtime.engine.state, add, { signal });
   for await (const rows of lastRowsOf(engineState, runtime.history, ["dead"], {})) {
     for (const [{ task }] of rows) if (task !== undefined) viewOf(task).deadCount += 1;
   }
+
   const pause = engineState.pauses.get(null);
   for (const view of views.values()) {
     view.delayedBy = pause === undefined ? (describeTaskDelay(scheduler, view.task) ?? null) : formatPause(pause);
@@ -247,6 +256,7 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
 function isDead(state: State, timerIndex: number): boolean {
   const { timers } = state;
   if (timers.deadCount.get(timerIndex) === 0 || timers.liveRuns.get(timerIndex) > 0) return false;
+
   const status = timers.status.get(timerIndex);
   if (isFinishedStatus(status)) return finishedStateOf(status) === "dead";
   if (timers.dismissedAtMs.get(timerIndex) !== 0) return false;

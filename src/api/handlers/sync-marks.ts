@@ -13,6 +13,7 @@ import { roughBytes } from "../contract/rough-bytes.ts";
 export async function setMarks({ engine, call }: QueryContext, { marks }: InputOf<"sync.mark">): Promise<null> {
   if (!marks.every(isLoggedMark)) throw optionError("marks", "Expected each mark to be an array of four strings");
   engine.requireWritable();
+
   const outcome = await engine.logWriter.submit([Kind.SYNC_MARKED, marks], roughBytes(marks), call?.receipt(null));
   if (outcome.kind !== "rejected") return null;
   throw new KronError(outcome.code, `Config files declare too many timers (limit: ${maxMarkBytes} bytes of marks)`, {

@@ -23,6 +23,7 @@ export async function createToken(
 ): Promise<OutputOf<"token.create">> {
   validateToken(token);
   engine.requireWritable();
+
   const isFirst = engine.state.tokens === undefined;
   const outcome = await engine.logWriter.submit(
     keepOldMs === undefined ? [Kind.TOKEN_CREATED, token] : [Kind.TOKEN_CREATED, token, keepOldMs],
@@ -30,6 +31,7 @@ export async function createToken(
     call?.receipt({ isFirst }),
   );
   if (outcome.kind !== "rejected") return { isFirst };
+
   if (outcome.code === "KRON_QUEUE_FULL")
     throw new KronError(outcome.code, `Too many tokens (limit: ${maxTokens})`, { hint: "Revoke the expired ones" });
   const [name] = token;
@@ -57,6 +59,7 @@ export async function importTokens(
 ): Promise<OutputOf<"token.import">> {
   for (const token of tokens) validateToken(token);
   engine.requireWritable();
+
   if (engine.state.tokens === undefined)
     await engine.logWriter.submit(
       [Kind.TOKENS_IMPORTED, tokens],

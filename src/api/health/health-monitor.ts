@@ -146,9 +146,11 @@ class HealthMonitor {
     const areDeathsKnown = await this.#deaths.catchUp(context, deadline.halfway());
     const nowMs = scan?.nowMs ?? engine.clock.nowMs();
     const processes = listTaskProcesses(context);
+
     const workloads = scan && this.#withDeaths(engine, scan.workloads, nowMs);
     await this.#addRecentRuns(context, workloads ?? [], nowMs, deadline);
     for (const workload of workloads ?? []) workload.hasProcess &&= !areAllUnresponsive(processes, workload);
+
     return {
       nowMs,
       runtime: runtimeFactsOf(context, processes),
@@ -167,17 +169,20 @@ class HealthMonitor {
     const scan = new WorkloadScan(engine);
     await scanTimers(engine.state, (timerIndex) => scan.visit(timerIndex), { isCheap: true });
     await this.#addMisses(context, scan);
+
     for (const reference of scan.maybeDead.slice(0, maxMaybeDeadTimers)) {
       const timerId = timers.idOf(timers.resolve(reference) ?? -1);
       const run = timerId && (await newestRun(history, { timerId, outcomes: ["SUCCEEDED", "DEAD"] }));
       const timerIndex = timers.resolve(reference);
       if (run && run.outcome === "DEAD" && timerIndex !== undefined) scan.addDeadTimer(timerIndex, run.finishedAtMs);
     }
+
     if (tombstones.counts.dead + tombstones.counts.missed > 0) {
       const jobCounts = jobCountsOf(engine.state);
       await jobCounts.read(history, () => scan.nowMs);
       for (const failures of jobCounts.evictedFailures) scan.addEvicted(failures);
     }
+
     return { ...scan.finish(), ...origin, nowMs: scan.nowMs, outlook: scan.outlook };
   }
 
@@ -192,6 +197,7 @@ class HealthMonitor {
       above = Math.min(above, seq - 1);
       below = Math.max(below, seq + 1);
     }
+
     for await (const { rows } of below === 0 ? [] : history.read({ outcomes: ["MISSED"], above, below })) {
       for (const row of rows) {
         const reason = misses.has(row.seq) ? row.detail?.reason : undefined;
@@ -200,6 +206,7 @@ class HealthMonitor {
       }
     }
     this.#misses = misses;
+
     for (const [seq, reference] of scan.missed) {
       const miss = misses.get(seq);
       const timerIndex = engine.state.timers.resolve(reference);
@@ -219,11 +226,13 @@ class HealthMonitor {
         return timerId === undefined ? [[queueKey(tenant, task), workload] as const] : [];
       }),
     );
+
     for (const [key, { tenant, task, atMs }] of byTask) {
       if (nowMs - atMs > thresholds.maxWindowMs) {
         byTask.delete(key);
         continue;
       }
+
       const workload = tasks.get(key) ?? new WorkloadScan(engine).workloadOf(tenant, task);
       workload.lastDeathMs = atMs;
       if (!tasks.has(key)) workloads.push(workload);
@@ -254,6 +263,7 @@ class HealthMonitor {
       })
       .sort((a, b) => a.entry.refreshedAtMs - b.entry.refreshedAtMs);
     this.#samples = new Map(wanted.map(({ key, entry }) => [key, entry]));
+
     for (const [position, { workload, entry }] of wanted.entries()) {
       if (position === 0 || !deadline.isExpired) {
         const refresh = entry.sample.refresh(history).then(() => {
@@ -262,6 +272,7 @@ class HealthMonitor {
         await deadline.race(refresh, sampleGraceMs);
       }
       if (nowMs - entry.refreshedAtMs > maxSampleAgeMs) continue;
+
       workload.recent = entry.sample.recent;
       // The state only has the latest finished jobs across all tasks, so the scan may not have seen this task's last success.
       const success = workload.recent?.runs.find(({ isDead }) => !isDead);

@@ -34,6 +34,7 @@ export function addRunProgress(workload: Workload, state: State, run: Run, nowMs
 
   const crashCount = chargedInterruptionsOf(run);
   if (crashCount <= (workload.crashLoop?.crashCount ?? 0) || !isInCrashLoop(run, nowMs)) return;
+
   const jobId = splitScopedId(state.timers.idOf(run.timerIndex) ?? "").name;
   workload.crashLoop = {
     crashCount,

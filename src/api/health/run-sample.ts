@@ -35,9 +35,11 @@ export class RunSample {
   async #read(history: HistorySource): Promise<void> {
     const rowCount = history.count;
     if (this.recent !== undefined && rowCount === this.rowCount) return;
+
     const runs: RecentRun[] = [];
     let longestMs = this.recent?.longestMs;
     const deaths: AttemptRecord[] = [];
+
     for await (const { rows } of history.read({ ...this.#filter, above: this.rowCount, below: rowCount + 1 })) {
       // A job that died because of a dependency says nothing about its own task.
       const attempted = rows.filter(({ attempts }) => attempts > 0);

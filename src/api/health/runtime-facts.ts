@@ -28,6 +28,7 @@ export function runtimeFactsOf(context: HealthContext, processes: ReturnType<typ
   const isCluster = context.cluster?.() !== undefined;
   const startedAtMs = state.restarts.all.findLast(([kind]) => kind !== "application")?.[2];
   const stoppedAtMs = state.restarts.stoppedAtMs || state.atMs;
+
   return {
     role,
     sinceMs: (role === "stopped" ? stoppedAtMs : startedAtMs) || clock.nowMs(),

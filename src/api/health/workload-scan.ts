@@ -83,6 +83,7 @@ export class WorkloadScan {
     const { target } = definition;
     // The runtime check covers notifications.
     if (target.kind !== "task" && definition.notification !== undefined) return;
+
     const tenant = this.#tenantOf(timers.tenantOf(timerIndex));
     const task = target.kind === "task" ? this.#taskOf(tenant, target.task) : undefined;
     const isJob = task !== undefined && isOneShot(definition);
@@ -93,6 +94,7 @@ export class WorkloadScan {
     if (task !== undefined) this.#visitTask(task, timerIndex, phase === "waiting" ? dueMs : undefined);
     if (!isJob) this.#visitTimer(tenant, timerIndex, task === undefined && phase === "waiting" ? dueMs : undefined);
     else if (phase === "dead") this.#addDead(task, timerIndex, timers.lastFinishedAtMs.get(timerIndex));
+
     if (timers.liveRuns.get(timerIndex) > 0) {
       for (const run of state.runs.ofTimer(timerIndex)) this.#visitRun(run, task, isJob);
     }
@@ -167,6 +169,7 @@ export class WorkloadScan {
   finish(): { readonly workloads: readonly Workload[]; readonly tenants: readonly TenantFacts[] } {
     const { scheduler, taskDefaults, isInService } = this.#engine;
     this.#addStreaks();
+
     const oldestJobs = new Map<Workload, number>();
     const tenants = [...this.#tenants.values()];
     const drafts = tenants.flatMap(({ tasks, timers }) => [...tasks.values(), ...timers.values()]);
@@ -176,14 +179,17 @@ export class WorkloadScan {
       if (retrying !== undefined) retrying.error = retryErrors?.mostCommon?.error;
       if (timerId === undefined && workload.lastSuccessMs > (this.#lastMissedMs.get(workload) ?? 0))
         delete workload.missed;
+
       const timerIndex = waiting && this.#state.timers.resolve(oldestWaiting);
       if (waiting === undefined || timerIndex === undefined) continue;
+
       waiting.drainedCount = drainedCount;
       waiting.expectMs = taskDefaults.of(timerIndex).definition.expectMs;
       waiting.reason = isInService ? scheduler.delayedBy(timerIndex) : undefined;
       this.#addSeverity(workload, timerIndex);
       oldestJobs.set(workload, timerIndex);
     }
+
     if (isInService) explainWaits(this.#engine, oldestJobs, (timerIndex) => this.#findDraft(timerIndex)?.workload);
     return {
       workloads: drafts.map(({ workload }) => workload),
@@ -269,6 +275,7 @@ export class WorkloadScan {
     const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
     if (dueMs !== undefined) this.#addWaiting(draft, timerIndex, dueMs);
     if (finishedAtMs === 0) return;
+
     const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
     if (outcome === "SUCCEEDED") workload.lastSuccessMs = Math.max(workload.lastSuccessMs, finishedAtMs);
     if (outcome === "SUCCEEDED" || outcome === "DEAD")
@@ -283,11 +290,13 @@ export class WorkloadScan {
     const isUnacknowledged = this.#isUnacknowledged(timerIndex);
     if (isAlive(state, timerIndex) || (isUnacknowledged && (outcome === "DEAD" || outcome === "MISSED")))
       tenant.timerCount += 1;
+
     if (isUnacknowledged && outcome === "DEAD") this.addDeadTimer(timerIndex, timers.lastFinishedAtMs.get(timerIndex));
     else if (isUnacknowledged && outcome !== "SUCCEEDED" && timers.deadCount.get(timerIndex) > 0) {
       if (timers.lastErrors.has(timerIndex) && isAlive(state, timerIndex))
         this.maybeDead.push(timers.reference(timerIndex));
     }
+
     // Only the leader knows which processes have a timer's callback, and whether it's keeping up.
     if (!this.#engine.isInService) return;
     const isOverdue = dueMs !== undefined && this.nowMs - dueMs >= thresholds.noProcessMs;
@@ -302,6 +311,7 @@ export class WorkloadScan {
       this.#engine.scheduler.isAwaitingSharedSlot(timerIndex)
     )
       this.#addWaiting(this.#timerOf(timerIndex) as Draft, timerIndex, dueMs);
+
     const late = latenessOf(state, timerIndex, this.nowMs);
     if (late === undefined || timers.dismissedAtMs.get(timerIndex) >= late.sinceMs) return;
     const draft = this.#timerOf(timerIndex, "missed-runs", late.limitMs !== undefined);
@@ -322,6 +332,7 @@ export class WorkloadScan {
     if (task !== undefined)
       task.workload.lastActiveMs = Math.max(task.workload.lastActiveMs, startedAtMs, failures?.latest().endedAtMs ?? 0);
     this.#addProgress(run, isJob ? task : undefined);
+
     if (
       failures !== null &&
       (hasFailed(run) || run.retryAtMs > this.nowMs) &&
@@ -334,9 +345,11 @@ export class WorkloadScan {
       const draft = task ?? (isStuck ? this.#timerOf(timerIndex, "retry-storms") : undefined);
       if (draft !== undefined) this.#addRetrying(draft, run, failures.firstEndedAtMs, isStuck);
     }
+
     if (run.state !== "running" || !this.#engine.isInService || this.#engine.dispatcher.prefetch.has(run)) return;
     const trendFromMs = this.nowMs - thresholds.backlogTrendMs;
     if (task !== undefined && run.scheduledAtMs <= trendFromMs && startedAtMs > trendFromMs) task.drainedCount += 1;
+
     const attempt = this.#longAttemptOf(run);
     // No limit is needed, since there can't be more running attempts than slots.
     const draft = attempt && (isJob ? task : this.#timerOf(timerIndex));
@@ -371,6 +384,7 @@ export class WorkloadScan {
     const { timeoutMs, graceMs } = limitsOf(run, definition);
     const limitMs = Math.min(expectMs ?? Number.POSITIVE_INFINITY, timeoutMs || Number.POSITIVE_INFINITY);
     if (this.nowMs - startedAtMs <= Math.min(limitMs, thresholds.hungMarginMs)) return undefined;
+
     const workerId = state.workers.displayIdOf(worker);
     return {
       jobId: splitScopedId(state.timers.idOf(timerIndex) ?? "").name,
@@ -392,6 +406,7 @@ export class WorkloadScan {
     const waiting: WaitingFacts = workload.waiting;
     waiting.count += 1;
     if (dueMs > this.nowMs - thresholds.backlogTrendMs) waiting.arrivedCount += 1;
+
     if (dueMs >= waiting.sinceMs) return;
     waiting.sinceMs = dueMs;
     draft.oldestWaiting = this.#state.timers.reference(timerIndex);
@@ -409,6 +424,7 @@ export class WorkloadScan {
     workload.dead.isCritical ||= this.#engine.taskDefaults.of(timerIndex).definition.severity === "critical";
     this.#addSeverity(workload, timerIndex);
     workload.dead.sinceMs = Math.min(workload.dead.sinceMs, atMs);
+
     draft.deadErrors ??= new ErrorTally();
     draft.deadErrors.add(this.#state.timers.lastErrors.get(timerIndex));
   }
@@ -418,15 +434,18 @@ export class WorkloadScan {
     const group = this.#state.timers.groups.get(run.timerIndex);
     workload.retrying ??= { count: 0, unfinishedCount: 0, sinceMs, stuckSinceMs: 0, failedAtMs: [], group };
     const retrying: RetryingFacts = workload.retrying;
+
     retrying.unfinishedCount += 1;
     if (run.state === "retrying" && run.retryAtMs > this.nowMs) retrying.count += 1;
     retrying.sinceMs = Math.min(retrying.sinceMs, sinceMs);
     if (isStuck) retrying.stuckSinceMs = Math.max(retrying.stuckSinceMs, sinceMs);
     if (group !== retrying.group) retrying.group = undefined;
+
     retrying.failedAtMs.push(sinceMs);
     if (retrying.failedAtMs.length > 2 * thresholds.maxSample) {
       retrying.failedAtMs = retrying.failedAtMs.sort((a, b) => b - a).slice(0, thresholds.maxSample);
     }
+
     draft.retryErrors ??= new ErrorTally();
     draft.retryErrors.add(run.failures?.latest().error);
   }

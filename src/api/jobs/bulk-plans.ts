@@ -64,6 +64,7 @@ export async function createPlanner(context: QueryContext, input: Input): Promis
     const plan = await sharedPlan(context, action, input);
     return async () => plan;
   }
+
   const runs = new RunCommands(engine, commands, history);
   return async (id) => {
     try {

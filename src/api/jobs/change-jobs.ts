@@ -106,6 +106,7 @@ async function execute(context: QueryContext, request: BulkRequest, progress: Bu
       planOf: await createPlanner(context, input),
     }).apply();
   };
+
   // Otherwise a prefetched job could start between the check of its state and its change.
   const stopsPrefetch = input.dryRun !== true && matcher.states.includes("waiting");
   return stopsPrefetch ? engine.dispatcher.prefetch.whileDisabled(change) : change();
@@ -250,10 +251,12 @@ class BulkChange {
     this.#batch = [];
     this.#batchBytes = 0;
     if (batch.length === 0) return;
+
     // Pinning slows down eviction, and only finished jobs can be evicted.
     const ids = new Set(batch.filter(({ state }) => isFinishedState(state)).map(({ id }) => id));
     const change = (): Promise<void> => this.#change(batch);
     await (ids.size === 0 ? change() : this.#context.engine.finishedTimers.withPinned(ids, change));
+
     await this.#context.engine.waitForHistory();
     await yieldToEventLoop();
   }
@@ -347,12 +350,14 @@ const notFound = {
 function enteredAtMs({ state: engineState }: Engine, timerIndex: number, [state, atMs]: TimerStatus): number {
   const { timers } = engineState;
   const run = currentRunOf(engineState, timerIndex);
+
   // A finished job that's enqueued again keeps its creation time, but its delay counts from the new request.
   const isDelayed = engineState.definitionOf(timerIndex).schedule.kind === "after";
   const requestedAtMs = Math.max(timers.createdAtMs.get(timerIndex), isDelayed ? timers.anchorMs.get(timerIndex) : 0);
   const endedAtMs = Math.max(timers.lastFinishedAtMs.get(timerIndex), run?.failures?.latest().endedAtMs ?? 0);
   const dismissedAtMs = state === "dismissed" ? timers.dismissedAtMs.get(timerIndex) : 0;
   const changedAtMs = Math.max(requestedAtMs, run?.isManual ? run.dueAtMs : 0, endedAtMs, dismissedAtMs);
+
   // In these states, `atMs` is a future due time.
   const isPendingLater = state === "retrying" || state === "scheduled" || state === "paused" || state === "blocked";
   return Math.max(changedAtMs, isPendingLater ? (run?.startedAtMs ?? 0) : atMs);

@@ -32,6 +32,7 @@ export async function getJobDetails(
 ): Promise<JobDetails> {
   const { engine } = context;
   const { state: engineState, clock } = engine;
+
   // The slow reads come first, so that everything else describes a single moment. If the job changed in the meantime, start over.
   for (let tries = 1; ; tries++) {
     const version = versionOf(engine, id);
@@ -39,6 +40,7 @@ export async function getJobDetails(
     const rows = await readRuns(context, id);
     const { timer } = (await getTimer(context, { id })) as TimerRow;
     if (version !== versionOf(engine, id) && tries < maxTries) continue;
+
     const asOfMs = clock.nowMs();
     const [last] = rows;
     const finished = {
@@ -49,14 +51,17 @@ export async function getJobDetails(
       ...identityOfRow(last),
       ...relatedJobsOf(engine, id),
     };
+
     const timerIndex = engineState.timers.indexOf(id);
     if (timerIndex === undefined) {
       if (last !== undefined) return { ...finished, job: readEvictedJob(engine, last, timer.state as JobState).row };
       throw new KronError("KRON_TIMER_NOT_FOUND", `Job ${quote(timer.id)} has aged out of the history`);
     }
+
     const status = liveStatusOf(engine, timerIndex, asOfMs);
     const [state] = status;
     if (isFinishedState(state)) return { ...finished, job: (await readJob(context, timerIndex, status)).row };
+
     const run = currentRunOf(engineState, timerIndex);
     const keyRun = run ? keyRunOf(run) : engineState.timers.pendingKeyRun(timerIndex);
     const scheduledAtMs = run?.scheduledAtMs ?? engineState.timers.nextAtMs.get(timerIndex);
@@ -85,6 +90,7 @@ async function readRuns({ engine, history }: QueryContext, timerId: string): Pro
     timerIndex === undefined
       ? (tombstones.get(timerId) ?? {})
       : { rowCount: timers.historyCount.get(timerIndex), lastRow: timers.lastRow.get(timerIndex) };
+
   const wanted = Math.min(rowCount, maxHistoryEntries);
   const found: FinishedRun[] = [];
   if (wanted === 0) return found;
@@ -121,6 +127,7 @@ async function countPeers(context: QueryContext, id: string, signal: AbortSignal
   const peers = { queueRunningCount: 0, groupRunningCount: 0, aheadCount: 0 };
   const timerIndex = timers.indexOf(id);
   if (timerIndex === undefined) return peers;
+
   const task = scheduler.router.taskOf(timerIndex);
   const status = liveStatusOf(engine, timerIndex, clock.nowMs());
   if (task === undefined || status[0] === "running" || isFinishedState(status[0])) return peers;
@@ -129,6 +136,7 @@ async function countPeers(context: QueryContext, id: string, signal: AbortSignal
   const group = timers.groups.get(timerIndex);
   const { name, key } = queues.of(task, tenant);
   const position = positionOf(engine, timerIndex, status);
+
   // A shared queue's limits count every tenant's attempts.
   const filter = await JobMatcher.create(context, "queued", { queue: name });
   await filter.scan(
@@ -153,6 +161,7 @@ function conditionsOf(engine: Engine, timerIndex: number, [state, atMs]: TimerSt
   const task = scheduler.router.taskOf(timerIndex);
   const dueAtMs = (state === "paused" ? currentRunOf(engineState, timerIndex)?.retryAtMs : 0) || atMs;
   const conditions: StartCondition[] = [{ kind: "dueTime", isBlocking: dueAtMs > clock.nowMs(), dueAtMs }];
+
   const dependent = engineState.dependencies.get(timerIndex);
   if (dependent !== undefined)
     conditions.push({
@@ -160,13 +169,16 @@ function conditionsOf(engine: Engine, timerIndex: number, [state, atMs]: TimerSt
       isBlocking: dependent.phase === "blocked",
       ...dependencyProgressOf(dependent),
     });
+
   if (state === "paused") conditions.push({ kind: "jobPause", isBlocking: true });
   const pause = engineState.pauseOf(timerIndex);
   if (pause !== undefined) conditions.push({ kind: "pauseAll", isBlocking: true, pause });
+
   if (task !== undefined)
     conditions.push(...queueConditionsOf(engine, timerIndex, task, peers), ...groupConditionsOf(engine, timerIndex));
   else if (scheduler.blockedReasonOf(timerIndex) === "orphaned")
     conditions.push({ kind: "process", isBlocking: true, processes: [] });
+
   if (state !== "waiting") return conditions;
   if (scheduler.isAwaitingSharedSlot(timerIndex)) conditions.push({ kind: "sharedSlots", isBlocking: true });
   const { aheadCount } = peers;
@@ -180,6 +192,7 @@ function queueConditionsOf(engine: Engine, timerIndex: number, task: string, pee
   const queue = queues.of(task, tenant);
   const { rate } = queue;
   const pause = pauseSeenBy(state.queues, queue.name, tenant);
+
   const workers = [...queues.processes()]
     .filter((process) => (process.tenant ?? tenant) === tenant && process.tasks.includes(task))
     .map(({ worker }) => worker);
@@ -190,8 +203,10 @@ function queueConditionsOf(engine: Engine, timerIndex: number, task: string, pee
     runningCount,
     limit: limit || undefined,
   });
+
   const windowStartMs = clock.nowMs() - (rate?.withinMs ?? 0);
   const startCount = state.queueStarts.of(queue.key).filter((atMs) => atMs > windowStartMs).length;
+
   return [
     { kind: "queuePause", isBlocking: pause !== undefined, pause },
     { kind: "process", isBlocking: workers.length === 0, processes: nameProcesses(engine, workers) },

@@ -144,6 +144,7 @@ export class JobMatcher {
 
     // Checking text may decode a large payload, and a fingerprint parses an error.
     const { text, fingerprint } = this.#terms.filter;
+
     if (this.ids === undefined)
       await scanTimers(state, check, { isCheap: (text ?? fingerprint) === undefined, ...options });
 
@@ -266,6 +267,7 @@ export class JobMatcher {
 
     // The rest needs the ID and maybe the payload, which are slow to decode.
     if ((filter.prefix ?? filter.text ?? filter.error ?? filter.fingerprint) === undefined) return true;
+
     const timerId = state.timers.idOf(timerIndex) as string;
     const error = lastErrorOf(state, timerIndex);
     const searchable = {
@@ -333,6 +335,7 @@ export function positionOf(
   if (isFinishedState(state)) return finishedPosition(engineState.timers.lastRow.get(timerIndex));
   const rank = engineState.timers.rank.get(timerIndex);
   if (state !== "waiting") return [0, atMs, rank, timerIndex];
+
   // A reopened run gets its original place in line.
   const run = engineState.timers.liveRuns.get(timerIndex) === 0 ? undefined : currentRunOf(engineState, timerIndex);
   const placeMs = run?.isManual && run.state !== "retrying" ? run.scheduledAtMs : atMs;

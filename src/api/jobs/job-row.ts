@@ -94,6 +94,7 @@ export async function readJob(
     process: view?.workerId ?? view?.process?.name,
     progress: state === "running" ? view?.progress : undefined,
   };
+
   const isCancelling =
     run?.cancellation !== undefined && timers.liveRuns.get(timerIndex) === 1 && timers.nextAtMs.get(timerIndex) === 0;
   const snapshot = { row: job, payload, tags: engineState.tagsOf(timerIndex) };
@@ -164,6 +165,7 @@ export function nameProcesses({ state }: Engine, workers: readonly number[]): st
     if (worker === 0) return processName();
     return parseProcess(state.workers.get(worker)?.process ?? "") ?? { name: "application" };
   });
+
   const counts = new Map<string, number>();
   for (const { name } of processes) counts.set(name, (counts.get(name) ?? 0) + 1);
   return processes.map(({ name, pid }) => (pid === undefined || counts.get(name) === 1 ? name : `${name} (${pid})`));

@@ -113,6 +113,7 @@ export async function getJobTable(
     // As in `counts()`, each of a recurring timer's concurrent attempts counts.
     totals[each] += each === "running" ? engineState.timers.runningRuns.get(timerIndex) : 1;
   };
+
   const page = await findPage(context, { ...input, matcher, states: [state], deadline, signal, onMatch });
   const rows: JobRow[] = [];
   for await (const [{ row }] of readPage(context, page)) rows.push(row);
@@ -122,6 +123,7 @@ export async function getJobTable(
     if (each === "dead" && counts !== undefined && !matcher.hasTerms) totals.dead = counts.dead;
     else if (!(await countEvicted(matcher, each, totals, deadline))) partialStates.push(each);
   }
+
   // The deadline may have passed before the page's own jobs were counted.
   totals[state] = Math.max(totals[state], rows.length);
   return { asOfMs, rows, next: page.end?.join("_"), totals, partialStates };

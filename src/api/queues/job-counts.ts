@@ -104,6 +104,7 @@ export class JobCounts {
     await this.#initialCount;
     await this.#countEvicted(history, nowMs);
     this.#recountStale();
+
     const atMs = nowMs();
     for (const [key, counts] of this.#byTask) {
       if (counts.timerCount + counts.evictedDead === 0) this.#byTask.delete(key);
@@ -137,18 +138,22 @@ export class JobCounts {
 
   #recount(timerIndex: number): void {
     this.#remove(timerIndex);
+
     const state = this.#state;
     const { timers } = state;
     if (!timers.has(timerIndex)) return;
     const { target } = state.definitionOf(timerIndex);
     if (target.kind !== "task") return;
+
     const [phase, dueMs] = statusOf(state, timerIndex, state.atMs);
     if ((phase !== "dead" && isFinishedState(phase)) || (phase === "scheduled" && dueMs === 0)) return;
+
     const counts = this.#countsOf(target.task, timers.tenantOf(timerIndex));
     // Fill the gaps, because V8 stores a sparse array as a hash table.
     while (this.#counters.length < timerIndex) this.#counters.push(undefined);
     this.#counters[timerIndex] = counts;
     this.#phases.set(timerIndex, phases.indexOf(phase));
+
     counts.timerCount += 1;
     if (phase === "dead" || phase === "blocked") counts[phase] += 1;
     else if (phase === "running") {
@@ -160,6 +165,7 @@ export class JobCounts {
   #remove(timerIndex: number): void {
     const counts = this.#counters[timerIndex];
     if (counts === undefined) return;
+
     const phase = phases[this.#phases.get(timerIndex)] as (typeof phases)[number];
     this.#counters[timerIndex] = undefined;
     counts.timerCount -= 1;
@@ -201,9 +207,11 @@ export class JobCounts {
       for (const { task, tenant, reason, count } of this.evictedFailures) {
         if (task !== undefined && reason === "dead") this.#countsOf(task, tenant).evictedDead = count;
       }
+
       this.#failedRevision = failedRevision;
       this.#recountAtMs = Math.max(nextExpiryMs, nowMs() + minRecountIntervalMs);
     };
+
     this.#evictedCount = this.#evictedCount.then(count, count);
     return this.#evictedCount;
   }
@@ -237,6 +245,7 @@ function addFailure(found: Map<string, EvictedFailures>, row: FinishedRun): void
     count: 0,
     errors: new ErrorTally(),
   };
+
   failures.count += 1;
   if (!failures.errors.isPartial) failures.errors.add(row.detail?.failures?.at(-1)?.error);
   failures.sinceMs = Math.min(failures.sinceMs, reason === "dead" ? finishedAtMs : row.scheduledAtMs);

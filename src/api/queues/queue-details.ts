@@ -39,6 +39,7 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
   const groups = new Map<string, Mutable<QueueGroup>>();
   const errors = new Map<string, Mutable<QueueError>>();
   const runningByWorker = new Map<number, number>();
+
   const countError = (error: LoggedError | undefined, state: "retrying" | "dead"): void => {
     if (error === undefined) return;
     const [name, message] = error;
@@ -46,12 +47,14 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
     const create = () => ({ name, message: summarizeMessage(message), query, retryingCount: 0, deadCount: 0 });
     getOrCreate(errors, query, create)[`${state}Count`] += 1;
   };
+
   const filter = await JobMatcher.create(context, "queued", { queue, tenant });
   const visit = (timerIndex: number, [state]: TimerStatus): void => {
     if (state === "retrying" || state === "dead") countError(lastErrorOf(engineState, timerIndex), state);
     const running =
       state === "running" ? engineState.runs.ofTimer(timerIndex).filter((run) => run.state === "running") : [];
     for (const { worker } of running) increment(runningByWorker, worker);
+
     const group = engineState.timers.groups.get(timerIndex);
     if (group === undefined || (state !== "waiting" && state !== "retrying" && state !== "running")) return;
     const counts = getOrCreate(groups, group, () => ({ group, waitingCount: 0, retryingCount: 0, runningCount: 0 }));
@@ -71,6 +74,7 @@ async function scanJobs(context: QueryContext, queue: string, tenant: string | u
     hasAllErrors = below <= 1 || !deadline.isExpired;
     if (!hasAllErrors) break;
   }
+
   const backlogOf = ({ waitingCount, retryingCount }: QueueGroup): number => waitingCount + retryingCount;
   return {
     groups: topOf(groups.values(), (a, b) => backlogOf(b) - backlogOf(a) || b.runningCount - a.runningCount),
@@ -109,6 +113,7 @@ async function readDurations(
     }
     return { task, medianMs: median(durations) };
   };
+
   const results: QueueDetails["tasks"][number][] = [];
   for (const task of tasks) results.push(await read(task));
   return results;

@@ -61,6 +61,7 @@ export async function getQueue(context: QueryContext, input: InputOf<"queue.get"
   // An operator can still pause an empty queue whose workers are down.
   const contents = (await find(false)) ?? (await find(true));
   if (contents !== undefined || input.isDeclared === true) return viewQueue(context.engine, name, tenant, contents);
+
   const { name: queue } = context.engine.queues.of(name, tenant);
   const hint = queue === name ? "Run `kron queue list` to see every queue" : `That task is in queue ${quote(queue)}`;
   throw new KronError("KRON_QUEUE_NOT_FOUND", `Queue ${quote(name)} doesn't exist`, { hint });
@@ -70,6 +71,7 @@ export async function getQueue(context: QueryContext, input: InputOf<"queue.get"
 export function pauseQueue(context: QueryContext, input: InputOf<"queue.pause">): Promise<QueueChangeResult> {
   const { state, clock } = context.engine;
   const { group } = input;
+
   return changeQueue(context, input, (key) => {
     const before = state.queues.pauseOf(key, group);
     const { untilMs, reason } = planPause(before, input, clock.nowMs());
@@ -98,9 +100,11 @@ export async function updateQueue(context: QueryContext, input: InputOf<"queue.u
   const { engine } = context;
   const { queues } = engine.state;
   const changes = parseQueueChanges(input.limits);
+
   return changeQueue(context, input, (key, { name, tenant, tasks }) => {
     const before = queues.overrideOf(key);
     if (changeLimits(before, changes).join() === (before?.limits ?? noLimits).join()) return undefined;
+
     // An import restores a tenant's override before the tenant's workers have declared the queue.
     const isKnown = tasks.length > 0 || engine.queues.declared.get(null)?.limitsOf(name) !== undefined;
     if (before === undefined && isKnown && ownerOf(engine, tenant, tasks) !== tenant) {
@@ -108,6 +112,7 @@ export async function updateQueue(context: QueryContext, input: InputOf<"queue.u
         hint: "Update it without a tenant",
       });
     }
+
     if (before === undefined) requireRoom(queues.overrides.size, "updated");
     return [Kind.QUEUE_UPDATED, key, parseNote(input.by ?? "", "by"), ...changes];
   });
@@ -121,6 +126,7 @@ async function changeQueue(
 ): Promise<QueueChangeResult> {
   const { engine, call } = context;
   const group = input.group === undefined ? undefined : parseGroup(input.group);
+
   const resultOf = (changed: boolean, queue: QueueView): QueueChangeResult => {
     const pause = engine.state.queues.groupPauses.find([queue.name], queue.tenant, group);
     return { changed, queue, ...(pause && { groupPause: { ...pause } }) };
@@ -135,9 +141,11 @@ async function changeQueue(
     await engine.logWriter.caughtUp();
     const record = plan(queueKey(before.tenant, before.name), before);
     if (record === undefined || input.dryRun === true) return resultOf(record !== undefined, before);
+
     engine.requireWritable();
     const receipt = call?.progressReceipt(() => null);
     const { kind } = await engine.logWriter.submit(record, undefined, receipt);
+
     // Starts that were proposed under the old settings may follow the record. Wait for them, so that none appears after we respond.
     await engine.logWriter.caughtUp();
     return describe(kind !== "rejected");
@@ -176,6 +184,7 @@ async function findQueues(
 ): Promise<Map<string, QueueContents>> {
   const { state, clock, queues } = engine;
   const allCounts = await jobCountsOf(state).read(history, () => clock.nowMs());
+
   const found = new Map<string, QueueContents>();
   const contentsOf = (name: string): QueueContents => {
     const contents = found.get(name) ?? { tasks: new Set(), counts: [], workers: new Set(), prefetchedCount: 0 };
@@ -188,23 +197,28 @@ async function findQueues(
     return contents;
   };
   const isVisible = (owner: Tenant): boolean => isAllTenants || owner === null || owner === tenant;
+
   for (const counts of allCounts) {
     if (isAllTenants || counts.tenant === tenant) addTask(counts.task, counts.tenant).counts.push(counts);
   }
+
   for (const { timerIndex } of engine.dispatcher.prefetch.runs()) {
     const { target } = state.definitionOf(timerIndex);
     const owner = state.timers.tenantOf(timerIndex);
     if (target.kind === "task" && (isAllTenants || owner === tenant)) addTask(target.task, owner).prefetchedCount += 1;
   }
+
   for (const [owner, name, tasks] of queues.listDeclared(includesRetired)) {
     if (!isVisible(owner)) continue;
     if (tasks.length === 0) contentsOf(name);
     for (const task of tasks) addTask(task, owner);
   }
+
   for (const process of queues.processes()) {
     if (isVisible(process.tenant))
       for (const task of process.tasks) addTask(task, process.tenant).workers.add(process.worker);
   }
+
   const { pauses, overrides, groupPauses } = state.queues;
   for (const key of [...pauses.keys(), ...overrides.keys(), ...groupPauses.byQueue.keys()]) {
     const { tenant: owner, name } = splitScopedId(key);
@@ -228,15 +242,18 @@ function viewQueue(engine: Engine, name: string, tenant: Tenant, contents: Queue
   const override = state.queues.overrideOf(key);
   const limits = formatQueueLimits(withOverride(declared, override));
   const pause = pauseSeenBy(state.queues, name, tenant);
+
   const sum = (countOf: (each: TaskCounts) => number): number =>
     counts.reduce((total, each) => total + countOf(each), 0);
   const running = sum(({ running }) => running);
   const prefetched = Math.min(running, contents?.prefetchedCount ?? 0);
   const nowMs = clock.nowMs();
   const oldestDueMs = counts.reduce((oldestMs, { waiting }) => Math.min(oldestMs, waiting.peekDueMs()), nowMs);
+
   let processSlots = 0;
   for (const worker of workers) processSlots += queues.concurrencyOf({ key, name }, worker) || Number.POSITIVE_INFINITY;
   const slots = Math.min(processSlots, limits.globalConcurrency ?? Number.POSITIVE_INFINITY);
+
   return {
     name,
     tenant,

@@ -91,6 +91,7 @@ export class EventFeeds {
     const requested = query.since === undefined ? this.#now : parseId(query.since);
     // A client with an ID that this log never issued gets everything in the ring.
     const after = requested !== undefined && !isAfter(requested, this.#now) ? requested : undefined;
+
     const cursor = retention.cursor.fork({
       names: positionedNames,
       accepts: (event) =>
@@ -102,12 +103,14 @@ export class EventFeeds {
     });
     const feed: Feed = { query, notify, cursor, lostCount: 0, isExact: true, isNotified: false, backfill: undefined };
     this.#feeds.add(feed);
+
     if (after === undefined) markInexact(feed);
     else if (isAfter(retention.after, after)) {
       feed.backfill = { after, until: retention.after, events: [], isComplete: false };
       void this.#runBackfills();
     }
     if (hasUnread(feed) || feed.lostCount > 0) this.#wake(feed);
+
     return {
       take: () => this.#take(feed),
       position: () => (hasUnread(feed) ? undefined : formatId(this.#now)),
@@ -129,6 +132,7 @@ export class EventFeeds {
   #retain(): Retention {
     this.#cancelRelease?.();
     if (this.#retention !== undefined) return this.#retention;
+
     const onDrop = (event: RingEvent): void => {
       retention.after = positionOf(event);
     };
@@ -161,6 +165,7 @@ export class EventFeeds {
     const { cursor, backfill, lostCount, isExact } = feed;
     feed.isNotified = false;
     if (backfill?.isComplete === false) return { events: [], lostCount: 0, isExact: true };
+
     feed.lostCount = 0;
     feed.isExact = true;
     const events = backfill?.events.splice(0, maxBatchSize) ?? [];
@@ -169,6 +174,7 @@ export class EventFeeds {
       events.push(cachedView(next));
       cursor.advance();
     }
+
     if (hasUnread(feed)) this.#wake(feed);
     const viewer = feed.query.tenant ?? null;
     return { events: events.map((event) => asSeenBy(viewer, event.tenant, event)), lostCount, isExact };
@@ -178,6 +184,7 @@ export class EventFeeds {
   async #runBackfills(): Promise<void> {
     if (this.#isReplaying) return;
     this.#isReplaying = true;
+
     // Let clients that reconnect in the same tick share the replay.
     await Promise.resolve();
     for (let pending = this.#pendingBackfills(); pending.size > 0; pending = this.#pendingBackfills()) {
@@ -200,12 +207,14 @@ export class EventFeeds {
   /** Returns false if this server can't replay its log. */
   async #fill(pending: ReadonlyMap<Feed, Backfill>): Promise<boolean> {
     if (this.#replay === undefined) return false;
+
     const nextPosition = createPositionCounter();
     const onEvent = (replayed: JournalEvent): void => {
       if (replayed.kind === "dropped") {
         for (const [feed, { after }] of pending) if (firstEntryAfter(after) <= replayed.lastIndex) markInexact(feed);
         return;
       }
+
       const position = nextPosition(replayed.index);
       const view = viewEvent(formatId(position), replayed.event);
       for (const [feed, { after, until, events }] of pending) {
@@ -214,6 +223,7 @@ export class EventFeeds {
         if (events.push(view) === 2 * maxRingEvents) feed.lostCount += events.splice(0, maxRingEvents).length;
       }
     };
+
     const firstIndex = Math.min(...Array.from(pending.values(), ({ after }) => firstEntryAfter(after)));
     const range = { types: positionedNames, firstIndex, lastIndex: this.#now.index };
     await this.#replay(range, onEvent, this.#closing.signal);
@@ -257,6 +267,7 @@ const views = new WeakMap<RingEvent, ApiEvent>();
 function cachedView(event: RingEvent): ApiEvent {
   const cached = views.get(event);
   if (cached !== undefined) return cached;
+
   const view = viewEvent(formatId(positionOf(event)), event.event as LoggedEvent);
   views.set(event, view);
   return view;
@@ -281,6 +292,7 @@ function viewEvent(id: string, event: LoggedEvent): ApiEvent {
     const worker = splitScopedId(workerId);
     return { id, type, atMs, tenant: worker.tenant, workerId: worker.name };
   }
+
   // All other events concern timers, and have a subset of these two types' properties.
   const timerEvent = event as KronEvents["run"][0] & Partial<Omit<KronEvents["missed"][0], "type" | "timerId">>;
   const timer = splitScopedId(timerEvent.timerId);
@@ -291,6 +303,7 @@ function viewEvent(id: string, event: LoggedEvent): ApiEvent {
     tenant: timer.tenant,
     timerId: timer.name,
   };
+
   for (const property of copiedProperties) {
     const value = timerEvent[property];
     if (value !== undefined) Object.assign(view, { [property]: value });

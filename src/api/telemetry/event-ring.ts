@@ -113,6 +113,7 @@ class EventRing {
     for (let seq = from; seq < this.#end; seq++) this.#offer(cursor, seq);
     this.#cursors.add(cursor);
     for (const name of subscriber.names) this.#retain(name);
+
     return {
       peek: () => (cursor.backlog === 0 ? undefined : this.#at(cursor.next)),
       advance: () => this.#advance(cursor),
@@ -149,13 +150,16 @@ class EventRing {
     const added = this.#createEvent(name, emitted);
     // Don't evict anything for an event that nobody wants.
     if (!this.#isWanted(added)) return;
+
     while (this.#end - this.#start === maxRingEvents || (this.#bytes > 0 && this.#bytes + added.bytes > maxRingBytes)) {
       for (const cursor of this.#cursors) if (cursor.next === this.#start) this.#drop(cursor);
       this.#removeOldest();
     }
+
     const seq = this.#end++;
     this.#slots[seq % maxRingEvents] = added;
     this.#bytes += added.bytes;
+
     for (const cursor of this.#cursors) this.#offer(cursor, seq);
     for (const { backlog, subscriber } of this.#cursors) if (backlog > 0) subscriber.onEvent?.();
     this.#trim();
@@ -165,6 +169,7 @@ class EventRing {
     const { state, clock } = this.#runtime.engine;
     const hasPosition = positionedNames.includes(name);
     if (hasPosition) this.#position = nextPosition(this.#position, state.appliedIndex);
+
     const event = toPlainData(name, emitted, clock.nowMs());
     return {
       name,

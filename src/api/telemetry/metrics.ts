@@ -51,10 +51,12 @@ export async function collectMetrics(context: MetricsContext, input: InputOf<"ru
   statsOf(context);
   const leader = await queryLeader<readonly Metric[]>(context, "runtime.metrics", input);
   if (leader === undefined) return collectOwnMetrics(context, input);
+
   await context
     .cluster?.()
     ?.catchUp(catchUpTimeoutMs)
     .catch(() => undefined);
+
   const gauges = leader.result.filter(({ kind, name }) => kind === "gauge" && !nodeGauge.test(name));
   const own = await collectOwnMetrics(context, input);
   return own.map((metric) => gauges.find(({ name }) => name === metric.name) ?? metric);
@@ -67,9 +69,11 @@ async function collectOwnMetrics(context: MetricsContext, input: InputOf<"runtim
   const series = await selectSeries(engine, tenant, maxTimers);
   const lastRuns = new LastRuns(context, stats);
   const failing = await confirmFailing(engine, series.maybeFailing, lastRuns);
+
   const request = { tenant, wait: healthWaitMs };
   const health = await readFromLeader(context, "health", request, undefined, () => checkHealth(context, request));
   const pause = engine.state.pauses.of(tenant || null);
+
   return [
     ...(tenant === undefined ? serverWideMetrics(context, stats) : []),
     gauge("kron_paused", "Whether all timers and jobs are paused.", pause !== undefined),
@@ -104,6 +108,7 @@ function engineMetrics(stats: ApiMetrics): Metric[] {
     { labels: { where: "server" }, value: stats.runningHere },
     { labels: { where: "workers" }, value: stats.runningWithWorkers },
   ];
+
   return [
     ...loadMetrics({ ...stats, running }),
     counter("kron_events_total", "Events by type.", events),
@@ -160,6 +165,7 @@ function healthMetrics({ checks, issues }: Health): Metric[] {
       value: 1,
     };
   });
+
   return [
     gauge(
       "kron_health_check",
@@ -237,6 +243,7 @@ async function selectSeries(engine: Engine, tenant: string | undefined, maxTimer
   const { state, scheduler, clock } = engine;
   const { timers } = state;
   const nowMs = clock.nowMs();
+
   const byTenant = new Map<Tenant, Candidates>();
   const candidatesOf = (timerTenant: Tenant): Candidates => {
     const candidates = byTenant.get(timerTenant) ?? { tasks: new Set(), tagged: [], failing: [], others: [] };
@@ -245,6 +252,7 @@ async function selectSeries(engine: Engine, tenant: string | undefined, maxTimer
   };
   // Created first, so that it has a turn however many tenants there are.
   const untenanted = candidatesOf(null);
+
   const loads = new Map<string, TaskLoad>();
   const addTask = (timerTenant: Tenant, task: string): void => {
     const { tasks } = candidatesOf(timerTenant);
@@ -253,22 +261,26 @@ async function selectSeries(engine: Engine, tenant: string | undefined, maxTimer
     if (!loads.has(task))
       loads.set(task, { waiting: 0, running: 0, retrying: 0, waitedMs: 0, succeededAtMs: 0, diedAtMs: 0 });
   };
+
   if (tenant === undefined) {
     for (const task of scheduler.router.knownTasks()) if (scheduler.router.hasHandler(task)) addTask(null, task);
     for (const { id, isLost, tasks } of state.workers.values())
       if (!isLost) for (const task of tasks) addTask(tenantOf(id), task);
   }
+
   const maybeFailing: number[] = [];
   let recurringCount = 0;
   await scanTimers(engine.state, (timerIndex) => {
     const timerTenant = timers.tenantOf(timerIndex);
     if (tenant !== undefined && (timerTenant ?? "") !== tenant) return;
+
     const task = scheduler.router.taskOf(timerIndex);
     if (task !== undefined) {
       addTask(timerTenant, task);
       const load = loads.get(task);
       if (load !== undefined) addLoad(load, engine, timerIndex, nowMs);
     }
+
     if (isFinishedStatus(timers.status.get(timerIndex)) || isOneShot(state.definitionOf(timerIndex))) return;
     const isFailing = mayBeFailing(state, timerIndex);
     recurringCount += 1;
@@ -279,15 +291,18 @@ async function selectSeries(engine: Engine, tenant: string | undefined, maxTimer
     const tier = state.tagsOf(timerIndex).includes(priorityTag) ? tagged : untaggedTier;
     if (tier.length < maxTimers) tier.push(timers.reference(timerIndex));
   });
+
   const all = [...byTenant.values()];
   const tasks = takeRoundRobin(
     all.map((candidates) => [...candidates.tasks]),
     maxTasks,
   );
+
   // The operator's own tagged timers don't wait for a turn.
   const pinned = untenanted.tagged.splice(0);
   const ranked = all.map(({ tagged, failing, others }) => [...tagged, ...failing, ...others]);
   const chosen = [...pinned, ...takeRoundRobin(ranked, maxTimers - pinned.length)];
+
   return {
     tasks: new Map(tasks.map((task) => [task, loads.get(task) as TaskLoad])),
     timers: chosen,
@@ -315,6 +330,7 @@ async function confirmFailing(
   for (const reference of maybeFailing) {
     const timerIndex = timers.resolve(reference);
     if (timerIndex === undefined || outcomeOf(timers.lastOutcome.get(timerIndex)) === "DEAD") continue;
+
     const timerId = timers.idOf(timerIndex) ?? "";
     const succeeded = timers.succeededCount.get(timerIndex);
     const dead = timers.deadCount.get(timerIndex);
@@ -332,11 +348,13 @@ function addLoad(load: TaskLoad, { state: engineState }: Engine, timerIndex: num
     load.waiting += 1;
     load.waitedMs = Math.max(load.waitedMs, nowMs - sinceMs);
   };
+
   for (const run of runs.ofTimer(timerIndex)) {
     const state = runStatusOf(run, nowMs)[0];
     if (state === "waiting") addWaiting(run.state === "retrying" ? run.retryAtMs : run.dueAtMs);
     else if (state !== "scheduled") load[state] += 1;
   }
+
   const dueMs = timers.liveRuns.get(timerIndex) === 0 ? dueWithJitterMs(engineState, timerIndex) : undefined;
   if (dueMs !== undefined && dueMs <= nowMs) addWaiting(dueMs);
 
@@ -373,6 +391,7 @@ async function taskMetrics(
     lastDeadMs: number | undefined;
     finished: Sample[];
   })[] = [];
+
   for (const [task, load] of tasks) {
     const labels = { task };
     // These counters aren't broken down by tenant.
@@ -382,6 +401,7 @@ async function taskMetrics(
     const lastMs = await lastRuns.find("SUCCEEDED", `task ${tenant} ${task}`, filter, 0, knownMs);
     const knownDeadMs = Math.max(load.diedAtMs, counters?.diedAtMs ?? 0);
     const lastDeadMs = await lastRuns.find("DEAD", `task ${tenant} ${task}`, filter, 0, knownDeadMs);
+
     rows.push({
       ...load,
       labels,
@@ -390,6 +410,7 @@ async function taskMetrics(
       finished: counters === undefined ? [] : samplesBy("outcome", labels, counters.finished),
     });
   }
+
   const each = (samples: (row: (typeof rows)[number]) => Sample[]): Sample[] => rows.flatMap(samples);
   return [
     gauge(
@@ -429,13 +450,16 @@ async function timerMetrics(
   const { timers } = state;
   const timeSlice = new TimeSlice(systemClock());
   const rows: Record<"outcomes" | "failing" | "paused" | "created" | "next" | "duration" | "success", Sample[]>[] = [];
+
   for (const reference of references) {
     if (timeSlice.isOver) await timeSlice.next();
     const timerIndex = timers.resolve(reference);
     if (timerIndex === undefined) continue;
+
     const timerId = timers.idOf(timerIndex) ?? "";
     const { name, tenant } = splitScopedId(timerId);
     const labels = { timer: name, ...(tenant !== null && { tenant }) };
+
     const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
     const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
     const succeeded = timers.succeededCount.get(timerIndex);
@@ -444,6 +468,7 @@ async function timerMetrics(
     const skipped = timers.skippedCount.get(timerIndex);
     const isPaused = timers.status.get(timerIndex) === Status.PAUSED || state.pauseOf(timerIndex) !== undefined;
     const knownMs = outcome === "SUCCEEDED" ? finishedAtMs : 0;
+
     rows.push({
       outcomes: samplesBy("outcome", labels, { succeeded, dead, missed, skipped }),
       failing: [{ labels, value: Number(failing.has(reference)) }],
@@ -457,6 +482,7 @@ async function timerMetrics(
       ),
     });
   }
+
   const each = (key: keyof (typeof rows)[number]): Sample[] => rows.flatMap((row) => row[key]);
   return [
     counter("kron_timer_finished_total", "Finished occurrences, by outcome.", each("outcomes")),
@@ -501,12 +527,14 @@ class LastRuns {
   ): Promise<number | undefined> {
     const key = `${outcome} ${subject}`;
     const before = this.#cache.get(key);
+
     let atMs = Math.max(knownMs, before?.atMs ?? 0);
     if (knownMs === 0 && before?.count !== count) {
       if (systemClock().monotonicMs() > this.#untilMs) return before?.atMs;
       const run = await newestRun(this.#context.history, { ...filter, outcomes: [outcome] });
       atMs = run?.finishedAtMs ?? atMs;
     }
+
     this.#cache.set(key, { count, atMs });
     return atMs;
   }

@@ -23,6 +23,7 @@ export async function queueMetrics(context: QueryContext, tenant: string | undef
       samplesOf(queue).map(([value, state]) => ({ labels: { queue: queue.name, ...(state && { state }) }, value })),
     ),
   });
+
   return [
     gauge("kron_queue_jobs", "Unfinished and dead jobs, by state, except paused ones.", (queue) =>
       countedStates.map((state) => [queue[state], state]),

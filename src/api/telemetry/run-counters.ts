@@ -32,6 +32,7 @@ export class RunCounters {
     const { totals } = this;
     if (outcome.kind === "run") this.#countEnd(record, outcome);
     else if (outcome.kind === "timer") for (const run of outcome.cancelledRuns ?? []) this.#countEnd(record, run);
+
     switch (record[0]) {
       case Kind.RUN_DUE:
         if (outcome.kind === "run" && startsAttempt(record)) this.#countStart(outcome, atMs);

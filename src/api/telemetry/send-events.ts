@@ -24,6 +24,7 @@ export function sendEvents(
 ): void {
   // If the client is already gone, no abort event would ever close the cursor.
   if (stream.signal.aborted) return;
+
   const wantedTypes = new Set(types);
   /** The position after the last event that was sent or dropped. */
   let position = endOfEntry(runtime.engine.state.appliedIndex);
@@ -39,15 +40,19 @@ export function sendEvents(
     droppedCount += 1;
     advancePast(event);
   };
+
   /** Returns whether the client has been sent everything. */
   const flush = (): boolean => {
     if (firstItem !== undefined && !stream.push(firstItem)) return false;
     firstItem = undefined;
+
     for (;;) {
       if (droppedCount > 0 && !stream.push({ kind: "dropped", count: droppedCount, position })) return false;
       droppedCount = 0;
+
       const next = cursor.peek();
       if (next === undefined) break;
+
       const { name, type, event, index } = next;
       try {
         if (!stream.push({ kind: "event", name, type, event, ...(index !== undefined && { index }) })) return false;
@@ -58,9 +63,11 @@ export function sendEvents(
       }
       cursor.advance();
     }
+
     if (isReplaced) stream.end();
     return true;
   };
+
   /** Must not run in the middle of a log entry, because `begin` promises that the entry has no more events. */
   const flushBetweenEntries = (): void => {
     if (!flush() || !isCheckpointPending) return;
@@ -78,11 +85,13 @@ export function sendEvents(
     onEvent: flush,
     onDrop,
   });
+
   // Moving an idle client's position forward spares it from replaying entries that the checkpoint is about to prune.
   const stopWatching = runtime.snapshots.onWritten(() => {
     isCheckpointPending = begin;
     flushBetweenEntries();
   });
+
   const finish = (): void => {
     isReplaced = true;
     cursor.seal();
@@ -92,6 +101,7 @@ export function sendEvents(
     finishers.get(streamId)?.();
     finishers.set(streamId, finish);
   }
+
   stream.signal.addEventListener("abort", () => {
     if (streamId !== undefined && finishers.get(streamId) === finish) finishers.delete(streamId);
     cursor.close();

@@ -184,6 +184,7 @@ export class Stats {
     this.#records.forEach((count, kind) => {
       events[kindName(kind) as KindName] = count;
     });
+
     return {
       timers: state.timers.size,
       runningHere: state.runningCount - state.workers.runningCount,
@@ -209,6 +210,7 @@ export class Stats {
     // This process's next engine shares the event hub but has a different state, so stop listening.
     if (phase === "stopped" || phase === "failed") this.#stop();
     if (outcome.kind === "rejected" || phase === "stopped" || phase === "failed") return;
+
     this.#records[record[0]] = (this.#records[record[0]] ?? 0) + 1;
     // The record that creates a run can also start a worker's first attempt.
     const startsRemoteAttempt = record[0] === Kind.RUN_DUE && outcome.kind === "run" && outcome.worker !== 0;
@@ -216,10 +218,12 @@ export class Stats {
       this.#records[Kind.RUN_CLAIMED] = (this.#records[Kind.RUN_CLAIMED] ?? 0) + 1;
     }
     this.#counters.add(atMs, record, outcome);
+
     const isFinished = outcome.kind === "run" && (outcomeFrom(record, outcome) ?? "CANCELLED") !== "CANCELLED";
     if (!isFinished) return;
     const task = scheduler.router.taskOf(outcome.timerIndex);
     if (task === undefined) return;
+
     const counters = this.ofTask(task);
     if (!this.#tasks.has(task) && this.#taskQuota.tryAcquire(state.timers.tenantOf(outcome.timerIndex)))
       this.#tasks.set(task, counters);
@@ -238,8 +242,10 @@ export async function tenantStats(
   const { timers } = engineState;
   const nowMs = clock.nowMs();
   const counts = { timers: 0, running: 0, waiting: 0 };
+
   await scanTimers(runtime.engine.state, (timerIndex) => {
     if (timers.tenantOf(timerIndex) !== tenant) return;
+
     const nextAtMs = timers.nextAtMs.get(timerIndex);
     const isActive = timers.status.get(timerIndex) === Status.ACTIVE && !engineState.dependencies.isBlocked(timerIndex);
     const isDue = isActive && nextAtMs !== 0 && nextAtMs <= nowMs;
@@ -247,6 +253,7 @@ export async function tenantStats(
     counts.running += timers.runningRuns.get(timerIndex);
     counts.waiting += timers.waitingRuns.get(timerIndex) + (isDue && timers.liveRuns.get(timerIndex) === 0 ? 1 : 0);
   });
+
   return {
     ...counts,
     workersAlive: workers.filter(({ state }) => state === "alive").length,

@@ -106,6 +106,7 @@ class StatsPublisher {
   async #tick(): Promise<void> {
     await this.#count();
     if (this.#streams.size === 0) return;
+
     const sample = this.#sample();
     // A client that isn't keeping up skips this sample. The counters are cumulative, so it loses nothing.
     for (const stream of this.#streams) stream.push(sample);
@@ -116,9 +117,11 @@ class StatsPublisher {
     const { engine, realClock } = this.#runtime;
     const monotonicMs = realClock.monotonicMs();
     if (monotonicMs >= this.#diskDueMs) this.#measureDisk(monotonicMs);
+
     const isFollowing = isFollower(this.#runtime);
     if (isFollowing) void this.#refreshLeaderSample();
     else this.#leaderSample = undefined;
+
     const leader = this.#leaderSample;
     const own = runtimeStatus(this.#runtime);
     return {
@@ -160,11 +163,13 @@ class StatsPublisher {
   async #count(): Promise<void> {
     if (this.#isScanning) return;
     this.#isScanning = true;
+
     const { realClock, engine } = this.#runtime;
     const timeSlice = new TimeSlice(realClock);
     let spentMs = 0;
     let fromMs = realClock.monotonicMs();
     const budgetMs = this.#isComplete ? maxScanMs : maxFirstScanMs;
+
     while (this.#streams.size > 0 && spentMs < budgetMs) {
       if (!this.#countUpTo(Math.min(engine.state.timers.indexCount, this.#scan.timerIndex + timersPerCheck))) break;
       if (!timeSlice.isOver) continue;
@@ -172,6 +177,7 @@ class StatsPublisher {
       await timeSlice.next();
       fromMs = realClock.monotonicMs();
     }
+
     this.#isScanning = false;
   }
 
@@ -185,6 +191,7 @@ class StatsPublisher {
       if (timers.has(timerIndex)) states[timerStateOf(this.#runtime.engine, timerIndex)] += 1;
     }
     if (to < timers.indexCount) return true;
+
     for (const state of finishedStates) states[state] += engineState.tombstones.counts[state];
     this.#states = states;
     this.#isComplete = true;

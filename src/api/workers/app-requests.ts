@@ -93,6 +93,7 @@ export function unpackRegistration(params: unknown, nowMs: number): Registration
     params as readonly unknown[];
   if (atMs !== null && !isInstant(atMs)) throw malformedRequest();
   if (!isNonNegativeInteger(ageMs)) throw malformedRequest();
+
   const { definition, key } = unpackDefinition(encoded);
   const { tenant, name } = splitScopedId(parseScopedId(id));
   return {
@@ -132,10 +133,12 @@ export function parseAttachRequest(params: unknown): AppRequest {
   // Version 0.1 didn't encode payloads. It called this field `format`, so neither version accepts the other's apps.
   const { tokens, maxFormat: format, key, instance, process } = params;
   const id = parseAppId(params);
+
   if (!isNonNegativeInteger(format) || !Array.isArray(tokens) || !tokens.every(isNonNegativeInteger))
     throw malformedRequest();
   if (process !== undefined && (typeof process !== "string" || process.length > 3 * maxNameChars))
     throw malformedRequest();
+
   if (key === undefined && instance === undefined) return { id, tokens, format, key, instance, process };
   if (typeof key !== "string" || key.length > 100 || typeof instance !== "number") throw malformedRequest();
   return { id, tokens, format, key, instance, process };
@@ -169,6 +172,7 @@ export function forwardOutput(output: OutputSink, spec: ContextSpec, message: Me
     if (progress !== undefined) output.progress(spec, progress, parseIntegerField(atMs));
     return;
   }
+
   if (fields !== null && !isPlainObject(fields)) throw malformedRequest();
   output.line(
     spec,

@@ -105,6 +105,7 @@ export class AppService {
     const unary = (name: string, call: (params: unknown, connection: Connection) => unknown): [string, IpcMethod] => {
       return [name, { kind: "unary", call: (params, { peer }: IpcCall) => call(params, this.#connectionOf(peer)) }];
     };
+
     return [
       [
         "app.attach",
@@ -187,6 +188,7 @@ export class AppService {
     if (this.#connections.has(peer.id)) {
       throw new KronError("KRON_IPC_PROTOCOL", "This connection has already called app.attach");
     }
+
     const { output, engine, isOwn } = this.#options;
     const { id, tokens, key } = request;
     const app = engine.apps.connect(id, tokens, {
@@ -201,6 +203,7 @@ export class AppService {
         if (isBlocked) this.#onBlocked(request, peer);
       },
     });
+
     this.#connections.set(peer.id, {
       app,
       peer,
@@ -244,6 +247,7 @@ export class AppService {
     const nowMs = engine.clock.nowMs();
     const registration = keepInCallOrder(unpackRegistration(timer, nowMs), connection, nowMs);
     const { id, definition } = registration;
+
     // Compile first, so that an invalid definition is rejected before it reaches the log.
     if (definition.schedule.kind === "cron") engine.recurrences.compile(id, definition.schedule);
     const attach = (timerIndex: number): void => {

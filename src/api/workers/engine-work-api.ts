@@ -82,6 +82,7 @@ export class EngineWorkApi {
     const { workerRegistry } = this.#engine;
     const renewed = holds && new Set(holds.map((runId) => parseRunId(runId) ?? 0));
     if (worker !== undefined) workerRegistry.heartbeat(worker.number, renewed);
+
     const lost: StopRequest[] = [];
     for (const report of progress) {
       const { runId, fencingToken } = report;
@@ -92,6 +93,7 @@ export class EngineWorkApi {
       }
       recordOutput(this.#engine, lease.spec, report);
     }
+
     const stopping = worker === undefined ? [] : this.#deliverStops(worker.number);
     return { known: worker !== undefined, stop: [...stopping, ...lost] };
   }
@@ -134,6 +136,7 @@ export class EngineWorkApi {
     const tasks = parseTaskNames(request.tasks);
     const max = parseInteger(request.max, "max", 1, maxBatchSize);
     const waitMs = parseInteger(request.waitMs, "waitMs", 0, maxWaitMs);
+
     const { number } = await this.#workers.findOrAdd(workerId, tenant ?? null, tasks, request.autoRegister);
     this.#engine.workerRegistry.monitor.heartbeat(number);
     return await this.#pollers.poll({ worker: number, tasks, scope: tenant, max, waitMs, signal, requestId });
@@ -220,11 +223,13 @@ class ReportRecorder {
     const results: ReportResult[] = reports.map(() => ok);
     const pendingResults: PendingResult[] = [];
     const earlier = requestId === undefined ? noEarlierParts : this.#findEarlierParts(requestId);
+
     reports.forEach((report, at) => {
       const leaseOrReason = this.#checkReport(worker, scope, report);
       if (typeof leaseOrReason !== "string") pendingResults.push({ at, ...this.#recordOf(leaseOrReason, report) });
       else if (!coversReport(earlier.runs, report)) results[at] = { ok: false, reason: leaseOrReason };
     });
+
     await Promise.all(
       [...chunksOf(pendingResults)].map(async (chunk, index) => {
         const id = requestId === undefined ? undefined : partRequestId(requestId, earlier.parts + index);
@@ -269,18 +274,21 @@ class ReportRecorder {
     const { spec, stopReason } = lease;
     const { run, fencingToken: token } = spec;
     const durationUs = this.#engine.workerRegistry.leases.elapsedUs(lease);
+
     try {
       recordOutput(this.#engine, lease.spec, report);
     } catch (error) {
       // Invalid progress is dropped. Rejecting the request would lose every result in it, and those jobs would run again.
       if (!isKronError(error, "KRON_PAYLOAD_INVALID")) throw error;
     }
+
     if (report.outcome === "released") return { record: [Kind.RUN_RELEASED, run.id, token], estimatedBytes: 64 };
     if (report.outcome === "succeeded" && stopReason !== "timeout") {
       const note = report.resultOmittedReason?.toWellFormed();
       const stored = note === undefined ? encodeResult(report.result) : { result: undefined, note };
       return this.#resultRecorder.recordFor(run, token, { kind: "succeeded", durationUs, ...stored });
     }
+
     const error = report.outcome === "succeeded" ? toLoggedError(abortError(spec, "timeout")) : loggedErrorOf(report);
     const isFinal = report.outcome === "failed" && report.noRetry === true;
     return this.#resultRecorder.recordFor(run, token, {
@@ -296,6 +304,7 @@ class ReportRecorder {
     const { logWriter } = this.#engine;
     const blocker = logWriter.checkWritable();
     if (blocker !== undefined) return Promise.reject(blocker);
+
     return new Promise((resolve, reject) => {
       const outcomes: Outcome[] = [];
       let remaining = chunk.length;
@@ -305,6 +314,7 @@ class ReportRecorder {
         else outcomes[position] = outcome;
         if (remaining === 0) resolve(outcomes);
       };
+
       logWriter.inSameEntry(requestId, () => {
         chunk.forEach(({ record, estimatedBytes }, position) => {
           const token = record[0] === Kind.RUN_RELEASED ? tokenOf(record) : undefined;
@@ -407,6 +417,7 @@ class KnownWorkers {
     const name = scopedId(tenant, parseName(id));
     const lease = leaseMs === undefined ? this.#leaseMs : parseInteger(leaseMs, "leaseMs", minLeaseMs, maxLeaseMs);
     const taskNames = parseTaskNames(tasks);
+
     const existing = this.find(id, tenant);
     const fingerprint = JSON.stringify([lease, taskNames, queues, tags, process]);
     const fingerprintOf = (worker: Worker): string =>
@@ -426,6 +437,7 @@ class KnownWorkers {
     const outcome = await this.#engine.logWriter.submit(record, estimatedBytes);
     if (outcome.kind === "rejected")
       throw new KronError(outcome.code, `Cannot register worker "${id}": ${outcome.reason}`);
+
     const worker = this.find(id, tenant);
     if (worker === undefined) throw new KronError("KRON_CONFLICT", `Worker "${id}" was marked lost while registering`);
     return worker;

@@ -106,6 +106,7 @@ export class Pollers {
       poll.resolve([]);
       return;
     }
+
     const onTimeout = (): void => this.#resolveEmpty(poll);
     const cancelTimer = this.#engine.clock.wakeAfter(Math.ceil(remainingMs), onTimeout, false);
     poll.signal.addEventListener("abort", onTimeout);
@@ -113,6 +114,7 @@ export class Pollers {
       cancelTimer();
       poll.signal.removeEventListener("abort", onTimeout);
     };
+
     this.#waiters.add(poll);
     this.#engine.workerRegistry.monitor.adjustPolls(poll.worker, 1);
   }
@@ -154,6 +156,7 @@ export class Pollers {
       // A worker that has rejected the job's payload is the last resort, so the lane keeps moving.
       const poll = this.#waiters.first(task, tenant, hasUntriedJob) ?? this.#waiters.first(task, tenant, hasJob);
       if (poll === undefined) return;
+
       // An earlier request with the same ID may have committed in the meantime, and a second claim would be rejected.
       if (this.#replayResponse(poll)) continue;
       const share = Math.ceil(scheduler.lanes.countOf(task, tenant) / this.#waiters.count(task, tenant));
@@ -165,6 +168,7 @@ export class Pollers {
   #replayResponse(poll: Poll): boolean {
     const earlier = poll.requestId === undefined ? undefined : this.#engine.state.requests.get(poll.requestId);
     if (earlier === undefined) return false;
+
     this.#endWait(poll);
     this.#resolveWithEarlier(poll, earlier.runs);
     return true;
@@ -182,6 +186,7 @@ export class Pollers {
     const batch = new ClaimBatch((result) => this.#onClaimsSettled(poll, result));
     const executor: Executor = { worker: poll.worker, routes: poll.tasks, scope: poll.scope, settle: batch.settle };
     if (scheduler.starter.next(executor) === undefined) return false;
+
     const nowMs = clock.nowMs();
     logWriter.inSameEntry(poll.requestId, () => {
       let bytes = 0;
@@ -192,6 +197,7 @@ export class Pollers {
         bytes += this.#engine.state.payloadBytesOf(claimed.timerIndex, claimed.run);
       }
     });
+
     // A waiting run may be recorded as missed instead, in which case the poll keeps waiting.
     if (batch.count > 0) this.#endWait(poll);
     return batch.count > 0;
@@ -246,6 +252,7 @@ class ClaimBatch {
     if (outcome?.kind === "run") this.#runs.push(outcome);
     else if (outcome?.kind === "rejected") this.#rejection = outcome;
     else this.#error = error;
+
     this.#settled += 1;
     if (this.#settled < this.count) return;
     this.#onSettled({ runs: this.#runs, rejection: this.#rejection, error: this.#error });
@@ -263,6 +270,7 @@ function createClaim({ state, notificationContext }: Engine, run: Run): Claim {
   const { isManual, scheduledAtMs } = run;
   const runId = formatRunId(run.id);
   const task = target.kind === "task" ? target.task : "";
+
   return {
     timerId: name,
     jobId: state.isJob(run.timerIndex) ? name : undefined,
@@ -317,6 +325,7 @@ class Waiters<Item extends Waiter> {
         scopes = new ChurnMap();
         this.#byTask.set(task, scopes);
       }
+
       let waiters = scopes.get(waiter.scope);
       if (waiters === undefined) {
         waiters = new ChurnSet();
