@@ -60,7 +60,7 @@ import type { HandlerName } from "./api/handlers/handlers.ts";
 import { type KronOptions, type KronSettings, parseKronOptions } from "./config/kron-options.ts";
 import { extractCallback, type TaskChoice, type WorkChoice, withDefaultZone } from "./config/schedule-call.ts";
 import type { Health } from "./core/health/health.ts";
-import { lookupId, parseName, scopeToTenant, type Tenant, withoutTenant } from "./core/model/ids.ts";
+import { encodeTenant, lookupId, parseName, scopeToTenant, type Tenant, withoutTenant } from "./core/model/ids.ts";
 import { encodePayload } from "./core/model/payload.ts";
 import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/payload-schema.ts";
 import {
@@ -838,7 +838,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
         return this.#readOne(() => this.#lifecycle.read("job.get", { id: lookupId(tenant, request.id) ?? "" }));
 
       const { queue = "", timezone = this.#settings.timezone } = request;
-      const input = { ...request, timezone, tenant: tenant ?? "", isDeclared: this.#tasks.queues.has(queue) };
+      const input = { ...request, timezone, tenant: encodeTenant(tenant), isDeclared: this.#tasks.queues.has(queue) };
       if (!("action" in input)) return this.#lifecycle.read(name as "job.list" | "job.count", input);
 
       const operation = name as "job.change" | "timer.change";
@@ -876,7 +876,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async #runsFor(tenant: Tenant, filter: RunsFilter): Promise<RunView[]> {
     const { timerId, state } = parseFilter("run.list", filter);
     const id = timerId && (lookupId(tenant, timerId) ?? "");
-    return this.#lifecycle.read("run.list", { timerId: id, state, tenant: tenant ?? "" });
+    return this.#lifecycle.read("run.list", { timerId: id, state, tenant: encodeTenant(tenant) });
   }
 
   /** Returns an unfinished run, or undefined if it's unknown or has finished. */
@@ -916,7 +916,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const rows = await this.#lifecycle.read("timer.list", {
       ...parseFilter("timer.list", filter),
       omitJobs: true,
-      tenant: tenant ?? "",
+      tenant: encodeTenant(tenant),
     });
     return rows.map(({ timer }) => timer);
   }
@@ -936,7 +936,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   async #searchFor(tenant: Tenant, query: string | SearchQuery): Promise<SearchPage> {
-    const input = { ...parseSearchQuery(query, this.#settings.timezone), tenant: tenant ?? "" };
+    const input = { ...parseSearchQuery(query, this.#settings.timezone), tenant: encodeTenant(tenant) };
     return fillPage((pageInput) => this.#lifecycle.read("search", pageInput), input);
   }
 

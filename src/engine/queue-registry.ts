@@ -7,7 +7,7 @@
 
 import { hasAnythingToCarry } from "../core/apply/move-tasks.ts";
 import type { AppRoster } from "./execution/app.ts";
-import { type Tenant, tenantOf } from "../core/model/ids.ts";
+import { encodeTenant, type Tenant, tenantOf } from "../core/model/ids.ts";
 import { Kind, type LogRecord, pausedGroupOf } from "../core/model/record.ts";
 import {
   type DeclaredBy,
@@ -220,7 +220,7 @@ export class QueueRegistry {
       const declarations = queues.list();
       const json = JSON.stringify(declarations);
       if (json === JSON.stringify(this.#state.queues.declarations.get(tenant) ?? [])) continue;
-      this.#propose([Kind.QUEUES_DECLARED, tenant ?? "", declarations], 3 * json.length);
+      this.#propose([Kind.QUEUES_DECLARED, encodeTenant(tenant), declarations], 3 * json.length);
     }
   }
 

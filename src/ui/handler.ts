@@ -9,7 +9,7 @@
 import { type Operation, operations } from "../api/contract/operations.ts";
 import { parseInput } from "../api/contract/params.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
-import { lookupId, parseName, type Tenant, withoutTenant } from "../core/model/ids.ts";
+import { encodeTenant, lookupId, noTenant, parseName, type Tenant, withoutTenant } from "../core/model/ids.ts";
 import { maxPayloadBytes } from "../core/model/payload.ts";
 import { isPlainObject, optionError, type RawOptions } from "../core/options/option-parser.ts";
 import { TenantQuota } from "../core/policy/fair-share.ts";
@@ -215,7 +215,7 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
   }
 
   #openPulse(request: DashboardRequest<Native>, viewer: Viewer): DashboardResponse {
-    const input = { tenant: resolveTenant(request, viewer) ?? "" };
+    const input = { tenant: encodeTenant(resolveTenant(request, viewer)) };
     if (!this.#streams.canAcquire(viewer.tenant)) throw tooMany("open dashboards");
 
     // Stop proxies and compression middleware from buffering the stream.
@@ -240,7 +240,7 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
         if (signal.aborted || (count % pulsesPerCheck > 0 && this.#backend.login === "application")) continue;
 
         const viewer = await this.#backend.authenticate(request);
-        if ((resolveTenant(request, viewer) ?? "") !== input.tenant) return;
+        if (encodeTenant(resolveTenant(request, viewer)) !== input.tenant) return;
       }
     } catch (error) {
       if (!signal.aborted) yield `${JSON.stringify(this.#toErrorResponse(error, signal).errorBody)}\n`;
@@ -340,7 +340,7 @@ function scopedInput(name: CallableName, body: unknown, tenant: Tenant, viewer: 
 
   // Without a tenant, pauses and limits apply to every tenant. Other operations see only timers that have no tenant.
   const isShared = operations[name].kind === "change" && /^(?:all|queue)\./.test(name);
-  if ("tenant" in properties) input.tenant = tenant ?? (isShared ? undefined : "");
+  if ("tenant" in properties) input.tenant = tenant ?? (isShared ? undefined : noTenant);
 
   // `isDeclared` skips the check that the queue exists, so it's reserved for processes that define the queue.
   if ("isDeclared" in properties) input.isDeclared = undefined;

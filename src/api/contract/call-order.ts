@@ -1,6 +1,6 @@
 /** What `Kron` and `Client` tell their `AdmissionQueue` about a call. */
 
-import { lookupId, tenantOf } from "../../core/model/ids.ts";
+import { decodeTenant, decodeTenantScope, lookupId, tenantOf } from "../../core/model/ids.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { Scope } from "../../primitives/admission-queue.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -22,8 +22,8 @@ export function scopeOf(input: object): Scope {
   const { id, ids, queue, tenant } = input as Selection;
   if (id !== undefined) return { keys: [id], tenant: tenantOf(id) };
 
-  const keys = ids?.flatMap((name) => lookupId(tenant || null, name) ?? []);
-  return { keys, queue, tenant: tenant === "" ? null : tenant };
+  const keys = ids?.flatMap((name) => lookupId(decodeTenant(tenant), name) ?? []);
+  return { keys, queue, tenant: decodeTenantScope(tenant) };
 }
 
 /** Returns the scoped IDs that a job depends on. Its `enqueue` must not overtake the calls that create or change those. */

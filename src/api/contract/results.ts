@@ -7,7 +7,7 @@
 import type { IssueReport } from "../../core/health/issue-report.ts";
 import type { ProcessName } from "../../core/model/run-details.ts";
 import type { HistoryGaps } from "../../core/model/history.ts";
-import type { Tenant } from "../../core/model/ids.ts";
+import type { Tenant, TenantScope } from "../../core/model/ids.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
 import type { Pause } from "../../core/state/pauses.ts";
@@ -309,7 +309,7 @@ export interface ApiEvent {
 /** A filter for events. */
 export interface EventsQuery {
   /** Undefined matches all tenants. Null matches only events without a tenant. */
-  readonly tenant?: Tenant | undefined;
+  readonly tenant?: TenantScope;
   /** Defaults to all types. */
   readonly types?: readonly ApiEventType[] | undefined;
   /** Matches only events for the timer with this name. */

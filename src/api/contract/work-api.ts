@@ -7,7 +7,7 @@
  * attempt.
  */
 
-import type { Tenant } from "../../core/model/ids.ts";
+import type { Tenant, TenantScope } from "../../core/model/ids.ts";
 import type { TaskTags } from "../../core/model/tags.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { RouteInput, RouteOutput } from "./routes.ts";
@@ -43,7 +43,7 @@ export type StopRequest = HeartbeatResponse["stop"][number];
 export interface ClaimRequest {
   readonly workerId: string;
   /** Undefined claims runs from all tenants. Null claims only runs without a tenant. */
-  readonly tenant?: Tenant | undefined;
+  readonly tenant?: TenantScope;
   /** At most 1,000 names. */
   readonly tasks: readonly string[];
   /** From 1 to 1,000. */

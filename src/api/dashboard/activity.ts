@@ -4,7 +4,14 @@
  */
 
 import type { FinishedRun } from "../../core/model/history.ts";
-import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
+import {
+  decodeTenantScope,
+  isInScope,
+  splitScopedId,
+  type Tenant,
+  type TenantScope,
+  tenantOf,
+} from "../../core/model/ids.ts";
 import { asSeenBy, queueKey } from "../../core/policy/queue.ts";
 import { minuteMs } from "../../core/time/units.ts";
 import { systemClock } from "../../system/system.ts";
@@ -44,9 +51,6 @@ const minSampleMs = 20_000;
 const minBurstSize = 1_000;
 const burstFactor = 5;
 
-/** Whose runs to count. Undefined means every tenant's. */
-type TenantFilter = Tenant | undefined;
-
 /** Returns the activity of one queue, or of all jobs and timers. */
 export async function activity(
   context: DashboardContext,
@@ -54,7 +58,7 @@ export async function activity(
   deadline: Deadline,
 ): Promise<Activity> {
   const { range = "1h", queue, byQueue = false } = input;
-  const tenant = input.tenant === "" ? null : input.tenant;
+  const tenant = decodeTenantScope(input.tenant);
   const unfinished = await scanUnfinished(context, tenant);
   const hour = await loadRange(context, tenant, "1h", unfinished, deadline);
   const shown = range === "1h" ? hour : await loadRange(context, tenant, range, unfinished, deadline);
@@ -99,10 +103,10 @@ class TaskLedgers implements Aggregate {
   /** The earliest finish time among the rows added so far. */
   oldestMs = Number.POSITIVE_INFINITY;
   readonly sinceMs: number;
-  readonly #tenant: TenantFilter;
+  readonly #tenant: TenantScope;
   readonly #create: () => Ledger;
 
-  constructor(tenant: TenantFilter, stepMs: number, sinceMs: number) {
+  constructor(tenant: TenantScope, stepMs: number, sinceMs: number) {
     this.#tenant = tenant;
     this.sinceMs = sinceMs;
     this.#create = () => new Ledger(stepMs, sinceMs);
@@ -127,7 +131,7 @@ interface UnfinishedScan {
 }
 
 /** Counts by the minute, so that one scan serves every range. */
-function scanUnfinished(context: DashboardContext, tenant: TenantFilter): Promise<UnfinishedScan> {
+function scanUnfinished(context: DashboardContext, tenant: TenantScope): Promise<UnfinishedScan> {
   const { engine, history } = context;
   const { state, clock } = engine;
   return cachedScan(engine, tenant ?? null, ["activity", tenant === undefined], async () => {
@@ -140,7 +144,7 @@ function scanUnfinished(context: DashboardContext, tenant: TenantFilter): Promis
       if (!isUnfinished && state.timers.lastRow.get(timerIndex) <= historyCount) return;
 
       const owner = state.timers.tenantOf(timerIndex);
-      if (tenant !== undefined && owner !== tenant) return;
+      if (!isInScope(owner, tenant)) return;
       const { target } = state.definitionOf(timerIndex);
       const ledger = ledgers.of(owner, target.kind === "task" ? target.task : undefined);
       if (isUnfinished) ledger.addUnfinished(state, timerIndex, atMs);
@@ -164,7 +168,7 @@ interface LoadedRange {
 
 async function loadRange(
   context: DashboardContext,
-  tenant: TenantFilter,
+  tenant: TenantScope,
   range: ActivityRange,
   unfinished: UnfinishedScan,
   deadline: Deadline,

@@ -1,6 +1,6 @@
 /** Implements `job.states`. A run's outcome isn't its job's state, since the job may have been retried or dismissed since. */
 
-import { lookupId } from "../../core/model/ids.ts";
+import { decodeTenant, lookupId } from "../../core/model/ids.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
 import { isFinishedState } from "../../core/views/timer-status.ts";
 import type { JobState } from "../contract/job-views.ts";
@@ -18,7 +18,7 @@ export async function getJobStates(
   const jobs: JobSummary[] = [];
   for (const id of new Set(ids)) {
     signal.throwIfAborted();
-    const scopedId = tenant === undefined ? id : lookupId(tenant || null, id);
+    const scopedId = tenant === undefined ? id : lookupId(decodeTenant(tenant), id);
     if (scopedId === undefined) continue;
 
     const row = await getTimer(context, { id: scopedId, orNull: true, maxPayloadSize: 0 });

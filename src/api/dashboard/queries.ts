@@ -1,6 +1,6 @@
 /** The dashboard's queries. They're loaded on first use, so they cost nothing until someone opens a dashboard. */
 
-import { type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { decodeTenant, tenantOf } from "../../core/model/ids.ts";
 import { isPlainObject } from "../../core/options/option-parser.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { dayMs } from "../../core/time/units.ts";
@@ -69,7 +69,7 @@ const queries: {
   "job.table": (context, input, signal) => getJobTable(context, input, deadlineOf(input), signal),
   "job.explain": getJobDetails,
   "queue.details": (context, input) => getQueueDetails(context, input, deadlineOf(input)),
-  "process.list": (context, input) => listProcesses(context, tenantIn(input)),
+  "process.list": (context, input) => listProcesses(context, decodeTenant(input.tenant)),
   "job.states": getJobStates,
   "tenant.list": listTenants,
   async pulse(context, input) {
@@ -80,7 +80,7 @@ const queries: {
       isLive: isLive(context),
       lastAtMs: state.atMs,
       lacksLeader: context.cluster?.()?.view().leaderId === null,
-      pause: state.pauses.of(tenantIn(input)),
+      pause: state.pauses.of(decodeTenant(input.tenant)),
     };
   },
 };
@@ -91,7 +91,7 @@ function withGrouping<Input extends InputOf<"overview"> & { readonly id?: string
 ): (context: DashboardContext, input: Input) => Promise<Output> {
   return async (context, input) => {
     const deadline = deadlineOf(input);
-    const tenant = input.id === undefined ? tenantIn(input) : tenantOf(input.id);
+    const tenant = input.id === undefined ? decodeTenant(input.tenant) : tenantOf(input.id);
     return query(context, await TimerGrouping.of(context, tenant), input, deadline);
   };
 }
@@ -108,10 +108,6 @@ function withScope<Input extends InputOf<"overview">, Output>(
 
 function deadlineOf({ wait = 2_000 }: InputOf<"overview">): Deadline {
   return new Deadline(parseDuration(wait, "wait", { minMs: 0, maxMs: 4_000 }));
-}
-
-function tenantIn({ tenant }: InputOf<"overview">): Tenant {
-  return tenant || null;
 }
 
 const maxTenants = 1_000;

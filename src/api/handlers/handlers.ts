@@ -3,7 +3,7 @@
 import type { TargetSpec } from "../../core/model/definition.ts";
 import type { QueryContext } from "./query-context.ts";
 import { decodeDefinition, definitionKey } from "../../core/model/definition-codec.ts";
-import { scopeToTenant, splitScopedId } from "../../core/model/ids.ts";
+import { decodeTenant, scopeToTenant, splitScopedId } from "../../core/model/ids.ts";
 import { type NotificationFacts, notificationPrefix } from "../../core/model/notification.ts";
 import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outcome.ts";
 import { encodePayload } from "../../core/model/payload.ts";
@@ -224,7 +224,9 @@ async function enqueueJobs(
   );
 
   const traceparent = parseTraceparent(input.traceparent);
-  const scoped = jobs.map((job) => scopeToTenant(input.tenant || null, traceparent ? { ...job, traceparent } : job));
+  const scoped = jobs.map((job) =>
+    scopeToTenant(decodeTenant(input.tenant), traceparent ? { ...job, traceparent } : job),
+  );
   return new Jobs(engine).enqueue(scoped, false, call);
 }
 

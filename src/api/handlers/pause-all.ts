@@ -4,7 +4,7 @@
  * During a pause, due times pass without an outcome, just as they do during downtime. When it ends, each timer's misfire policy applies.
  */
 
-import { parseName, splitScopedId, type Tenant } from "../../core/model/ids.ts";
+import { encodeTenant, parseName, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import type { QueryContext } from "./query-context.ts";
 import { isFinishedStatus, Status } from "../../core/model/outcome.ts";
 import { Kind } from "../../core/model/record.ts";
@@ -54,7 +54,7 @@ async function startPause(
   const nowMs = engine.clock.nowMs();
   const before = pauses.get(tenant);
   const { untilMs, reason } = planPause(before, input, nowMs);
-  let pause = pauseOf(tenant ?? "", before?.sinceMs ?? nowMs, untilMs, reason);
+  let pause = pauseOf(encodeTenant(tenant), before?.sinceMs ?? nowMs, untilMs, reason);
   const endMs = untilMs || nowMs + indefinitePauseForecastMs;
   const changed = !isSamePause(before, pause);
 
@@ -67,7 +67,7 @@ async function startPause(
   if (changed && input.dryRun !== true) {
     engine.requireWritable();
     const receipt = call?.progressReceipt(() => ({ changed, pause, endMs }));
-    await engine.logWriter.submit([Kind.ALL_PAUSED, tenant ?? "", untilMs, reason], undefined, receipt);
+    await engine.logWriter.submit([Kind.ALL_PAUSED, encodeTenant(tenant), untilMs, reason], undefined, receipt);
     pause = pauses.get(tenant) ?? pause;
   }
   return { changed, pause, endMs };
@@ -98,7 +98,7 @@ async function endPause(
   if (changed && input.dryRun !== true) {
     engine.requireWritable();
     const outcome = await engine.logWriter.submit(
-      [Kind.ALL_RESUMED, tenant ?? "", 0],
+      [Kind.ALL_RESUMED, encodeTenant(tenant), 0],
       undefined,
       call?.receipt(result),
     );
@@ -114,7 +114,7 @@ export function listPauses({ engine }: QueryContext, { tenant }: InputOf<"pause.
 }
 
 function inCallOrder<Result>(engine: Engine, tenant: Tenant, change: () => Promise<Result>): Promise<Result> {
-  return engine.admission.run({ keys: [`\npause ${tenant ?? ""}`] }, change);
+  return engine.admission.run({ keys: [`\npause ${encodeTenant(tenant)}`] }, change);
 }
 
 function isCoveredBy(tenant: Tenant, paused: Tenant): boolean {

@@ -10,7 +10,7 @@ import { isEnqueued } from "../../core/model/timer-definition.ts";
 import { createTimerViewer } from "../../engine/timer-viewer.ts";
 import type { QueryContext } from "./query-context.ts";
 import type { HistoryGaps } from "../../core/model/history.ts";
-import { hasPrefix, splitScopedId } from "../../core/model/ids.ts";
+import { decodeTenantScope, hasPrefix, splitScopedId, type TenantScope } from "../../core/model/ids.ts";
 import { finishedStates } from "../../core/model/outcome.ts";
 import { parseRunId, type Run } from "../../core/model/run.ts";
 import { hasTags, parseTags } from "../../core/model/tags.ts";
@@ -70,11 +70,12 @@ export async function getTimer(
 /** Returns an unfinished run, or null if there is none or it belongs to another tenant. */
 export function getRun({ engine }: QueryContext, { runId, tenant }: InputOf<"run.status">): RunView | null {
   const run = engine.state.runs.get(parseRunId(runId) ?? 0);
-  return run !== undefined && belongsToTenant(engine, run.timerIndex, tenant) ? viewRun(engine, run) : null;
+  const isVisible = run !== undefined && belongsToTenant(engine, run.timerIndex, decodeTenantScope(tenant));
+  return isVisible ? viewRun(engine, run) : null;
 }
 
-function belongsToTenant({ state }: Engine, timerIndex: number, tenant: string | undefined): boolean {
-  return tenant === undefined || (state.timers.tenantOf(timerIndex) ?? "") === tenant;
+function belongsToTenant({ state }: Engine, timerIndex: number, scope: TenantScope): boolean {
+  return scope === undefined || state.timers.tenantOf(timerIndex) === scope;
 }
 
 /** A chunk of a list, pairing each item with the cursor that follows it. An empty chunk gives the consumer a chance to yield. */
@@ -184,7 +185,8 @@ export async function listAll<Name extends ListName>(
 /** Lists timers by ID. A timer that exists throughout appears exactly once. One created or removed in the meantime may be missing. */
 async function* listTimers(context: QueryContext, input: InputOf<"timer.list">): AsyncIterable<Chunk<TimerRow>> {
   const { engine, history } = context;
-  const { tenant, state, prefix, task, cursor = "" } = input;
+  const { state, prefix, task, cursor = "" } = input;
+  const tenant = decodeTenantScope(input.tenant);
   const since = parseTimeParam(engine, input.since, "since");
   const tags = input.tags && parseTags(input.tags);
   const { state: engineState, scheduler } = engine;
@@ -273,7 +275,7 @@ async function* findEvicted(
   const states = finishedStates.filter(
     (candidate) => state?.includes(candidate) ?? (isFiltered || candidate === "dead"),
   );
-  const filter = { tenant: tenant === "" ? null : tenant, task, tags, sinceMs: since };
+  const filter = { tenant: decodeTenantScope(tenant), task, tags, sinceMs: since };
 
   const evictedById = new Map<string, EvictedTimer>();
   let bytes = 0;
@@ -390,7 +392,8 @@ async function* listHistory(
 
 /** Lists runs in creation order. Runs created or finished in the meantime may be missing. Throws the same errors as `listHistory`. */
 function* listRuns({ engine }: QueryContext, input: InputOf<"run.list">): Iterable<Chunk<RunView>> {
-  const { tenant, state, timerId, cursor } = input;
+  const { state, timerId, cursor } = input;
+  const tenant = decodeTenantScope(input.tenant);
   let { limit: remaining = Number.POSITIVE_INFINITY } = input;
   const { state: engineState } = engine;
   const after = parseCursor(cursor) ?? 0;

@@ -10,7 +10,14 @@ import type { QueryContext } from "./query-context.ts";
 import { payloadOfRun } from "../../core/state/state.ts";
 import type { LoggedError } from "../../core/model/logged-error.ts";
 import type { FinishedRun, HistoryDetail, HistoryFilter } from "../../core/model/history.ts";
-import { hasPrefix, lookupId, splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
+import {
+  decodeTenantScope,
+  hasPrefix,
+  lookupId,
+  splitScopedId,
+  type TenantScope,
+  tenantOf,
+} from "../../core/model/ids.ts";
 import { isFinishedStatus } from "../../core/model/outcome.ts";
 import { formatRunId, parseRunId, type Run } from "../../core/model/run.ts";
 import { lateMsOf } from "../../core/model/run-details.ts";
@@ -52,7 +59,7 @@ export async function search(
 ): Promise<SearchPage> {
   const { after, below } = parseCursor(cursor);
   const filter = state.map(parseKind).reduce(mergeFilters, parseSearchFilter(query, context.engine.clock.nowMs()));
-  const matcher = new Matcher(filter, tenant === "" ? null : tenant);
+  const matcher = new Matcher(filter, decodeTenantScope(tenant));
 
   const timeSlice = new TimeSlice(clock);
   const items: SearchItem[] = [];
@@ -181,14 +188,14 @@ interface SearchableDetail extends Pick<HistoryDetail, "log"> {
 export class Matcher {
   readonly filter: SearchFilter;
   /** Undefined for all tenants. */
-  readonly tenant: Tenant | undefined;
+  readonly tenant: TenantScope;
   /** Scoped to the tenant. */
   readonly timerId: string | undefined;
   readonly run: number | undefined;
   readonly #text: readonly string[];
   readonly #error: readonly string[];
 
-  constructor(filter: SearchFilter, tenant: Tenant | undefined) {
+  constructor(filter: SearchFilter, tenant: TenantScope) {
     const { id, runId, text = [], error } = filter;
     this.filter = filter;
     this.tenant = tenant;

@@ -11,7 +11,7 @@ import type { Health } from "../../core/health/health.ts";
 import { needsRecentRuns } from "../../core/health/rules.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
-import { lookupId, type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { decodeTenantScope, lookupId, type Tenant, type TenantScope, tenantOf } from "../../core/model/ids.ts";
 import { queueKey } from "../../core/policy/queue.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -49,7 +49,7 @@ const monitors = new WeakMap<Engine, HealthMonitor>();
 /** Runs the health checks on this node's state. A cluster's follower only gets here if it couldn't forward the request to the leader. */
 export async function checkHealth(context: HealthContext, input: InputOf<"health">): Promise<Health> {
   const waitMs = parseDuration(input.wait ?? 2_000, "wait", { minMs: 0, maxMs: 4_000 });
-  const tenant = input.tenant === undefined ? undefined : input.tenant || null;
+  const tenant = decodeTenantScope(input.tenant);
   return monitorOf(context.engine).check(context, tenant, new Deadline(waitMs));
 }
 
@@ -108,7 +108,7 @@ class HealthMonitor {
     this.#deaths = new IncrementalAggregate(new LastDeaths(), { outcomes: ["DEAD"], sinceMs });
   }
 
-  async check(context: HealthContext, tenant: Tenant | undefined, deadline: Deadline): Promise<Health> {
+  async check(context: HealthContext, tenant: TenantScope, deadline: Deadline): Promise<Health> {
     const { engine } = context;
     const pendingScan = cachedScan(engine, null, ["health"], () => this.#scan(context), maxScanTtlMs);
     const scan = await withFirstRequestDeadline(engine, null, ["health"], pendingScan, deadline);

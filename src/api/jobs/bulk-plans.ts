@@ -1,6 +1,7 @@
 /** What each bulk action does to one job or timer. */
 
 import { type Outcome, rejected } from "../../core/apply/applied.ts";
+import { decodeTenantScope, isInScope, type TenantScope } from "../../core/model/ids.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
 import { formatRunId } from "../../core/model/run.ts";
 import { optionError } from "../../core/options/option-parser.ts";
@@ -98,20 +99,19 @@ async function sharedPlan(
     case "dismiss":
       return planDismiss(by);
     case "prioritize":
-      return planPrioritize(priority ?? (await frontPriority(context, tenant)));
+      return planPrioritize(priority ?? (await frontPriority(context, decodeTenantScope(tenant))));
     default:
       return unreachable(action);
   }
 }
 
 /** Returns a priority that runs before each of the tenant's unfinished timers, and before new jobs that have the default. */
-async function frontPriority({ engine }: QueryContext, tenant: string | undefined): Promise<number> {
+async function frontPriority({ engine }: QueryContext, scope: TenantScope): Promise<number> {
   const { evictable, timers } = engine.state;
   let lowest = 0;
   await scanTimers(engine.state, (timerIndex) => {
     const priority = evictable.has(timerIndex) ? 0 : engine.scheduler.router.priorityOf(timerIndex);
-    if (priority < lowest && (tenant === undefined || (timers.tenantOf(timerIndex) ?? "") === tenant))
-      lowest = priority;
+    if (priority < lowest && isInScope(timers.tenantOf(timerIndex), scope)) lowest = priority;
   });
   return Math.max(lowest - 1, -(2 ** 31));
 }

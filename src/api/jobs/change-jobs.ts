@@ -7,7 +7,7 @@
 
 import { type Outcome, rejected } from "../../core/apply/applied.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
-import { lookupId, splitScopedId } from "../../core/model/ids.ts";
+import { decodeTenant, encodeTenant, lookupId, splitScopedId } from "../../core/model/ids.ts";
 import { Kind } from "../../core/model/record.ts";
 import { optionError, parseChoice } from "../../core/options/option-parser.ts";
 import type { ChangePlan } from "../../core/plan/change-plans.ts";
@@ -57,7 +57,7 @@ export async function changeJob(context: QueryContext, { id, ...options }: Input
   const { tenant, name } = splitScopedId(id);
   // Over HTTP, it comes from the path, which no schema checks.
   const action = parseChoice(options.action, "action", bulkActions);
-  const input = { ...options, action, ids: [name], tenant: tenant ?? "" };
+  const input = { ...options, action, ids: [name], tenant: encodeTenant(tenant) };
 
   const item = (await changeInBulk(context, { scope: "jobs", input })).items[0] as BulkItem;
   if (item.code !== undefined) throw new KronError(item.code as KronError["code"], String(item.reason));
@@ -333,7 +333,7 @@ class BulkChange {
   #explainMismatch(name: string): BulkItem {
     const { state } = this.#context.engine;
     const { input, scope } = this.#options;
-    const id = input.tenant === undefined ? name : (lookupId(input.tenant || null, name) ?? "");
+    const id = input.tenant === undefined ? name : (lookupId(decodeTenant(input.tenant), name) ?? "");
     const timerIndex = state.timers.indexOf(id);
     const exists = timerIndex === undefined ? isEvicted(state, id) : scope === "timers" || state.isJob(timerIndex);
     const rejection = exists ? rejected("KRON_TIMER_STATE", "It doesn't match the filter") : notFound[scope];

@@ -3,7 +3,7 @@
 import type { DependencyPage, DependencyResult } from "../../core/model/dependency-result.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
 import type { FinishedRun, HistorySource } from "../../core/model/history.ts";
-import { splitScopedId } from "../../core/model/ids.ts";
+import { decodeTenantScope, isInScope, splitScopedId } from "../../core/model/ids.ts";
 import { Status } from "../../core/model/outcome.ts";
 import { parseRunId } from "../../core/model/run.ts";
 import { viewRow } from "../../engine/views.ts";
@@ -24,7 +24,7 @@ export async function listDependencyResults(
 ): Promise<DependencyPage> {
   const run = state.runs.get(parseRunId(runId) ?? 0);
   const isCurrent = run?.state === "running" && run.token === fencingToken;
-  if (!isCurrent || (tenant !== undefined && state.timers.tenantOf(run.timerIndex) !== (tenant || null))) {
+  if (!isCurrent || !isInScope(state.timers.tenantOf(run.timerIndex), decodeTenantScope(tenant))) {
     throw new KronError("KRON_RUN_NOT_FOUND", `Run ${quote(runId)} has no running attempt with that fencing token`, {
       hint: "Read a job's dependencies before its handler returns",
     });

@@ -9,7 +9,7 @@ import { isOneTimeSchedule } from "../../core/model/definition.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
 import { isEnqueued } from "../../core/model/timer-definition.ts";
 import { type FinishedRun, type HistoryFilter, newestRun } from "../../core/model/history.ts";
-import { lookupId, type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { decodeTenantScope, isInScope, lookupId, noTenant, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { type FinishedState, finishedStateOf, finishedStates, statusAfter } from "../../core/model/outcome.ts";
 import { hasTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
@@ -40,7 +40,7 @@ export type Scope = "jobs" | "timers" | "queued";
 export function withExplicitTenant<Input extends Pick<InputOf<"job.count">, "tenant" | "allTenants">>(
   input: Input,
 ): Input {
-  return { ...input, tenant: input.tenant ?? (input.allTenants === true ? undefined : "") };
+  return { ...input, tenant: input.tenant ?? (input.allTenants === true ? undefined : noTenant) };
 }
 
 /** An evicted job, with its last history row. */
@@ -87,7 +87,7 @@ export class JobMatcher {
       throw optionError("query", "Jobs can't be filtered by `late`", "Use Search to find runs that started late");
     }
 
-    const terms = new Matcher(filter, tenant === "" ? null : tenant);
+    const terms = new Matcher(filter, decodeTenantScope(tenant));
     const ids = await resolveIds(context, terms, input.ids);
     const named = intersect(
       state?.map((each) => (each === "failed" ? "dead" : each)),
@@ -249,7 +249,7 @@ export class JobMatcher {
   }
 
   #covers(task: string | undefined, isJob: boolean, tenant: Tenant): boolean {
-    if (this.#terms.tenant !== undefined && tenant !== this.#terms.tenant) return false;
+    if (!isInScope(tenant, this.#terms.tenant)) return false;
     if (this.#queue !== undefined && (task && this.#context.engine.queues.of(task, tenant).name) !== this.#queue)
       return false;
 

@@ -1,6 +1,7 @@
 /** Implements `queue.details`: what a queue's counts are made of. Unlike `queue.get`, this scans its jobs. */
 
 import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../core/model/error-fingerprint.ts";
+import { decodeTenantScope, type TenantScope } from "../../core/model/ids.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
 import type { LoggedError } from "../../core/model/logged-error.ts";
 import { lastErrorOf, type TimerStatus } from "../../core/views/timer-status.ts";
@@ -29,7 +30,7 @@ export async function getQueueDetails(
   const queue = await getQueue(context, { queue: name, tenant });
   const [{ runningByWorker, ...usage }, tasks] = await Promise.all([
     cachedScan(context.engine, queue.tenant, ["queue", name, tenant], () => scanJobs(context, name, tenant, deadline)),
-    readDurations(context, queue.tasks, tenant, deadline),
+    readDurations(context, queue.tasks, decodeTenantScope(tenant), deadline),
   ]);
   return { queue, ...usage, tasks, processes: processesOf(context, queue, tenant, runningByWorker) };
 }
@@ -99,12 +100,12 @@ function topOf<Item>(items: Iterable<Item>, compare: (a: Item, b: Item) => numbe
 async function readDurations(
   { history }: QueryContext,
   tasks: readonly string[],
-  tenant: string | undefined,
+  tenant: TenantScope,
   deadline: Deadline,
 ): Promise<QueueDetails["tasks"]> {
   const read = async (task: string): Promise<QueueDetails["tasks"][number]> => {
     const durations: number[] = [];
-    const filter = { task, tenant: tenant === "" ? null : tenant, outcomes: ["SUCCEEDED"] } as const;
+    const filter = { task, tenant, outcomes: ["SUCCEEDED"] } as const;
     for await (const { rows } of history.read(filter)) {
       durations.push(
         ...rows.slice(0, durationSampleSize - durations.length).map(({ durationUs }) => durationUs / 1_000),

@@ -2,7 +2,7 @@
 
 import { parseGroup } from "../../core/model/group.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
-import { parseName, splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { noTenant, parseName, splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { Kind, type RecordsOf } from "../../core/model/record.ts";
 import { formatQueueLimits, parseQueueChanges, parseQueueName } from "../../core/options/queue-options.ts";
 import { isWithinQuota } from "../../core/policy/fair-share.ts";
@@ -172,7 +172,7 @@ function requireRoomForGroup({ byQueue }: GroupPauses, tenant: Tenant): void {
 }
 
 function parseTenant(tenant: string | undefined): Tenant {
-  return tenant === undefined || tenant === "" ? null : parseName(tenant);
+  return tenant === undefined || tenant === noTenant ? null : parseName(tenant);
 }
 
 /** Finds the queues by name. A tenant sees the shared queues and its own, but not other tenants' queues. */

@@ -5,7 +5,7 @@
  * from the ring if it can. Older events are replayed from the journal, in a single pass for all clients that reconnect together.
  */
 
-import { splitScopedId } from "../../core/model/ids.ts";
+import { isInScope, splitScopedId } from "../../core/model/ids.ts";
 import { asSeenBy } from "../../core/policy/queue.ts";
 import {
   createPositionCounter,
@@ -280,7 +280,7 @@ function isWanted({ tenant, types, name }: EventsQuery, event: ApiEvent): boolea
   // Every tenant hears about shared queues, but not about their groups, whose names may identify other customers.
   const kind = eventTypes[event.type];
   const isForAll = event.tenant === null && (kind === "pause" || (kind === "queue" && event.group === undefined));
-  return tenant === undefined || event.tenant === tenant || isForAll;
+  return isInScope(event.tenant, tenant) || isForAll;
 }
 
 /** Converts an event for clients, with tenant-relative IDs and no undefined properties. */

@@ -6,7 +6,15 @@
 import type { Health } from "../../core/health/health.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
 import { type HistoryFilter, newestRun } from "../../core/model/history.ts";
-import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
+import {
+  decodeTenantScope,
+  encodeTenantScope,
+  isInScope,
+  splitScopedId,
+  type Tenant,
+  type TenantScope,
+  tenantOf,
+} from "../../core/model/ids.ts";
 import { isFinishedStatus, outcomeOf, Status } from "../../core/model/outcome.ts";
 import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
 import { takeRoundRobin } from "../../core/policy/fair-share.ts";
@@ -63,16 +71,17 @@ export async function collectMetrics(context: MetricsContext, input: InputOf<"ru
 }
 
 async function collectOwnMetrics(context: MetricsContext, input: InputOf<"runtime.metrics">): Promise<Metric[]> {
-  const { tenant, maxTimers = defaultMaxMetricTimers } = input;
+  const { maxTimers = defaultMaxMetricTimers } = input;
+  const tenant = decodeTenantScope(input.tenant);
   const { engine } = context;
   const stats = statsOf(context);
   const series = await selectSeries(engine, tenant, maxTimers);
   const lastRuns = new LastRuns(context, stats);
   const failing = await confirmFailing(engine, series.maybeFailing, lastRuns);
 
-  const request = { tenant, wait: healthWaitMs };
+  const request = { tenant: input.tenant, wait: healthWaitMs };
   const health = await readFromLeader(context, "health", request, undefined, () => checkHealth(context, request));
-  const pause = engine.state.pauses.of(tenant || null);
+  const pause = engine.state.pauses.of(tenant ?? null);
 
   return [
     ...(tenant === undefined ? serverWideMetrics(context, stats) : []),
@@ -84,7 +93,7 @@ async function collectOwnMetrics(context: MetricsContext, input: InputOf<"runtim
       series.omittedCount,
     ),
     ...healthMetrics(health),
-    ...(await queueMetrics(context, tenant)),
+    ...(await queueMetrics(context, input.tenant)),
     ...(await taskMetrics(series.tasks, tenant, stats, lastRuns)),
     ...(await timerMetrics(engine, series.timers, failing, lastRuns)),
   ];
@@ -239,7 +248,7 @@ interface Candidates {
  * Scans all timers, and picks the tasks and timers that get series. Tenants take turns, so that one can't crowd out the others. Within a
  * tenant, tagged timers come first, then failing ones.
  */
-async function selectSeries(engine: Engine, tenant: string | undefined, maxTimers: number) {
+async function selectSeries(engine: Engine, tenant: TenantScope, maxTimers: number) {
   const { state, scheduler, clock } = engine;
   const { timers } = state;
   const nowMs = clock.nowMs();
@@ -272,7 +281,7 @@ async function selectSeries(engine: Engine, tenant: string | undefined, maxTimer
   let recurringCount = 0;
   await scanTimers(engine.state, (timerIndex) => {
     const timerTenant = timers.tenantOf(timerIndex);
-    if (tenant !== undefined && (timerTenant ?? "") !== tenant) return;
+    if (!isInScope(timerTenant, tenant)) return;
 
     const task = scheduler.router.taskOf(timerIndex);
     if (task !== undefined) {
@@ -381,7 +390,7 @@ function seconds(labels: Sample["labels"], ms: number | undefined): Sample[] {
 
 async function taskMetrics(
   tasks: ReadonlyMap<string, TaskLoad>,
-  tenant: string | undefined,
+  tenant: TenantScope,
   stats: Stats,
   lastRuns: LastRuns,
 ): Promise<Metric[]> {
@@ -397,10 +406,11 @@ async function taskMetrics(
     // These counters aren't broken down by tenant.
     const counters = tenant === undefined ? stats.ofTask(task) : undefined;
     const knownMs = Math.max(load.succeededAtMs, counters?.succeededAtMs ?? 0);
-    const filter = { task, tenant: tenant === undefined ? undefined : tenant || null };
-    const lastMs = await lastRuns.find("SUCCEEDED", `task ${tenant} ${task}`, filter, 0, knownMs);
+    const filter = { task, tenant };
+    const subject = `task ${encodeTenantScope(tenant)} ${task}`;
+    const lastMs = await lastRuns.find("SUCCEEDED", subject, filter, 0, knownMs);
     const knownDeadMs = Math.max(load.diedAtMs, counters?.diedAtMs ?? 0);
-    const lastDeadMs = await lastRuns.find("DEAD", `task ${tenant} ${task}`, filter, 0, knownDeadMs);
+    const lastDeadMs = await lastRuns.find("DEAD", subject, filter, 0, knownDeadMs);
 
     rows.push({
       ...load,

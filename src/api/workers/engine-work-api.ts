@@ -3,7 +3,16 @@
 import type { Outcome } from "../../core/apply/applied.ts";
 import { abortError } from "../../core/model/abort-reasons.ts";
 import { encodeCursor } from "../../core/model/cursor.ts";
-import { lookupId, parseName, scopedId, splitScopedId, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
+import {
+  encodeTenant,
+  lookupId,
+  parseName,
+  scopedId,
+  splitScopedId,
+  type Tenant,
+  type TenantScope,
+  tenantSeparator,
+} from "../../core/model/ids.ts";
 import { fromLoggedError, toLoggedError, type LoggedError } from "../../core/model/logged-error.ts";
 import { encodeResult } from "../../core/model/payload.ts";
 import { Kind, type LogRecord, tokenOf } from "../../core/model/record.ts";
@@ -21,7 +30,6 @@ import type { RunAttemptSpec } from "../../engine/execution/attempt.ts";
 import type { ResultRecorder } from "../../engine/execution/result-recorder.ts";
 import type { WorkerLease } from "../../engine/execution/worker-registry.ts";
 import type { Settle } from "../../engine/log-writer.ts";
-import type { TenantScope } from "../../engine/scheduling/task-router.ts";
 import { ChurnSet } from "../../primitives/churn-map.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type {
@@ -148,7 +156,7 @@ export class EngineWorkApi {
    */
   async report(
     workerId: string,
-    tenant: Tenant | undefined,
+    tenant: TenantScope,
     reports: readonly Report[],
     requestId?: string,
   ): Promise<readonly ReportResult[]> {
@@ -455,7 +463,7 @@ function parseTaskNames(tasks: readonly string[]): readonly string[] {
 /** Lists the workers of one tenant, or of all, including recently lost ones. */
 export function listWorkers(
   { engine }: { readonly engine: Engine },
-  { tenant }: { readonly tenant?: Tenant | undefined },
+  { tenant }: { readonly tenant?: TenantScope },
 ): readonly WorkerInfo[] {
   const { workers } = engine.state;
   const { monitor } = engine.workerRegistry;
@@ -471,8 +479,8 @@ export function listWorkers(
 }
 
 /** Builds a request's deduplication key, or returns undefined if it has no ID. Throws `KRON_OPTION_INVALID`. */
-function requestKey(method: string, tenant: Tenant | undefined, id: string | undefined): string | undefined {
+function requestKey(method: string, tenant: TenantScope, id: string | undefined): string | undefined {
   if (id === undefined) return undefined;
   validateRequestId(id);
-  return [method, tenant ?? "", id].join(tenantSeparator);
+  return [method, encodeTenant(tenant), id].join(tenantSeparator);
 }

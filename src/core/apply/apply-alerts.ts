@@ -14,7 +14,7 @@ import { oneShotMisfire } from "../model/definition.ts";
 import type { LoggedError } from "../model/logged-error.ts";
 import { encodeDefinition } from "../model/definition-codec.ts";
 import { fingerprintOf, summarizeMessage } from "../model/error-fingerprint.ts";
-import { lookupId, splitScopedId } from "../model/ids.ts";
+import { lookupId, noTenant, splitScopedId } from "../model/ids.ts";
 import type { DeadJob, NotifiedTimer } from "../model/notification.ts";
 import { Status } from "../model/outcome.ts";
 import { maxPayloadBytes } from "../model/payload.ts";
@@ -299,8 +299,9 @@ function restartExpectWindow(state: State, timerIndex: number, atMs: number): vo
 
 function restartExpectWindows({ state, atMs }: ApplyContext, [, tenant]: AllResumed): void {
   const { timers } = state;
+  const isGlobal = tenant === noTenant;
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
-    if (timers.has(timerIndex) && (tenant === "" || timers.tenantOf(timerIndex) === tenant))
+    if (timers.has(timerIndex) && (isGlobal || timers.tenantOf(timerIndex) === tenant))
       restartExpectWindow(state, timerIndex, atMs);
   }
 }

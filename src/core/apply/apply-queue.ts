@@ -1,6 +1,7 @@
 /** The part of `apply` that handles queues. These records change no timer or run: the scheduler enforces them. */
 
 import { unreachable } from "../../primitives/assert.ts";
+import { decodeTenant } from "../model/ids.ts";
 import { Kind, type RecordsOf } from "../model/record.ts";
 import { changeLimits } from "../policy/queue.ts";
 import { queuePauseOf } from "../state/queue-table.ts";
@@ -13,12 +14,13 @@ export function applyQueue(state: State, atMs: number, record: RecordsOf<"QUEUE"
   const { queues } = state;
   switch (record[0]) {
     case Kind.QUEUES_DECLARED: {
-      const [, tenant, declarations] = record;
-      const previous = queues.declaredBy(tenant || null);
-      if (declarations.length === 0) queues.declarations.delete(tenant || null);
-      else queues.declarations.set(tenant || null, declarations);
+      const [, encodedTenant, declarations] = record;
+      const tenant = decodeTenant(encodedTenant);
+      const previous = queues.declaredBy(tenant);
+      if (declarations.length === 0) queues.declarations.delete(tenant);
+      else queues.declarations.set(tenant, declarations);
 
-      if (state.format >= 2) moveTasks(state, tenant || null, previous);
+      if (state.format >= 2) moveTasks(state, tenant, previous);
       break;
     }
     case Kind.QUEUE_PAUSED: {

@@ -9,7 +9,7 @@ import { assert, unreachable } from "../../primitives/assert.ts";
 import { Failures } from "../model/failures.ts";
 import { requireFormat } from "../model/format.ts";
 import { groupKeyOf } from "../model/group.ts";
-import { isStorableId } from "../model/ids.ts";
+import { decodeTenant, isStorableId } from "../model/ids.ts";
 import { Status } from "../model/outcome.ts";
 import {
   type AllPaused,
@@ -364,12 +364,12 @@ function trackChange(applied: Applied, outcome: Outcome): Outcome {
 }
 
 function pauseAll({ pauses }: State, atMs: number, [, tenant, untilMs, reason]: AllPaused): Accepted {
-  pauses.set(pauseOf(tenant, pauses.get(tenant || null)?.sinceMs ?? atMs, untilMs, reason));
+  pauses.set(pauseOf(tenant, pauses.get(decodeTenant(tenant))?.sinceMs ?? atMs, untilMs, reason));
   return accepted;
 }
 
 function resumeAll({ pauses }: State, [, tenant, untilMs]: AllResumed): Accepted | Rejection {
-  const pause = pauses.get(tenant || null);
+  const pause = pauses.get(decodeTenant(tenant));
   if (pause === undefined || (untilMs !== 0 && untilMs !== pause.untilMs)) {
     return rejected("KRON_CONFLICT", "the pause has already ended, or its end time has changed");
   }

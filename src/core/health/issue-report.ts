@@ -1,5 +1,6 @@
 /** What the log stores about a health issue, and what events and notifications say about it. */
 
+import { decodeTenant, encodeTenant } from "../model/ids.ts";
 import { type IssueChanged, Kind } from "../model/record.ts";
 import type { HealthCheckName, HealthIssue, HealthSeverity, IssueFilter, IssueSubject } from "./health.ts";
 
@@ -35,7 +36,7 @@ export function issueChangeOf(
 export function issueRecord(change: IssueChanged[0], issue: IssueReport): IssueChanged {
   const { key, check, kind, severity, sinceMs, tenant, queue, task, timerId, jobState, message, nextStep = "" } = issue;
   const critical = severity === "critical" ? 1 : 0;
-  const subject = [tenant ?? "", queue ?? "", task ?? "", timerId ?? "", jobState ?? ""] as const;
+  const subject = [encodeTenant(tenant), queue ?? "", task ?? "", timerId ?? "", jobState ?? ""] as const;
   const text = [message.toWellFormed(), nextStep.toWellFormed()] as const;
   return [change, key, check, kind, critical, Math.floor(sinceMs), ...subject, ...text];
 }
@@ -49,7 +50,7 @@ export function issueOf(record: IssueChanged): IssueReport {
     kind: kind as HealthIssue["kind"],
     severity: critical === 1 ? "critical" : "warning",
     sinceMs,
-    tenant: tenant || null,
+    tenant: decodeTenant(tenant),
     ...(queue && { queue }),
     ...(task && { task }),
     ...(timerId && { timerId }),

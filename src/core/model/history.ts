@@ -7,7 +7,7 @@ import type { EncodedValue } from "../values/encoded-value.ts";
 import type { Retention } from "./definition.ts";
 import type { TimerDefinition } from "./timer-definition.ts";
 import type { AttemptRecord } from "./failures.ts";
-import type { Tenant } from "./ids.ts";
+import type { TenantScope } from "./ids.ts";
 import type { RunOutcome, Termination } from "./outcome.ts";
 import type { RunMetadata } from "./run-details.ts";
 
@@ -84,7 +84,7 @@ export interface FinishedRun extends HistoryRow {
 /** A row must match every field that's set. */
 export interface HistoryFilter {
   /** Null selects timers without a tenant. */
-  readonly tenant?: Tenant | undefined;
+  readonly tenant?: TenantScope;
   /** Includes the tenant. */
   readonly timerId?: string | undefined;
   readonly run?: number | undefined;

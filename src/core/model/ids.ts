@@ -77,6 +77,37 @@ export function isStorableId(id: string, maxBytes = maxTimerIdBytes): boolean {
 /** A tenant's name, or null for the default namespace. */
 export type Tenant = string | null;
 
+/** Whose data a query or an executor covers: one tenant's, the default namespace's (null), or everyone's (undefined). */
+export type TenantScope = Tenant | undefined;
+
+/** Stands for a null `Tenant` in records, and in operation inputs, where null would count as an omitted parameter. */
+export const noTenant = "";
+
+/** Whether `scope` covers `tenant`. */
+export function isInScope(tenant: Tenant, scope: TenantScope): boolean {
+  return scope === undefined || tenant === scope;
+}
+
+/** Converts a tenant to the string that records and operation inputs carry. */
+export function encodeTenant(tenant: Tenant = null): string {
+  return tenant ?? noTenant;
+}
+
+/** The inverse of `encodeTenant`. An omitted tenant is the default namespace. */
+export function decodeTenant(encoded: string | undefined): Tenant {
+  return decodeTenantScope(encoded) ?? null;
+}
+
+/** Converts a scope to an operation's `tenant` filter. */
+export function encodeTenantScope(scope: TenantScope): string | undefined {
+  return scope === null ? noTenant : scope;
+}
+
+/** The inverse of `encodeTenantScope`. An omitted filter covers every tenant. */
+export function decodeTenantScope(encoded: string | undefined): TenantScope {
+  return encoded === noTenant ? null : encoded;
+}
+
 /** A timer or worker name, and the tenant it belongs to. */
 export interface TenantName {
   readonly tenant: Tenant;

@@ -1,6 +1,6 @@
 /** Global and per-tenant pauses. They don't modify any timer, so individually paused timers stay paused afterward. */
 
-import type { Tenant } from "../model/ids.ts";
+import { decodeTenant, type Tenant } from "../model/ids.ts";
 import { formatInstant } from "../time/instant.ts";
 import type { TimerTable } from "./timer-table.ts";
 
@@ -63,7 +63,7 @@ export class Pauses {
 
 /** Builds a pause from its logged fields, where "" and 0 mean none. */
 export function pauseOf(tenant: string, sinceMs: number, untilMs: number, reason: string): Pause {
-  return { tenant: tenant || null, sinceMs, ...(untilMs !== 0 && { untilMs }), ...(reason !== "" && { reason }) };
+  return { tenant: decodeTenant(tenant), sinceMs, ...(untilMs !== 0 && { untilMs }), ...(reason !== "" && { reason }) };
 }
 
 /** Formats a pause, as in `everything is paused until 2026-11-24T11:30:00.000Z: migration`. `formatTime` formats the end time. */

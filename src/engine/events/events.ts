@@ -3,7 +3,7 @@
 import type { Applied, Outcome } from "../../core/apply/applied.ts";
 import { type IssueReport, issueOf } from "../../core/health/issue-report.ts";
 import { type RunSubject, subjectOf } from "../../core/model/attempt-info.ts";
-import { splitScopedId, tenantOf } from "../../core/model/ids.ts";
+import { noTenant, splitScopedId, tenantOf } from "../../core/model/ids.ts";
 import { copyDetails, type LoggedError } from "../../core/model/logged-error.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import {
@@ -368,7 +368,7 @@ function emitOther(sink: EventSink, state: State, atMs: number, record: LogRecor
         ...(untilMs !== 0 && { untilMs }),
         ...(reason !== "" && { reason }),
       };
-      sink.emit("pause", { type: kindName(kind), ...(tenant !== "" && { tenant }), atMs, ...pauseFields });
+      sink.emit("pause", { type: kindName(kind), ...(tenant !== noTenant && { tenant }), atMs, ...pauseFields });
       break;
     }
     case Kind.QUEUE_PAUSED:

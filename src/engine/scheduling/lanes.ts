@@ -17,7 +17,7 @@
  */
 
 import { groupKeyOf } from "../../core/model/group.ts";
-import type { Tenant } from "../../core/model/ids.ts";
+import type { Tenant, TenantScope } from "../../core/model/ids.ts";
 import type { Run } from "../../core/model/run.ts";
 import type { PairingHeap } from "../../core/plan/pairing-heaps.ts";
 import { isSameRate, type Queue } from "../../core/policy/queue.ts";
@@ -25,7 +25,7 @@ import { ChurnMap } from "../../primitives/churn-map.ts";
 import { Heap, type HeapItem } from "../../primitives/heap.ts";
 import type { GroupRates } from "./group-rates.ts";
 import { type Job, JobTable } from "./job-table.ts";
-import { type Executor, isHeld, type LaneAddress, type TaskRouter, type TenantScope } from "./task-router.ts";
+import { type Executor, isHeld, type LaneAddress, type TaskRouter } from "./task-router.ts";
 
 /** A job table with more rows than this is replaced once it's empty, to free its memory. */
 const maxRetainedRows = 2 ** 16;

@@ -13,6 +13,7 @@
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
+import { decodeTenant, encodeTenant, type Tenant } from "../../core/model/ids.ts";
 import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
 import type { Slot } from "./slot.ts";
 import { Kind, type LogRecord, runOf, timerOf } from "../../core/model/record.ts";
@@ -156,7 +157,7 @@ export class Scheduler implements SchedulerParts {
       case Kind.ALL_PAUSED:
       case Kind.ALL_RESUMED: {
         const [, tenant] = record;
-        if (outcome?.kind === "accepted") this.#onPauseChanged(tenant);
+        if (outcome?.kind === "accepted") this.#onPauseChanged(decodeTenant(tenant));
         break;
       }
       case Kind.RUN_RELEASED:
@@ -185,10 +186,10 @@ export class Scheduler implements SchedulerParts {
     this.#deps.prefetch.recall([...this.slots.values()].filter(isPaused));
   }
 
-  /** Closes a tenant's lanes when its pause starts, and reopens them when it ends. An empty `tenant` means all work. */
-  #onPauseChanged(tenant: string): void {
+  /** Closes a tenant's lanes when its pause starts, and reopens them when it ends. Null means the global pause. */
+  #onPauseChanged(tenant: Tenant): void {
     const { timers } = this.#state;
-    const isAffected = (timerIndex: number): boolean => tenant === "" || timers.tenantOf(timerIndex) === tenant;
+    const isAffected = (timerIndex: number): boolean => tenant === null || timers.tenantOf(timerIndex) === tenant;
     this.onQueuesChanged();
     for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
       if (!timers.has(timerIndex) || !isAffected(timerIndex)) continue;
@@ -209,7 +210,11 @@ export class Scheduler implements SchedulerParts {
   }
 
   #resume(): void {
-    const record = [Kind.ALL_RESUMED, this.#state.pauses.firstToEnd?.tenant ?? "", this.#nextResumeAtMs()] as const;
+    const record = [
+      Kind.ALL_RESUMED,
+      encodeTenant(this.#state.pauses.firstToEnd?.tenant),
+      this.#nextResumeAtMs(),
+    ] as const;
     this.#isResuming = true;
     this.#deps.logWriter.propose(record, () => {
       this.#isResuming = false;

@@ -8,7 +8,7 @@
 import { bypassesConcurrencyLimit } from "../../core/model/timer-definition.ts";
 import type { AppRoster } from "../execution/app.ts";
 import type { GroupAddress } from "../../core/model/group.ts";
-import type { Tenant } from "../../core/model/ids.ts";
+import type { Tenant, TenantScope } from "../../core/model/ids.ts";
 import type { Queue, QueuePause } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";
@@ -47,9 +47,6 @@ export function isHeld({ pause, isMoving }: Queue): boolean {
 export interface LaneAddress extends GroupAddress {
   readonly route: string;
 }
-
-/** Which tenants an executor serves: all (undefined), only timers with no tenant (null), or one. */
-export type TenantScope = Tenant | undefined;
 
 /** Something that starts attempts: this process, an attached app, or an HTTP worker's poll. */
 export interface Executor {

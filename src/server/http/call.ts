@@ -5,7 +5,7 @@ import type { Readable } from "node:stream";
 import type { Page } from "../../api/contract/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../../api/contract/routes.ts";
 import type { ReportResult } from "../../api/contract/work-api.ts";
-import type { Tenant } from "../../core/model/ids.ts";
+import type { TenantScope } from "../../core/model/ids.ts";
 import type { JsonStyle } from "../../core/values/json.ts";
 import { isKronError, type KronError, type KronErrorCode } from "../../primitives/errors.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
@@ -29,7 +29,7 @@ export interface Caller {
 export interface Call<Name extends HttpName> {
   readonly identity: Identity;
   /** The token's tenant, or else the one the request specifies, if any. */
-  readonly tenant: Tenant | undefined;
+  readonly tenant: TenantScope;
   readonly input: RouteInput<Name>;
   /** The body fields that were explicitly null. */
   readonly nulls: readonly string[];

@@ -7,7 +7,7 @@ import { fromJson, jsonSchemaOf, toJson } from "../../api/contract/json-codec.ts
 import type { Page } from "../../api/contract/results.ts";
 import { type HttpName, paramName, querySchema, type Route, routes } from "../../api/contract/routes.ts";
 import type { JsonSchema } from "../../api/contract/schema.ts";
-import type { Tenant } from "../../core/model/ids.ts";
+import type { TenantScope } from "../../core/model/ids.ts";
 import { optionHint, parseChoice } from "../../core/options/option-parser.ts";
 import { fromTaggedJson, type JsonStyle, jsonStyleHeader, stringifyJson } from "../../core/values/json.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
@@ -296,7 +296,7 @@ function pathInput({ params }: FastifyRequest): object {
   return Object.fromEntries(Object.entries(params as object).map(([name, value]) => [paramName(name), value]));
 }
 
-function resolveTenant({ tenant }: Identity, requestedTenant: string | undefined): Tenant | undefined {
+function resolveTenant({ tenant }: Identity, requestedTenant: string | undefined): TenantScope {
   if (tenant === null) return requestedTenant;
   if (requestedTenant !== undefined && requestedTenant !== tenant) throw tenantMismatchError();
   return tenant;

@@ -18,7 +18,7 @@ import {
   roleMetrics,
 } from "../../api/telemetry/metrics.ts";
 import { type ApiStatus, Buckets } from "../../api/telemetry/server-stats.ts";
-import type { Tenant } from "../../core/model/ids.ts";
+import { encodeTenantScope, type TenantScope } from "../../core/model/ids.ts";
 import { type JsonStyle, stringifyJson } from "../../core/values/json.ts";
 import { clusterHealthOf, type NodeView } from "../../core/views/cluster-view.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
@@ -348,10 +348,10 @@ interface HttpStats {
 async function serverMetrics(
   api: ServerApi,
   http: HttpStats,
-  tenant: Tenant | undefined,
+  tenant: TenantScope,
   maxTimers?: number,
 ): Promise<string> {
-  const metrics = await api.call("runtime.metrics", { tenant: tenant === null ? "" : tenant, maxTimers });
+  const metrics = await api.call("runtime.metrics", { tenant: encodeTenantScope(tenant), maxTimers });
   const { state, role, startedAtMs } = api.status();
   if (tenant !== undefined) {
     return formatMetrics([readyMetric(state === "ready"), ...loadMetrics(await api.tenantStats(tenant)), ...metrics]);

@@ -13,7 +13,16 @@ import type { HttpName, RouteOutput } from "../../api/contract/routes.ts";
 import { maxPageItems, type TimerBody, type TimerResponse } from "../../api/contract/timer-schemas.ts";
 import type { ServerApi } from "../../api/handlers/engine-api.ts";
 import { type HandlerName, handlers } from "../../api/handlers/handlers.ts";
-import { lookupId, scopedId, splitScopedId, type Tenant, withoutTenant } from "../../core/model/ids.ts";
+import {
+  encodeTenant,
+  lookupId,
+  noTenant,
+  scopedId,
+  splitScopedId,
+  type Tenant,
+  type TenantScope,
+  withoutTenant,
+} from "../../core/model/ids.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import type { Clock } from "../../ports.ts";
@@ -31,10 +40,9 @@ const maxPayloadSize = 4 * 1024;
 
 /** Creates the handlers for the timer, job, and run routes. */
 export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute> {
-  const callAs = <Name extends HandlerName>(tenant: Tenant | undefined, name: Name, input: InputOf<Name>) =>
+  const callAs = <Name extends HandlerName>(tenant: TenantScope, name: Name, input: InputOf<Name>) =>
     api.call(name, input, undefined, tenant);
-  const find = (tenant: Tenant | undefined, id: string) =>
-    api.call("timer.get", { id: qualifyId(tenant, id), orNull: true });
+  const find = (tenant: TenantScope, id: string) => api.call("timer.get", { id: qualifyId(tenant, id), orNull: true });
 
   // Module, command, and HTTP targets run with the server's privileges and could read any tenant's data, so only a global admin may use
   // them.
@@ -97,7 +105,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
         jobs: input.jobs,
         requestId: input.requestId,
         traceparent: input.traceparent,
-        tenant: resolveTenant(tenant, input) ?? "",
+        tenant: encodeTenant(resolveTenant(tenant, input)),
       });
       return result.map(({ id, action }) => ({ id: splitScopedId(id).name, action })) as RouteOutput<"job.enqueue">;
     },
@@ -174,12 +182,12 @@ function toTimerResponse(row: TimerRow, isPython: boolean): TimerResponse {
 }
 
 /** Returns the tenant-qualified ID. A name that could reach another tenant maps to the empty ID, which matches nothing. */
-function qualifyId(tenant: Tenant | undefined, name: string): string {
+function qualifyId(tenant: TenantScope, name: string): string {
   return lookupId(tenant ?? null, name) ?? "";
 }
 
 /** Returns the tenant from the token or query, falling back to the body's. Throws if they conflict. */
-function resolveTenant(tenant: Tenant | undefined, body: Pick<TimerBody, "tenantId">): Tenant {
+function resolveTenant(tenant: TenantScope, body: Pick<TimerBody, "tenantId">): Tenant {
   const bodyTenant = body.tenantId ?? undefined;
   if (bodyTenant !== undefined && tenant !== undefined && bodyTenant !== tenant) throw tenantMismatchError();
   return tenant ?? bodyTenant ?? null;
@@ -187,10 +195,10 @@ function resolveTenant(tenant: Tenant | undefined, body: Pick<TimerBody, "tenant
 
 /** Builds the tenant and state filters for a list. */
 function listFilter<State>(
-  tenant: Tenant | undefined,
+  tenant: TenantScope,
   { state, allTenants = true }: { readonly state?: State | undefined; readonly allTenants?: boolean | undefined },
 ) {
-  return { tenant: tenant ?? (allTenants ? undefined : ""), state: state === undefined ? undefined : [state] };
+  return { tenant: tenant ?? (allTenants ? undefined : noTenant), state: state === undefined ? undefined : [state] };
 }
 
 /** Returns the first page of a list. Fetches one extra item to detect whether there's another page. */

@@ -6,7 +6,7 @@ import { claims as claimsSchema } from "../../api/contract/run-schemas.ts";
 import type { Claim, ClaimRequest, Report } from "../../api/contract/work-api.ts";
 import type { ServerApi } from "../../api/handlers/engine-api.ts";
 import type { HandlerName } from "../../api/handlers/handlers.ts";
-import type { Tenant } from "../../core/model/ids.ts";
+import type { TenantScope } from "../../core/model/ids.ts";
 import { formatProcess } from "../../core/model/run-details.ts";
 import { parseTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
@@ -23,7 +23,7 @@ type WorkRoute = Exclude<Extract<HttpName, `run.${string}` | `worker.${string}`>
 export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
   /** Reports one attempt's result. Throws if the report is rejected. */
   const reportResult = async (
-    tenant: Tenant | undefined,
+    tenant: TenantScope,
     workerId: string,
     report: Report,
   ): Promise<{ readonly ok: true }> => {

@@ -17,6 +17,7 @@
  * List order matters, because it determines what's evicted next. The value is omitted if there's nothing to store.
  */
 
+import { encodeTenant } from "../../core/model/ids.ts";
 import type { TaskTags } from "../../core/model/tags.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import { type AdminLists, adminListsOf, restoreAdminLists } from "../../core/state/admin-lists.ts";
@@ -110,7 +111,7 @@ export function encodeAuxiliaryState({
     requests.map(([id, { atMs, runs }]) => [id, atMs, runs]),
     spans.map(({ fromMs, toMs }) => [fromMs, toMs]),
     starts.map(([queueKey, { withinMs, timesMs }]) => [queueKey, withinMs, timesMs]),
-    pauses.map(({ tenant, sinceMs, untilMs = 0, reason = "" }) => [tenant ?? "", sinceMs, untilMs, reason]),
+    pauses.map(({ tenant, sinceMs, untilMs = 0, reason = "" }) => [encodeTenant(tenant), sinceMs, untilMs, reason]),
     alerts ?? null,
     restarts,
     ...optional.slice(0, optionalCount).map((list) => list ?? null),
