@@ -1,16 +1,23 @@
 import type { JobSettings } from "../../core/options/merge-job-options.ts";
+import type { State } from "../../core/state/state.ts";
+import type { Scheduler } from "../scheduling/scheduler.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
-import type { Engine } from "../engine.ts";
 import type { Registration } from "./registration.ts";
+
+/** The part of `Engine` that `MergesInFlight` needs. */
+interface MergesInFlightHost {
+  readonly state: State;
+  readonly scheduler: Scheduler;
+}
 
 /** Tracks the `unique: "waiting"` requests that are being written, so that the next one can build on them and share their log entry. */
 export class MergesInFlight {
-  readonly #engine: Engine;
+  readonly #engine: MergesInFlightHost;
   readonly #latest = new ChurnMap<string, Registration>();
   /** For each job that's moving to another group, the latest request that moves it. */
   readonly #moves = new ChurnMap<string, { readonly request: Registration; readonly timerIndex: number }>();
 
-  constructor(engine: Engine) {
+  constructor(engine: MergesInFlightHost) {
     this.#engine = engine;
   }
 

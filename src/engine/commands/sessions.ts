@@ -13,21 +13,28 @@
  */
 
 import type { Tenant } from "../../core/model/ids.ts";
+import type { State } from "../../core/state/state.ts";
 import { type CallRecorded, Kind, type LogRecord } from "../../core/model/record.ts";
 import { type ParsedRequestId, parseRequestId } from "../../core/model/request-id.ts";
 import { formatRunId } from "../../core/model/run.ts";
 import { type CallId, CallStage, onlyCall, type RecordedCall } from "../../core/state/session-table.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isKronError, KronError, type KronErrorCode } from "../../primitives/errors.ts";
-import type { Engine } from "../engine.ts";
-import { type Receipt, receiptBytesOf } from "../log-writer.ts";
+import { type Receipt, receiptBytesOf, type LogWriter } from "../log-writer.ts";
+
+/** The part of `Engine` that `Sessions` needs. */
+interface SessionsHost {
+  readonly state: State;
+  readonly logWriter: LogWriter;
+  requireWritable(): void;
+}
 
 /** Executes the calls that have a request ID. */
 export class Sessions {
-  readonly #engine: Engine;
+  readonly #engine: SessionsHost;
   readonly #executing = new ChurnMap<string, Promise<unknown>>();
 
-  constructor(engine: Engine) {
+  constructor(engine: SessionsHost) {
     this.#engine = engine;
   }
 
@@ -131,11 +138,11 @@ export class Call {
 class Execution {
   readonly id: CallId;
   readonly progress: Progress | undefined;
-  readonly #engine: Engine;
+  readonly #engine: SessionsHost;
   /** Set if the response needed its own write. Resolves to the error if that fails. */
   #recording: Promise<unknown> | undefined;
 
-  constructor(engine: Engine, id: CallId, progress: Progress | undefined) {
+  constructor(engine: SessionsHost, id: CallId, progress: Progress | undefined) {
     this.#engine = engine;
     this.id = id;
     this.progress = progress;
@@ -179,7 +186,7 @@ class Execution {
   }
 }
 
-async function write(engine: Engine, record: LogRecord, estimatedBytes?: number): Promise<void> {
+async function write(engine: SessionsHost, record: LogRecord, estimatedBytes?: number): Promise<void> {
   try {
     engine.requireWritable();
     await engine.logWriter.submit(record, estimatedBytes);

@@ -25,6 +25,7 @@ export class MutationRunner {
       "test/raft",
       "test/support",
       "test/tooling",
+      "scripts/harness",
     ]) {
       cpSync(repositoryPath(`dist/${directory}`), join(this.#root, directory), { recursive: true });
     }
