@@ -23,6 +23,7 @@ import {
   type DeadlinesPassed,
   durationUsOf,
   isMissedByChange,
+  keepDueTime,
   Kind,
   type LogRecord,
   nextAtMsOf,
@@ -82,7 +83,7 @@ export function updateAlerts(context: ApplyContext, record: LogRecord, outcome: 
 }
 
 function startsSchedule(record: LogRecord): boolean {
-  return record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== -1);
+  return record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== keepDueTime);
 }
 
 function onDue(state: State, timerIndex: number, { 2: scheduledAtMs }: RunDue): void {

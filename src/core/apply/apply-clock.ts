@@ -12,6 +12,7 @@ import {
   type ClockCorrected,
   type ClockDistrusted,
   type ClockTrusted,
+  keepDueTime,
   Kind,
   type LogRecord,
   nextAtMsOf,
@@ -150,7 +151,7 @@ export function trackProvisional(
     else untrustedClock.runs.delete(outcome.id);
   }
   const isScheduled =
-    record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== -1);
+    record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== keepDueTime);
   // A job may have kept its earlier due time.
   if (outcome.kind !== "timer" || !isScheduled || state.timers.rank.get(outcome.timerIndex) !== state.recordCount)
     return;

@@ -21,6 +21,7 @@ import {
   notificationPrefix,
 } from "../model/notification.ts";
 import { Status } from "../model/outcome.ts";
+import { timerEdited } from "../model/record-builders.ts";
 import { Kind, type LogRecord, type NotifyRule } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
 import type { ChannelRule, Incident, NotificationGroup } from "../state/alerts.ts";
@@ -494,7 +495,7 @@ function pendingFacts({ timers }: State, timerIndex: number): NotificationFacts 
 function setFacts({ state, atMs, applied }: ApplyContext, timerIndex: number, facts: NotificationFacts): void {
   const { timers } = state;
   const definition = timers.definition.get(timerIndex);
-  applyTimer(state, atMs, [Kind.TIMER_UPDATED, timers.reference(timerIndex), definition, 0, -1, facts], applied);
+  applyTimer(state, atMs, timerEdited({ timer: timers.reference(timerIndex), definition, payload: facts }), applied);
 }
 
 /** Creates a one-time timer as if by a `TIMER_CREATED` record. Does nothing if the ID is taken or the timer table is full. */

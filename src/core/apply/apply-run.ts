@@ -19,7 +19,7 @@ import {
   type RunReleased,
   type RunReopened,
   type RunSnoozed,
-  type RunStart,
+  RunStart,
   type RunStarted,
   type RunSucceeded,
   type RunTriggered,
@@ -202,7 +202,7 @@ function reopen(
     isManual: true,
     scheduledAtMs: scheduledAtMs || atMs,
     missedCount: 0,
-    start: 0,
+    start: RunStart.LATER,
     worker: 0,
     payload: state.isJob(timerIndex) ? null : payload,
   });
@@ -219,7 +219,12 @@ function takeBlockedRun(job: TimerChange): Run {
 
   state.changes.touch(timerIndex);
   movePendingRun(job, atMs);
-  const run = takeOccurrence(state, atMs, timerIndex, { nextAtMs: 0, missedCount: 0, start: 0, worker: 0 });
+  const run = takeOccurrence(state, atMs, timerIndex, {
+    nextAtMs: 0,
+    missedCount: 0,
+    start: RunStart.LATER,
+    worker: 0,
+  });
   movePendingRun(job, dueMs);
   return run;
 }
@@ -262,13 +267,13 @@ function checkOverlap(state: State, timerIndex: number, start: RunStart, worker:
   const isJob = isOneShot(definition);
   if (state.dependencies.isBlocked(timerIndex)) return jobBlocked;
   if (isJob || definition.overlap !== "allow") {
-    if ((isJob || start !== 0) && timers.liveRuns.get(timerIndex) > 0)
+    if ((isJob || start !== RunStart.LATER) && timers.liveRuns.get(timerIndex) > 0)
       return rejected("KRON_CONFLICT", "a run is already in progress");
-    if (start === 0 && timers.waitingRuns.get(timerIndex) > 0)
+    if (start === RunStart.LATER && timers.waitingRuns.get(timerIndex) > 0)
       return rejected("KRON_QUEUE_FULL", "a run is already waiting");
   }
-  if (start === 0) return undefined;
-  if ((start === 2) !== (definition.target.kind === "task")) return wrongTargetKind();
+  if (start === RunStart.LATER) return undefined;
+  if ((start === RunStart.TASK_NOW) !== (definition.target.kind === "task")) return wrongTargetKind();
   return checkCanStart(state, timerIndex, definition, { worker });
 }
 
@@ -308,7 +313,7 @@ function createRun(state: State, atMs: number, timerIndex: number, newRun: NewRu
   const { timers } = state;
   state.changes.touch(timerIndex);
   const sequence = state.recordCount;
-  const startsNow = newRun.start !== 0;
+  const startsNow = newRun.start !== RunStart.LATER;
   const run: Run = {
     kind: "run",
     id: sequence,

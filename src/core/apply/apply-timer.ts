@@ -7,6 +7,7 @@ import { isFinishedStatus, Status } from "../model/outcome.ts";
 import {
   CancelMode,
   JobIntent,
+  keepDueTime,
   Kind,
   type LogRecord,
   type RecordsOf,
@@ -14,10 +15,10 @@ import {
   type RunSkippedOverlap,
   type TimerClockCorrected,
   type TimerCreated,
+  timerOf,
   type TimerOptionsInherited,
   type TimerRemoved,
   type TimerUpdated,
-  timerOf,
 } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
 import { noTags } from "../model/tags.ts";
@@ -246,12 +247,12 @@ function checkUpdate(
   const { timers } = state;
   const wasJob = state.isJob(timerIndex);
   if (!wasJob && timers.status.get(timerIndex) === Status.CANCELLED) return timerCancelled;
-  if (!wasJob && nextAtMs !== -1 && isDue(state, atMs, timerIndex)) return occurrenceStillDue;
+  if (!wasJob && nextAtMs !== keepDueTime && isDue(state, atMs, timerIndex)) return occurrenceStillDue;
   const definition = state.definitions.read(definitionField);
   if (definition === undefined) return noDefinition;
   if (wouldRedirectPayload(state, timerIndex, definition, record)) return payloadInUse;
   const isJob = isOneShot(definition);
-  if (nextAtMs === -1) {
+  if (nextAtMs === keepDueTime) {
     const keepsSchedule = wasJob ? isJob : isSameRecurrence(state.definitionOf(timerIndex), definition);
     return keepsSchedule ? definition : scheduleChanged;
   }
@@ -270,7 +271,7 @@ function update(change: TimerChange, record: TimerUpdated): TimerOutcome | Rejec
   const { timers } = state;
   const definition = checkUpdate(state, atMs, timerIndex, record);
   if ("kind" in definition) return definition;
-  const isEdit = nextAtMs === -1;
+  const isEdit = nextAtMs === keepDueTime;
   const anchorMs = anchorAfter(change, record, definition);
   const losesDependencies = !isEdit && (state.evictable.has(timerIndex) || !isOneShot(definition));
   // Runs that this finishes go to the history with the old definition and payload.

@@ -9,7 +9,15 @@ import { isKronError } from "../../primitives/errors.ts";
 import type { TimerDefinition } from "../model/timer-definition.ts";
 import type { Rejection, TimerOutcome } from "../apply/applied.ts";
 import { Status } from "../model/outcome.ts";
-import { countOf, Kind, type LogRecord, nextAtMsOf, type RecordOf, type RecordsOf } from "../model/record.ts";
+import {
+  countOf,
+  keepDueTime,
+  Kind,
+  type LogRecord,
+  nextAtMsOf,
+  type RecordOf,
+  type RecordsOf,
+} from "../model/record.ts";
 import type { Run } from "../model/run.ts";
 import {
   countOccurrences,
@@ -91,7 +99,7 @@ export class TimerVerifier {
       this.#consume(index, timerIndex, { firstMs, lastMs: firstMs, count: 1, nextMs: 0 });
       return;
     }
-    if ((record[0] === Kind.TIMER_CREATED || record[0] === Kind.TIMER_UPDATED) && nextAtMsOf(record) !== -1) {
+    if ((record[0] === Kind.TIMER_CREATED || record[0] === Kind.TIMER_UPDATED) && nextAtMsOf(record) !== keepDueTime) {
       const [kind, , , anchorMs, nextAtMs] = record;
       const wasRecurring = kind === Kind.TIMER_UPDATED && this.#wasJob.get(timerIndex) === 0;
       if (wasRecurring) this.#checkDropped(index, atMs, timerIndex, "update");
@@ -122,7 +130,7 @@ export class TimerVerifier {
       case Kind.TIMER_CREATED:
       case Kind.TIMER_UPDATED: {
         const [kind, , , anchorMs, nextAtMs] = record;
-        if (nextAtMs === -1) break;
+        if (nextAtMs === keepDueTime) break;
         // `apply` cancels the pending run of a job that becomes a recurring timer.
         if (kind === Kind.TIMER_UPDATED && this.#wasJob.get(timerIndex) === 0)
           this.#checkDropped(index, atMs, timerIndex, "update");

@@ -10,7 +10,7 @@
  * One record can represent two events, which halves the bytes per run: `RUN_DUE` can also start attempt 1, and a failure also says whether
  * the run is retrying or dead.
  *
- * CONTRIBUTING.md lists the steps for adding a kind.
+ * `record-builders.ts` builds records from named fields. CONTRIBUTING.md lists the steps for adding a kind.
  */
 
 import type { QueueDeclaration, QueueLimits } from "../policy/queue.ts";
@@ -141,6 +141,12 @@ export const outcomeReasons: Readonly<Record<string, string>> = {
  */
 export const previousTimer = -1;
 
+/** In a `RunClaimed`, the run that the previous record creates. */
+export const previousRun = 0;
+
+/** As a `TimerUpdated`'s `nextAtMs`, keeps the timer's due time and status. */
+export const keepDueTime = -1;
+
 /** A request ID that isn't deduplicated. It only makes the records atomic: if any timer can't be created, they're all rejected. */
 export const atomicBatch = "";
 
@@ -218,7 +224,7 @@ export const JobIntent = {
 /** One of the values of `JobIntent`. */
 export type JobIntent = (typeof JobIntent)[keyof typeof JobIntent];
 /**
- * Like `TimerCreated`, for an existing timer. A `nextAtMs` of -1 keeps the due time and status, and an `anchorMs` of 0 then keeps the
+ * Like `TimerCreated`, for an existing timer. With `keepDueTime`, an `anchorMs` of 0 keeps the
  * anchor. Omitting `tags` keeps the current tags and group.
  */
 export type TimerUpdated = readonly [
@@ -321,13 +327,20 @@ export type TimerRestored = readonly [
 /** The history has pruned job rows through `jobsThrough` and dead rows through `deadThrough`, so their IDs can be reused. */
 export type IdsDropped = readonly [kind: typeof Kind.IDS_DROPPED, jobsThrough: number, deadThrough: number];
 /** Whether the first attempt starts as soon as the run is created. See `RunDue`. */
-export type RunStart = 0 | 1 | 2;
+export const RunStart = {
+  /** The run waits for another record to start it. */
+  LATER: 0,
+  /** For any target but a task. */
+  NOW: 1,
+  TASK_NOW: 2,
+} as const;
+/** One of the values of `RunStart`. */
+export type RunStart = (typeof RunStart)[keyof typeof RunStart];
 /**
  * An occurrence became a run.
  *
  * - `timer` may be `previousTimer`.
  * - `nextAtMs` is 0 if there are no more occurrences, or the next due time depends on when the run finishes.
- * - `start` is nonzero if attempt 1 starts now: 2 for a task, and 1 for any other target.
  * - `worker` holds the attempt's lease. If it's 0 or absent, the runtime executes the attempt.
  * - `waitedFor` is a `waitCode`.
  */
@@ -442,8 +455,8 @@ export type RunSkippedOverlap = readonly [
 ];
 
 /**
- * A worker starts an attempt under a lease. This record's number is the fencing token. `worker` 0 is the runtime itself, and `run` 0 is the
- * run created by the previous record. `rateWindowMs` is how long the start counts toward the rate of the queue with `queueKey`, or 0 if it
+ * A worker starts an attempt under a lease. This record's number is the fencing token. `worker` 0 is the runtime itself, and `run` may be
+ * `previousRun`. `rateWindowMs` is how long the start counts toward the rate of the queue with `queueKey`, or 0 if it
  * doesn't. `groupWindowMs` is the same for its `groupRate`.
  */
 export type RunClaimed = readonly [
@@ -707,15 +720,7 @@ export function runOf(
 
 /** Whether the record also starts the new run's first attempt. */
 export function startsAttempt(record: RunDue | RunTriggered): boolean {
-  return (record[0] === Kind.RUN_DUE ? record[5] : record[2]) !== 0;
-}
-
-/**
- * Builds a record from its fields. Use this for all-numeric records on hot paths: V8 stores such a literal as a float array and converts it
- * on first polymorphic access, which costs about 2% of a run.
- */
-export function recordOf<const Fields extends LogRecord>(...fields: Fields): Fields {
-  return fields;
+  return (record[0] === Kind.RUN_DUE ? record[5] : record[2]) !== RunStart.LATER;
 }
 
 /** Returns the size of a new record's payload, result, and cursor. No other field is binary. */
@@ -746,7 +751,7 @@ export function countOf(record: RunMissed | RunSkippedOverlap): number {
   return record[4];
 }
 
-/** Returns the timer's first due time, or -1 for an update that keeps the current one. */
+/** Returns the timer's first due time, or `keepDueTime`. */
 export function nextAtMsOf(record: TimerCreated | TimerUpdated): number {
   return record[4];
 }

@@ -4,6 +4,7 @@
  */
 
 import { KronError } from "../../primitives/errors.ts";
+import { runCancelled, timerEdited } from "../model/record-builders.ts";
 import { withOwnPriority } from "../model/timer-definition.ts";
 import { hasAnythingToCancel, isPendingLater } from "../apply/apply-job.ts";
 import { encodeDefinition } from "../model/definition-codec.ts";
@@ -76,7 +77,9 @@ export function planRemove(isOverdue: (run: Run) => boolean): ChangePlan {
       throw stateError(state, timerIndex, "remove", "it's running", hint);
     }
 
-    const abandoned = running.map(({ id }): LogRecord => [Kind.RUN_CANCELLED, id, "timer-cancelled", 0, "abandoned"]);
+    const abandoned = running.map(({ id }) =>
+      runCancelled({ run: id, reason: "timer-cancelled", nextAtMs: 0, termination: "abandoned" }),
+    );
     return [...abandoned, ...cancelRecords(context, timerIndex, CancelMode.UNLESS_RUNNING)];
   };
 }
@@ -101,9 +104,8 @@ export function planPrioritize(priority: number): ChangePlan {
     if (before.priority === priority && !isInherited(before, policyOptions.priority)) return [];
     const definition = encodeDefinition(withOwnPriority(before, priority));
     const { timers } = state;
-    return [
-      [Kind.TIMER_UPDATED, timers.reference(timerIndex), definition, 0, -1, timers.payloads.get(timerIndex) ?? null],
-    ];
+    const payload = timers.payloads.get(timerIndex) ?? null;
+    return [timerEdited({ timer: timers.reference(timerIndex), definition, payload })];
   };
 }
 

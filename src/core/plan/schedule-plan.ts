@@ -7,6 +7,7 @@
  */
 
 import { assert } from "../../primitives/assert.ts";
+import { runMissed } from "../model/record-builders.ts";
 import type { TimerDefinition } from "../model/timer-definition.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { hasStaleDueTime } from "../apply/apply-clock.ts";
@@ -17,6 +18,7 @@ import { definitionKey, ownDefinition } from "../model/definition-codec.ts";
 import { splitScopedId } from "../model/ids.ts";
 import {
   JobIntent,
+  keepDueTime,
   Kind,
   type LogRecord,
   type MissReason,
@@ -207,7 +209,7 @@ function planEdit(
   }
   const timer = timers.reference(timerIndex);
   return {
-    change: [Kind.TIMER_UPDATED, timer, definitionField, anchorMs, -1, payload, JobIntent.MOVE, ...labels],
+    change: [Kind.TIMER_UPDATED, timer, definitionField, anchorMs, keepDueTime, payload, JobIntent.MOVE, ...labels],
     missed: undefined,
   };
 }
@@ -244,9 +246,17 @@ function withMissedIfLate({ state, nowMs }: PlanContext, request: TimerRequest, 
     definition.misfire.withinMs === oneShotMisfire.withinMs &&
     atMs < state.clockHistory.trustedNowMs(state.atMs, nowMs) - defaultMisfire.withinMs;
   // A coalesced request may leave the due time as it is.
-  return (isOverLimit || isOutdated) && request.intent !== "coalesce"
-    ? { ...plan, late: [Kind.RUN_MISSED, previousTimer, dueMs, dueMs, 1, 0, "late"] }
-    : plan;
+  if (!(isOverLimit || isOutdated) || request.intent === "coalesce") return plan;
+
+  const late = runMissed({
+    timer: previousTimer,
+    firstAtMs: dueMs,
+    lastAtMs: dueMs,
+    count: 1,
+    nextAtMs: 0,
+    reason: "late",
+  });
+  return { ...plan, late };
 }
 
 /** Inherited options can be ignored, because they're resolved when an attempt starts. */

@@ -1,20 +1,20 @@
 /** Turns API calls such as `schedule`, `cancel`, and `trigger` into log records. */
 
 import { type Outcome, type Rejection, rejected } from "../../core/apply/applied.ts";
+import { runTriggered } from "../../core/model/record-builders.ts";
 import { isEnqueued } from "../../core/model/timer-definition.ts";
 import { wouldRedirectPayload } from "../../core/apply/apply-timer.ts";
 import { definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { tenantOf } from "../../core/model/ids.ts";
-import { wellFormed } from "../../core/model/logged-error.ts";
 import { Status } from "../../core/model/outcome.ts";
 import {
   CancelMode,
+  keepDueTime,
   Kind,
   type LogRecord,
   nextAtMsOf,
   payloadBytesOf,
   previousTimer,
-  type RunTriggered,
   timerOf,
 } from "../../core/model/record.ts";
 import { formatRunId } from "../../core/model/run.ts";
@@ -302,7 +302,10 @@ export class Commands {
     const result: ScheduleResult = { timerId: id, action: change[0] === Kind.TIMER_CREATED ? "created" : "updated" };
     this.#warnIfExhausted(registration, nextAtMsOf(change));
     if (!isNew)
-      this.#engine.scheduler.timeline.beginChange(timerIndex, state.isJob(timerIndex) && nextAtMsOf(change) !== -1);
+      this.#engine.scheduler.timeline.beginChange(
+        timerIndex,
+        state.isJob(timerIndex) && nextAtMsOf(change) !== keepDueTime,
+      );
     const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
       this.#engine.backPressure.release(growth);
       if (!isNew) this.#engine.scheduler.timeline.endChange(timerIndex);
@@ -324,7 +327,7 @@ export class Commands {
       }
     };
     const startsPaused = change[0] === Kind.TIMER_CREATED && registration.imported?.isPaused === true;
-    const importedRunCount = nextAtMsOf(change) === -1 ? 0 : (registration.imported?.runCount ?? 0);
+    const importedRunCount = nextAtMsOf(change) === keepDueTime ? 0 : (registration.imported?.runCount ?? 0);
     const propose = (): void => {
       logWriter.propose(change, settle, estimateRecordBytes(registration));
       if (declaredTime !== undefined)
@@ -501,7 +504,7 @@ export class Commands {
       const worker = this.#engine.scheduler.starter.pickExecutorForNewRun(timerIndex)?.worker;
       const startsNow = worker !== undefined;
       const timer = this.#timers.reference(timerIndex);
-      const record = triggerRecord(timer, payload, worker, by, traceparent);
+      const record = runTriggered({ timer, payload, worker, by, traceparent });
       const growth = this.#engine.backPressure.reserve([record]);
       if (startsNow) this.#engine.scheduler.starter.reserveSlot(record, timerIndex, worker);
       else if (this.#engine.state.definitionOf(timerIndex).overlap === "replace")
@@ -645,7 +648,7 @@ export class Commands {
   planTrigger(payload: EncodedValue | undefined, by?: string, traceparent?: string): ChangePlan {
     return (context, timerIndex) => {
       const { state } = context;
-      const record = triggerRecord(this.#timers.reference(timerIndex), payload, undefined, by, traceparent);
+      const record = runTriggered({ timer: this.#timers.reference(timerIndex), payload, by, traceparent });
       if (state.isJob(timerIndex)) return planJobTrigger(context, timerIndex, record);
       const id = this.#timers.idOf(timerIndex) ?? "";
       const { overlap } = state.definitionOf(timerIndex);
@@ -717,20 +720,6 @@ export class Commands {
   get #timers() {
     return this.#engine.state.timers;
   }
-}
-
-/** If `worker` is set, it starts the first attempt immediately. Otherwise the run waits. */
-function triggerRecord(
-  timer: number,
-  payload: EncodedValue | undefined,
-  worker: number | undefined,
-  by: string | undefined,
-  traceparent?: string,
-): RunTriggered {
-  const record = [Kind.RUN_TRIGGERED, timer, worker === undefined ? 0 : 1, payload ?? null] as const;
-  if (traceparent !== undefined) return [...record, worker ?? 0, wellFormed(by ?? ""), traceparent];
-  if (by !== undefined) return [...record, worker ?? 0, wellFormed(by)];
-  return worker ? [...record, worker] : record;
 }
 
 /**

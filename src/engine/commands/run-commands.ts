@@ -4,6 +4,7 @@ import { canReopen } from "../../core/apply/apply-run.ts";
 import { type HistorySource, newestRun } from "../../core/model/history.ts";
 import { wellFormed } from "../../core/model/logged-error.ts";
 import { noPayload } from "../../core/model/payload.ts";
+import { runCancelRequested } from "../../core/model/record-builders.ts";
 import { Kind, type LogRecord } from "../../core/model/record.ts";
 import { formatRunId, isBackingOff, keyRunOf, parseRunId, type Run } from "../../core/model/run.ts";
 import { type ChangePlan, stateError } from "../../core/plan/change-plans.ts";
@@ -85,11 +86,8 @@ export class RunCommands {
     const timerId = this.#engine.state.timers.idOf(run.timerIndex) ?? "";
     this.#engine.requireWritable();
     const receipt = call?.receipt({ timerId, runId, state: run.state === "running" ? "stopping" : "cancelled" });
-    const outcome = await this.#engine.logWriter.submit(
-      [Kind.RUN_CANCEL_REQUESTED, run.id, "requested", 1],
-      undefined,
-      receipt,
-    );
+    const record = runCancelRequested({ run: run.id, reason: "requested", abort: true });
+    const outcome = await this.#engine.logWriter.submit(record, undefined, receipt);
     if (outcome.kind === "rejected")
       throw new KronError(outcome.code, `Cannot cancel run "${runId}": ${outcome.reason}`);
     return { timerId, runId, state: run.finishedBy?.[0] === Kind.RUN_CANCEL_REQUESTED ? "cancelled" : "stopping" };

@@ -5,6 +5,7 @@ import { maskValues, summarizeMessage } from "../../core/model/error-fingerprint
 import { maxDetailsBytes, type LoggedError } from "../../core/model/logged-error.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import type { StoredResult } from "../../core/model/payload.ts";
+import { runCancelled, runFailed, runSucceeded } from "../../core/model/record-builders.ts";
 import {
   type CancelReason,
   Kind,
@@ -131,23 +132,16 @@ export class ResultRecorder {
       );
     }
 
+    const nextAtMs = this.#nextFixedDelayAtMs(run);
     return {
-      record: [
-        Kind.RUN_SUCCEEDED,
-        run.id,
-        token,
-        durationUs,
-        this.#nextFixedDelayAtMs(run),
-        result ?? null,
-        note ?? null,
-      ],
+      record: runSucceeded({ run: run.id, token, durationUs, nextAtMs, result, omittedReason: note }),
       estimatedBytes: 64 + ((result ?? note)?.length ?? 0),
     };
   }
 
   /** Schedules a retry if the policy allows another attempt, and otherwise marks the run dead. A lost attempt counts as an interruption. */
   failure(run: Run, failure: Failure): RunFailed {
-    const { kind, token, durationUs, termination, isFinal } = failure;
+    const { kind, token, durationUs, termination, isFinal, wasStopped = false } = failure;
     this.#output.write(run);
     const isInterrupted = kind === Kind.RUN_LOST || kind === Kind.RUN_LEASE_EXPIRED;
     const waitMs = isInterrupted ? this.#interruptionBackoffMs(run, failure) : this.#backoffMs(run, failure.error);
@@ -155,11 +149,19 @@ export class ResultRecorder {
     const retryAtMs = isLast ? 0 : this.#clock.nowMs() + waitMs;
     const nextAtMs = isLast ? this.#nextFixedDelayAtMs(run) : 0;
     const error = !isLast && this.#backPressure.runPressure > 1 ? abbreviate(failure.error) : failure.error;
-    if (failure.wasStopped === true)
-      return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error, termination ?? null, 1, 1];
-    if (isInterrupted) return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error, termination ?? null, 1];
-    if (termination === undefined) return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error];
-    return [kind, run.id, token, durationUs, retryAtMs, nextAtMs, error, termination];
+
+    return runFailed({
+      kind,
+      run: run.id,
+      token,
+      durationUs,
+      retryAtMs,
+      nextAtMs,
+      error,
+      termination,
+      isInterrupted,
+      wasStopped,
+    });
   }
 
   /** Returns the backoff after a failure, or undefined if there are no attempts left or the error isn't retriable. */
@@ -181,9 +183,7 @@ export class ResultRecorder {
 
   #cancellation(run: Run, reason: CancelReason, termination?: Termination): RunCancelled {
     this.#output.write(run);
-    const nextAtMs = this.#nextFixedDelayAtMs(run);
-    if (termination === undefined) return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs];
-    return [Kind.RUN_CANCELLED, run.id, reason, nextAtMs, termination];
+    return runCancelled({ run: run.id, reason, nextAtMs: this.#nextFixedDelayAtMs(run), termination });
   }
 
   /** Returns the next due time for a fixed-delay schedule, or 0 for any other. */

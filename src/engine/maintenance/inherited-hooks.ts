@@ -8,6 +8,7 @@
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { isEnvReference } from "../../core/model/definition.ts";
 import { isFinishedStatus } from "../../core/model/outcome.ts";
+import { timerEdited } from "../../core/model/record-builders.ts";
 import { Kind, type LogRecord, type NotifyRule } from "../../core/model/record.ts";
 import { planCancel } from "../../core/plan/change-plans.ts";
 import type { State } from "../../core/state/state.ts";
@@ -85,10 +86,9 @@ function heartbeatRemoval(state: State, timerIndex: number): readonly [record: L
   const { heartbeat: _, ...definition } = state.definitionOf(timerIndex);
   const payload = state.timers.payloads.get(timerIndex) ?? null;
   const estimatedBytes = 256 + (payload?.length ?? 0) + 3 * definitionKey(definition).length;
-  return [
-    [Kind.TIMER_UPDATED, state.timers.reference(timerIndex), encodeDefinition(definition), 0, -1, payload],
-    estimatedBytes,
-  ];
+
+  const timer = state.timers.reference(timerIndex);
+  return [timerEdited({ timer, definition: encodeDefinition(definition), payload }), estimatedBytes];
 }
 
 /** The undelivered notifications, except those on channels that this process declares itself. */

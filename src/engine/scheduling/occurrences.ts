@@ -1,7 +1,8 @@
 /** Decides what happens to due occurrences: each becomes a run, or is recorded as missed or skipped. */
 
+import { type DueRun, runCancelRequested, runMissed } from "../../core/model/record-builders.ts";
 import type { TimerDefinition } from "../../core/model/timer-definition.ts";
-import { Kind, type LogRecord } from "../../core/model/record.ts";
+import type { LogRecord } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { type DueSpan, fixedDelayDueMs, missedOrSkippedRecord, planMisfires } from "../../core/plan/misfire.ts";
 import { isFixedDelay, isOneShot, jitterOf, type Recurrence } from "../../core/plan/recurrence.ts";
@@ -20,14 +21,6 @@ export interface OccurrenceDeps {
   readonly recurrences: Recurrences;
   /** Whether this process or an attached app can execute the timer. */
   readonly canRun: (timerIndex: number) => boolean;
-}
-
-/** An occurrence that should become a run. The fields are as in `RunDue`. */
-export interface DueRun {
-  readonly timer: number;
-  readonly scheduledAtMs: number;
-  readonly nextAtMs: number;
-  readonly missedCount: number;
 }
 
 /** What `take` did: nothing yet, proposed a record that starts no run, or found an occurrence that the caller must run. */
@@ -87,7 +80,7 @@ export class Occurrences {
   /** For `overlap: "replace"`, cancels the timer's pending runs and aborts its running one. */
   replaceRuns(timerIndex: number): void {
     for (const { id } of this.#state.runs.ofTimer(timerIndex))
-      this.#deps.logWriter.propose([Kind.RUN_CANCEL_REQUESTED, id, "replaced", 1]);
+      this.#deps.logWriter.propose(runCancelRequested({ run: id, reason: "replaced", abort: true }));
   }
 
   #applyMisfirePolicy(timerIndex: number, recurrence: Recurrence, span: DueSpan): TakeResult {
@@ -102,7 +95,7 @@ export class Occurrences {
     if (reason === "paused") this.#wasPaused.set(timerIndex, 0);
     if (missed !== undefined) {
       const { firstAtMs, lastAtMs, count } = missed;
-      logWriter.propose([Kind.RUN_MISSED, timer, firstAtMs, lastAtMs, count, runAtMs ?? nextAtMs, reason]);
+      logWriter.propose(runMissed({ timer, firstAtMs, lastAtMs, count, nextAtMs: runAtMs ?? nextAtMs, reason }));
     }
     if (runAtMs === undefined) return "proposed";
     return { timer, scheduledAtMs: runAtMs, nextAtMs, missedCount: missed?.count ?? 0 };

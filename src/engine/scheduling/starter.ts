@@ -1,10 +1,18 @@
 /** Chooses each executor's next job from the lanes, takes a slot for it, and proposes the records that start it. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
+import { runClaimed, runDue, runStarted } from "../../core/model/record-builders.ts";
 import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
 import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { tenantOf } from "../../core/model/ids.ts";
-import { type LogRecord, payloadBytesOf, previousTimer, type TimerCreated } from "../../core/model/record.ts";
+import {
+  type LogRecord,
+  payloadBytesOf,
+  previousRun,
+  previousTimer,
+  RunStart,
+  type TimerCreated,
+} from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import { oldestToRunMs } from "../../core/plan/misfire.ts";
 import { isRateLimited } from "../../core/policy/queue.ts";
@@ -15,7 +23,6 @@ import type { Job } from "./job-table.ts";
 import type { Lane } from "./lanes.ts";
 import { hasTimerCapacity, overlapAllowsStart } from "./occurrences.ts";
 import { canPrefetchJob } from "./prefetch.ts";
-import { claimRecord, dueRecord, startedRecord } from "./start-records.ts";
 import { type Executor, isTaskRoute, type LaneAddress } from "./task-router.ts";
 import type { Timeline } from "./timeline.ts";
 
@@ -242,30 +249,38 @@ export class Starter {
   #startOccurrence(timerIndex: number, lane: Lane, executor: Executor, nowMs: number, isPrefetched: boolean): boolean {
     const due = this.#timeline.takeOccurrences(timerIndex, nowMs);
     if (due === undefined) return false;
-    const { config } = lane.groupState.queue;
-    const waitedFor = this.#parts.waitReasons.take(timerIndex, due.scheduledAtMs, false, lane, isPrefetched);
+
+    const { worker } = executor;
+    const queue = lane.groupState.queue.config;
+    const waitedFor = this.#parts.waitReasons.take(timerIndex, due, lane, isPrefetched);
+
     let record: LogRecord;
-    if (!isRateLimited(config)) record = dueRecord(due, isTaskRoute(lane.route) ? 2 : 1, executor.worker, waitedFor);
-    else {
-      // Only `RUN_CLAIMED` counts toward a rate limit. Run 0 is the run that the preceding record creates.
-      this.#deps.logWriter.propose(dueRecord(due, 0, 0, 0));
-      record = claimRecord(0, 1, executor.worker, waitedFor, config);
+    if (isRateLimited(queue)) {
+      // Only `RUN_CLAIMED` counts toward a rate limit.
+      this.#deps.logWriter.propose(runDue(due, { start: RunStart.LATER }));
+      record = runClaimed({ run: previousRun, attempt: 1, worker, waitedFor, queue });
+    } else {
+      const start = isTaskRoute(lane.route) ? RunStart.TASK_NOW : RunStart.NOW;
+      record = runDue(due, { start, worker, waitedFor });
     }
+
     this.#proposeStart(record, { timerIndex, run: undefined }, lane, executor, isPrefetched);
     return true;
   }
 
   #startRun(run: Run, lane: Lane, executor: Executor, hasNoSlot: boolean): boolean {
-    const { timerIndex, id, attempt } = run;
+    const { timerIndex } = run;
     if (!this.#timeline.admit(run)) return false;
     const isPrefetched =
       hasNoSlot || !overlapAllowsStart(this.#state, run, this.#parts.slots.proposedCountOf(timerIndex));
-    const waitedFor =
-      attempt === 0 ? this.#parts.waitReasons.take(timerIndex, run.scheduledAtMs, run.isManual, lane, isPrefetched) : 0;
-    const record =
-      executor.worker === 0 && !isTaskRoute(lane.route)
-        ? startedRecord(id, attempt + 1, isPrefetched, waitedFor)
-        : claimRecord(id, attempt + 1, executor.worker, waitedFor, lane.groupState.queue.config);
+    const attempt = run.attempt + 1;
+    const waitedFor = attempt === 1 ? this.#parts.waitReasons.take(timerIndex, run, lane, isPrefetched) : 0;
+
+    const { worker } = executor;
+    const isClaim = worker !== 0 || isTaskRoute(lane.route);
+    const record = isClaim
+      ? runClaimed({ run: run.id, attempt, worker, waitedFor, queue: lane.groupState.queue.config })
+      : runStarted({ run: run.id, attempt, isPrefetched, waitedFor });
     this.#proposeStart(record, { timerIndex, run }, lane, executor, isPrefetched);
     return true;
   }
@@ -313,7 +328,7 @@ export class Starter {
       if (candidate !== undefined && !hasRate && this.next(candidate.executor) === undefined) {
         const { worker } = candidate.executor;
         const due = { timer: previousTimer, scheduledAtMs: dueMs, nextAtMs: 0, missedCount: 0 };
-        const record = dueRecord(due, 2, worker, 0);
+        const record = runDue(due, { start: RunStart.TASK_NOW, worker });
         this.#balancer.takeTurn(candidate);
         this.#parts.slots.reserve(record, address, -1, worker, payloadBytesOf(created));
         this.#deps.logWriter.propose(record);

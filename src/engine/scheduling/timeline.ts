@@ -6,6 +6,8 @@
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
+import { type DueRun, runDue } from "../../core/model/record-builders.ts";
+import { RunStart } from "../../core/model/record.ts";
 import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
 import { awaitsTrustedClock } from "../../core/apply/apply-clock.ts";
 import { Status } from "../../core/model/outcome.ts";
@@ -17,10 +19,9 @@ import { byteColumn } from "../../core/state/column.ts";
 import { isReboot } from "../../core/state/definition-table.ts";
 import type { State } from "../../core/state/state.ts";
 import { describeDelay } from "./delay-reasons.ts";
-import { type DueRun, isDelayedByRun, orphanSweepMs, overlapAllowsStart } from "./occurrences.ts";
+import { isDelayedByRun, orphanSweepMs, overlapAllowsStart } from "./occurrences.ts";
 import { canPrefetchJob } from "./prefetch.ts";
 import { BlockedRuns, DueRunQueue } from "./run-queue.ts";
-import { dueRecord } from "./start-records.ts";
 import { localRoute } from "./task-router.ts";
 
 /** The smallest forward clock step that holds back one-time timers. See `onClockStep`. */
@@ -185,7 +186,7 @@ export class Timeline {
     const due = this.takeOccurrences(timerIndex, nowMs);
     if (due === undefined) return;
     if (this.#state.definitionOf(timerIndex).overlap === "replace") this.#parts.occurrences.replaceRuns(timerIndex);
-    this.#deps.logWriter.propose(dueRecord(due, 0, 0, 0));
+    this.#deps.logWriter.propose(runDue(due, { start: RunStart.LATER }));
   }
 
   /** Records a timer's missed or skipped occurrences, and returns the one to run, if any. */

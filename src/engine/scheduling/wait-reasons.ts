@@ -45,7 +45,12 @@ export class WaitReasons {
   }
 
   /** Returns the `waitCode` for a first attempt that's starting now, or 0 if it isn't late or the reason is unknown. */
-  take(timerIndex: number, scheduledAtMs: number, isManual: boolean, lane: Lane, isPrefetched: boolean): number {
+  take(
+    timerIndex: number,
+    { scheduledAtMs, isManual }: { readonly scheduledAtMs: number; readonly isManual?: boolean },
+    lane: Lane,
+    isPrefetched: boolean,
+  ): number {
     const recorded = this.#codes.get(timerIndex);
     if (recorded !== 0 && this.#state.timers.waitingRuns.get(timerIndex) <= 1) this.#codes.set(timerIndex, 0);
     if (this.#nowMs - scheduledAtMs < minLateMs) return 0;

@@ -1,0 +1,198 @@
+/**
+ * Builds records from named fields, for the kinds whose tuples don't explain themselves. `record.ts`
+ * says what each field means. Trailing fields that have their defaults are left out, to keep the log small.
+ */
+
+import type { Queue } from "../policy/queue.ts";
+import { type LoggedError, wellFormed } from "./logged-error.ts";
+import type { Termination } from "./outcome.ts";
+import {
+  type CancelReason,
+  Kind,
+  keepDueTime,
+  type LogRecord,
+  type MissReason,
+  type RunCancelled,
+  type RunCancelRequested,
+  type RunClaimed,
+  type RunDue,
+  type RunFailed,
+  type RunMissed,
+  RunStart,
+  type RunStarted,
+  type RunSucceeded,
+  type RunTriggered,
+  type TimerUpdated,
+} from "./record.ts";
+
+/** An occurrence that's about to become a run. */
+export interface DueRun {
+  readonly timer: number;
+  readonly scheduledAtMs: number;
+  readonly nextAtMs: number;
+  readonly missedCount: number;
+}
+
+interface FirstAttempt {
+  readonly start: RunStart;
+  readonly worker?: number;
+  readonly waitedFor?: number;
+}
+
+/** Creates an occurrence's run, and may start its first attempt. */
+export function runDue(due: DueRun, { start, worker = 0, waitedFor = 0 }: FirstAttempt): RunDue {
+  const { timer, scheduledAtMs, nextAtMs, missedCount } = due;
+
+  if (waitedFor !== 0)
+    return recordOf(Kind.RUN_DUE, timer, scheduledAtMs, nextAtMs, missedCount, start, worker, waitedFor);
+  if (worker !== 0) return recordOf(Kind.RUN_DUE, timer, scheduledAtMs, nextAtMs, missedCount, start, worker);
+  return recordOf(Kind.RUN_DUE, timer, scheduledAtMs, nextAtMs, missedCount, start);
+}
+
+interface TriggerFields {
+  readonly timer: number;
+  readonly payload: unknown;
+  /** Who starts the first attempt right away. Without it, the run waits. */
+  readonly worker?: number | undefined;
+  readonly by: string | undefined;
+  readonly traceparent: string | undefined;
+}
+
+/** Creates a manual run. */
+export function runTriggered({ timer, payload, worker, by, traceparent }: TriggerFields): RunTriggered {
+  const start = worker === undefined ? RunStart.LATER : RunStart.NOW;
+  const record = [Kind.RUN_TRIGGERED, timer, start, payload ?? null] as const;
+
+  if (traceparent !== undefined) return [...record, worker ?? 0, wellFormed(by ?? ""), traceparent];
+  if (by !== undefined) return [...record, worker ?? 0, wellFormed(by)];
+  return worker ? [...record, worker] : record;
+}
+
+interface StartFields {
+  readonly run: number;
+  readonly attempt: number;
+  readonly isPrefetched: boolean;
+  readonly waitedFor: number;
+}
+
+/** Starts an attempt in the engine's process, for any target but a task. */
+export function runStarted({ run, attempt, isPrefetched, waitedFor }: StartFields): RunStarted {
+  const prefetched = isPrefetched ? 1 : 0;
+
+  if (waitedFor !== 0) return recordOf(Kind.RUN_STARTED, run, attempt, prefetched, waitedFor);
+  if (isPrefetched) return recordOf(Kind.RUN_STARTED, run, attempt, prefetched);
+  return recordOf(Kind.RUN_STARTED, run, attempt);
+}
+
+interface ClaimFields extends Omit<StartFields, "isPrefetched"> {
+  readonly worker: number;
+  readonly queue: Queue;
+}
+
+/** Starts an attempt of a task, or any attempt in another process. */
+export function runClaimed({ run, attempt, worker, waitedFor, queue }: ClaimFields): RunClaimed {
+  const { rate, groupRate, key } = queue;
+  const rateWindowMs = rate?.withinMs ?? 0;
+
+  if (groupRate !== undefined)
+    return [Kind.RUN_CLAIMED, run, attempt, worker, rateWindowMs, waitedFor, key, groupRate.withinMs];
+  if (rate !== undefined) return [Kind.RUN_CLAIMED, run, attempt, worker, rateWindowMs, waitedFor, key];
+  if (waitedFor !== 0) return [Kind.RUN_CLAIMED, run, attempt, worker, rateWindowMs, waitedFor];
+  return [Kind.RUN_CLAIMED, run, attempt, worker];
+}
+
+interface ResultFields {
+  readonly run: number;
+  readonly token: number;
+  readonly durationUs: number;
+  readonly nextAtMs: number;
+}
+
+interface SuccessFields extends ResultFields {
+  readonly result: unknown;
+  readonly omittedReason: string | undefined;
+}
+
+/** Finishes a run with its result. */
+export function runSucceeded({ run, token, durationUs, nextAtMs, result, omittedReason }: SuccessFields): RunSucceeded {
+  return [Kind.RUN_SUCCEEDED, run, token, durationUs, nextAtMs, result ?? null, omittedReason ?? null];
+}
+
+interface FailureFields extends ResultFields {
+  readonly kind: RunFailed[0];
+  readonly retryAtMs: number;
+  readonly error: LoggedError;
+  readonly termination: Termination | undefined;
+  readonly isInterrupted: boolean;
+  /** Implies `isInterrupted`. */
+  readonly wasStopped: boolean;
+}
+
+/** Ends an attempt that didn't succeed. */
+export function runFailed(fields: FailureFields): RunFailed {
+  const { kind, run, token, durationUs, retryAtMs, nextAtMs, error, termination } = fields;
+  const record = [kind, run, token, durationUs, retryAtMs, nextAtMs, error] as const;
+
+  if (fields.wasStopped) return [...record, termination ?? null, 1, 1];
+  if (fields.isInterrupted) return [...record, termination ?? null, 1];
+  return termination === undefined ? record : [...record, termination];
+}
+
+interface CancelFields {
+  readonly run: number;
+  readonly reason: CancelReason;
+}
+
+/** Keeps a run from starting more attempts. */
+export function runCancelRequested({
+  run,
+  reason,
+  abort,
+}: CancelFields & { readonly abort: boolean }): RunCancelRequested {
+  return [Kind.RUN_CANCEL_REQUESTED, run, reason, abort ? 1 : 0];
+}
+
+interface CancelledFields extends CancelFields {
+  readonly nextAtMs: number;
+  readonly termination: Termination | undefined;
+}
+
+/** Finishes a run whose attempt was aborted. */
+export function runCancelled({ run, reason, nextAtMs, termination }: CancelledFields): RunCancelled {
+  const record = [Kind.RUN_CANCELLED, run, reason, nextAtMs] as const;
+  return termination === undefined ? record : [...record, termination];
+}
+
+interface MissFields {
+  readonly timer: number;
+  readonly firstAtMs: number;
+  readonly lastAtMs: number;
+  readonly count: number;
+  readonly nextAtMs: number;
+  readonly reason: MissReason;
+}
+
+/** Accounts for occurrences that won't run. */
+export function runMissed({ timer, firstAtMs, lastAtMs, count, nextAtMs, reason }: MissFields): RunMissed {
+  return [Kind.RUN_MISSED, timer, firstAtMs, lastAtMs, count, nextAtMs, reason];
+}
+
+interface EditFields {
+  readonly timer: number;
+  readonly definition: unknown;
+  readonly payload: unknown;
+}
+
+/** Replaces a timer's definition and payload, and leaves everything else as it is. */
+export function timerEdited({ timer, definition, payload }: EditFields): TimerUpdated {
+  const keepAnchor = 0;
+  return [Kind.TIMER_UPDATED, timer, definition, keepAnchor, keepDueTime, payload];
+}
+
+/**
+ * Stands in for an all-numeric literal on a hot path. V8 stores such a literal as a float array and
+ * converts it on first polymorphic access, which costs about 2% of a run.
+ */
+function recordOf<const Fields extends LogRecord>(...fields: Fields): Fields {
+  return fields;
+}
