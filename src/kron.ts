@@ -5,7 +5,7 @@
 
 import { EventEmitter } from "node:events";
 import type { ScheduleOptions } from "./core/options/timer-options.ts";
-import { dependencyKeysOf, scopeOf } from "./api/contract/call-order.ts";
+import { scopeOf } from "./api/contract/call-order.ts";
 import type {
   DefinedCallback,
   DefinedTimerOptions,
@@ -66,7 +66,6 @@ import type { SchemaInput, SchemaOutput, StandardSchema } from "./core/model/pay
 import {
   type EnqueueCall,
   extractSchema,
-  hasOnlyGeneratedIds,
   type JobOptions,
   type TaskModuleOptions,
   type TaskOptions,
@@ -85,8 +84,7 @@ import { validateEventName } from "./engine/events/event-types.ts";
 import type { KronEvents } from "./engine/events/events.ts";
 import { withActiveTrace } from "./engine/execution/tracing.ts";
 import { Recurrences } from "./engine/scheduling/recurrences.ts";
-import type { Logger, ToDate } from "./ports.ts";
-import { describe } from "./primitives/describe.ts";
+import type { ToDate } from "./ports.ts";
 import { isKronError } from "./primitives/errors.ts";
 import { lendSlotUntil } from "./runners/callback.ts";
 import type { Callback } from "./runners/callback-context.ts";
@@ -102,15 +100,16 @@ import {
   type StartOptions,
   stoppedError,
 } from "./runtime/call-arguments.ts";
+import { readInstanceMetrics, readInstanceStats } from "./runtime/instance-stats.ts";
+import { registerInternals } from "./runtime/kron-internals.ts";
 import { Lifecycle, timerPipeline } from "./runtime/lifecycle.ts";
 import { createListenerSink } from "./runtime/listener-sink.ts";
 import { Outbox, type Transaction, type WithinTransaction } from "./runtime/outbox/outbox.ts";
-import type { Runtime, TimerCalls } from "./runtime/runtime.ts";
+import type { TimerCalls } from "./runtime/runtime.ts";
 import { bindToTask, type Task, Tasks } from "./runtime/tasks.ts";
-import { FailureLog, ScheduleWarnings } from "./runtime/warnings.ts";
+import { ScheduleWarnings } from "./runtime/warnings.ts";
 import { withCallerStack, withCallerStacks } from "./system/caller-stack.ts";
 import { withLinkedSignal } from "./system/link-signals.ts";
-import { lazily } from "./system/process/package-files.ts";
 import { toDate } from "./system/system.ts";
 import { systemZones } from "./system/zone-source.ts";
 
@@ -149,30 +148,6 @@ export type TenantTimers = {
   queue(name: string): Queue;
 };
 
-const loadMetrics = lazily(() => import("./api/telemetry/metrics.ts"));
-
-/**
- * Like `start()`, but no run starts until you call the result's `ready`. `kron runtime start` uses that window to sync its timers with the
- * config file. `drainMs` returns the drain timeout for a shutdown requested through the CLI.
- */
-export let startPaused: (kron: Kron, drainMs: () => number) => Promise<Pick<Runtime, "ready" | "execute">>;
-
-/** The dashboard's view of a `Kron`. `source` describes where its data is stored. */
-type DashboardContext = Pick<Runtime, "execute"> & { readonly source: string | undefined; readonly logger: Logger };
-
-/**
- * The key of the method that returns `DashboardContext`. It's a global symbol so that it works across copies of this package, which Next.js
- * creates.
- */
-const dashboardContextKey = Symbol.for("kron.watch");
-
-/** Returns the dashboard's view of `kron`. Throws `KRON_OPTION_INVALID` if it isn't a `Kron`. */
-export function dashboardContextOf(kron: Kron): DashboardContext {
-  const method: unknown = Object(kron)[dashboardContextKey];
-  if (typeof method !== "function") throw optionError("kron", `Expected a Kron instance, got ${describe(kron)}`);
-  return method.call(kron);
-}
-
 /**
  * A durable scheduler and job queue that runs inside your app, backed by a data directory or PostgreSQL.
  *
@@ -191,25 +166,6 @@ export function dashboardContextOf(kron: Kron): DashboardContext {
 export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   static {
     withCallerStacks(Kron.prototype);
-    Object.defineProperty(Kron.prototype, dashboardContextKey, {
-      value(this: Kron): DashboardContext {
-        return {
-          execute: (name, input) => this.#lifecycle.call((runtime) => runtime.execute(name, input)),
-          source: this.#settings.store === undefined ? this.#lifecycle.dataDir : "PostgreSQL",
-          logger: this.#settings.logger,
-        };
-      },
-    });
-    startPaused = async (kron, drainMs) => {
-      kron.#lifecycle.configureAsService(drainMs);
-      // A service logs every event itself.
-      kron.#stopLoggingFailures();
-      await kron.start();
-      return {
-        ready: () => kron.#lifecycle.requireRuntime().ready(),
-        execute: (name, input) => kron.#lifecycle.call((runtime) => runtime.execute(name, input)),
-      };
-    };
   }
 
   readonly #lifecycle: Lifecycle;
@@ -217,23 +173,23 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   readonly #events = new EventHub(createListenerSink(this, () => this.#settings.logger));
   readonly #tasks: Tasks;
   readonly #outbox: Outbox | undefined;
-  readonly #stopLoggingFailures: () => void;
   readonly #warnings: ScheduleWarnings;
 
   constructor(options: KronOptions = {}) {
     super();
     EventEmitter.prototype.on.call(this, "newListener", validateEventName);
+
     let settings: KronSettings;
     try {
       settings = parseKronOptions(options);
     } catch (error) {
       throw withCallerStack(error, Kron);
     }
+
     this.#tasks = new Tasks(settings, this.#recurrences, ({ runId, fencingToken }, offset) =>
       this.#lifecycle.call((runtime) => runtime.execute("run.dependencies", { runId, fencingToken, offset }), null),
     );
     this.#outbox = this.#createOutbox(settings);
-    this.#stopLoggingFailures = new FailureLog(settings.logger).follow(this.#events);
     this.#warnings = new ScheduleWarnings(settings);
     this.#lifecycle = new Lifecycle(settings, {
       kron: this,
@@ -242,6 +198,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       tasks: this.#tasks,
       outbox: this.#outbox,
     });
+    registerInternals(this, this.#lifecycle);
   }
 
   get #settings(): KronSettings {
@@ -293,10 +250,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       const extracted = extractCallback(named, callback, this.#settings.middleware);
       const withZone = withDefaultZone(extracted.options, this.#settings.timezone);
       this.#warnings.checkZone(id, withZone);
+
       const isDeclared = this.#lifecycle.isDeclaring;
       const { clock } = this.#settings;
       const parsed = parseRegistration(id, withZone, this.#recurrences, clock.nowMs(), isDeclared, clock.monotonicMs());
       const registration = withActiveTrace(scopeToTenant(tenant, parsed));
+
       const checked = checkCallback(registration, extracted.callback);
       return this.#schedule(registration, checked, schema);
     } catch (error) {
@@ -311,6 +270,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   ): Promise<ScheduleResult> {
     const { state } = this.#lifecycle;
     if (state === "stopped") throw stoppedError();
+
     if (callback === undefined) this.#warnings.checkTarget(registration);
     else if (state === "open") this.#warnings.checkCallback(registration);
     return this.#lifecycle.schedule(registration, callback, this.#tasks.check(registration, schema));
@@ -384,6 +344,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       finished: (id, options) => this.finished(id, options),
       within: (transaction) => withCallerStacks(bindToTask(this.within(transaction), task)),
     });
+
     this.#tasks.registerHandle(handle);
     return handle;
   }
@@ -464,7 +425,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Inlines `Lifecycle.call` to avoid being async. Thousands of calls may be pending, and every garbage collection would copy their frames.
+   * Not async, because thousands of calls may be pending, and every garbage collection would copy their frames.
    */
   #enqueueFor<Enqueued>(
     tenant: Tenant,
@@ -472,28 +433,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     onEnqueued: (results: readonly ScheduleResult[]) => Enqueued,
   ): Promise<Enqueued> {
     try {
-      const { producer } = this.#lifecycle;
-      const prepared = producer && this.#outbox?.prepare(call, tenant);
-      const jobs =
-        prepared?.jobs ?? this.#tasks.parseJobs(call).map((job) => withActiveTrace(scopeToTenant(tenant, job)));
-      const areIdsNew = hasOnlyGeneratedIds(call);
-      // An ID that the caller chose may belong to a job in any queue.
-      const scope = {
-        keys: areIdsNew ? [] : jobs.map(({ id }) => id),
-        tenant,
-        queue: areIdsNew ? this.#tasks.queueOf(jobs) : undefined,
-        pipeline: timerPipeline,
-      };
-      const enqueue = () =>
-        producer && prepared
-          ? producer.enqueue(prepared, areIdsNew)
-          : this.#lifecycle.requireRuntime().enqueue(jobs, areIdsNew);
-      const validation = this.#tasks.checkAll(jobs, call);
-      if (jobs.some(({ dependsOn }) => dependsOn !== undefined)) {
-        const keys = [...new Set([...scope.keys, ...jobs.flatMap(dependencyKeysOf)])];
-        return this.#lifecycle.admitDependents({ keys, tenant }, enqueue, validation).then(onEnqueued);
-      }
-      return this.#lifecycle.admitJobs(scope, enqueue, validation).then(onEnqueued);
+      return this.#lifecycle.enqueue(call, tenant).then(onEnqueued);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -523,6 +463,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       async (id: unknown, ...rest: unknown[]) =>
         withUnscopedIds(await Reflect.apply(this[method], this, [idOf(id), ...rest])),
     ]);
+
     const others: Record<OtherMethod | "queue", unknown> = {
       schedule: async (id: string, options: object, callback?: Callback) =>
         withoutTenant(await this.#scheduleFor(tenant, id, options, callback)),
@@ -551,6 +492,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       cancelRun: (runId: string) => this.#changeRun("run.cancel", tenant, runId),
       retryRun: (runId: string) => this.#changeRun("run.retry", tenant, runId),
     };
+
     return withCallerStacks({ ...Object.fromEntries(timerEntries), ...others }) as TenantTimers;
   }
 
@@ -573,6 +515,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   #withinFor(tenant: Tenant, transaction: Transaction): WithinTransaction {
     if (this.#outbox !== undefined) return withCallerStacks(this.#outbox.within(transaction, tenant));
+
     const hint = "Use new Kron({ outbox: process.env.DATABASE_URL }), with the same database as the transaction";
     throw optionError("outbox", "within() requires the outbox or store option", hint);
   }
@@ -580,6 +523,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #createOutbox(settings: KronSettings): Outbox | undefined {
     const { outbox, store } = settings;
     if (outbox === undefined) return undefined;
+
     return new Outbox({
       outbox,
       settings,
@@ -621,6 +565,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async #validatePayload(id: string, options: RawOptions): Promise<void> {
     const row = await this.#lifecycle.read("timer.get", { id: parseId(id), orNull: true });
     if (row === null) return;
+
     const { task = row.timer.options.task, payload = row.timer.payload } = options;
     if (typeof task !== "string") return;
     await this.#tasks.check({
@@ -785,10 +730,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       const timerId = parseId(id);
       const { runId, signal } = parseFinishedOptions(options);
       const { producer } = this.#lifecycle;
+
       const wait = async (linked?: AbortSignal) => {
         if (producer?.hasPendingRows) await producer.whenDelivered(linked);
         return runtime.finished(timerId, { runId, signal: linked });
       };
+
       // Derive a new signal for each call, because Node warns when one signal has more than ten listeners.
       return lendSlotUntil(id, signal === undefined ? wait() : withLinkedSignal([signal], wait));
     }, null);
@@ -977,20 +924,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * @throws `KRON_UNREACHABLE` if the scheduler runs in another process that can't be reached.
    */
   async runtime(): Promise<RuntimeView> {
-    const { concurrency } = this.#settings;
-    const idleStats = {
-      timers: this.#lifecycle.beforeStart.timerCount,
-      running: 0,
-      concurrency,
-      waiting: 0,
-      due: 0,
-      abandoned: 0,
-    };
-    // A runtime in another process can't be queried once this one has disconnected from it.
-    const isIdleProducer = this.#settings.role === "producer" && this.#lifecycle.runtime?.isConnected !== true;
-    const runtime = this.state === "stopped" || isIdleProducer ? undefined : this.#lifecycle.runtime;
-    const stats = (await runtime?.stats()) ?? { ...idleStats, isWritable: false };
-    return { state: this.state, dataDir: this.#lifecycle.dataDir, ...stats };
+    return readInstanceStats(this.#lifecycle);
   }
 
   /**
@@ -998,20 +932,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * (default 1,000) limits how many recurring timers get their own series.
    */
   async metrics(options: { readonly maxTimers?: number | undefined } = {}): Promise<string> {
-    const input = parseInput(
-      "runtime.metrics",
-      validateOptions(options, "the metrics() options", "", new Set(["maxTimers"])),
-    );
-    const { formatMetrics, roleMetrics } = await loadMetrics();
-    const metrics = await this.#lifecycle.metrics(input);
-    const acceptsWrites = metrics.every(
-      ({ name, samples }) =>
-        !["kron_journal_writable", "kron_cluster_quorum"].includes(name) || samples[0]?.value !== 0,
-    );
-    return formatMetrics([
-      ...roleMetrics(this.state === "running" && acceptsWrites, this.#lifecycle.runtime?.hasEngine === true),
-      ...metrics,
-    ]);
+    const known = validateOptions(options, "the metrics() options", "", new Set(["maxTimers"]));
+    return readInstanceMetrics(this.#lifecycle, parseInput("runtime.metrics", known));
   }
 
   /**
@@ -1030,6 +952,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   async start(options: StartOptions = {}): Promise<void> {
     await this.#lifecycle.start(options);
+
     const { concurrency, isConcurrencyCeiling, logger } = this.#settings;
     const warning = isConcurrencyCeiling
       ? checkQueueConcurrency(this.#tasks.queues.declarations, concurrency)

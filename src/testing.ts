@@ -31,6 +31,7 @@ import { KronError } from "./primitives/errors.ts";
 import type { RunContext } from "./runners/callback-context.ts";
 import type { Received } from "./runners/received.ts";
 import { runStandalone } from "./runners/run-task.ts";
+import { internalsOf } from "./runtime/kron-internals.ts";
 import type { Task } from "./runtime/tasks.ts";
 import { withCallerStack, withCallerStacks } from "./system/caller-stack.ts";
 import { maxWaitMs, systemClock, yieldToEventLoop } from "./system/system.ts";
@@ -162,7 +163,7 @@ async function runJobs(kron: Kron, clock: VirtualClock, options: unknown): Promi
 /** Returns the longest that any job is known to be waiting for the clock, or 0 if none is. */
 async function longestDelayMs(kron: Kron, nowMs: number): Promise<number> {
   // `kron.jobs` only covers one tenant.
-  const { execute } = (await import("./kron.ts")).dashboardContextOf(kron);
+  const { execute } = internalsOf(kron);
 
   let untilMs = nowMs;
   let cursor: string | undefined;

@@ -9,9 +9,10 @@ import {
   parseNonEmptyString,
   validateOptions,
 } from "./core/options/option-parser.ts";
-import { dashboardContextOf, type Kron } from "./kron.ts";
+import type { Kron } from "./kron.ts";
 import { describe } from "./primitives/describe.ts";
 import { KronError, messageOf } from "./primitives/errors.ts";
+import { internalsOf } from "./runtime/kron-internals.ts";
 import { withCallerStack } from "./system/caller-stack.ts";
 import { systemClock } from "./system/system.ts";
 import { handleFetchRequest, handleNodeRequest } from "./ui/adapters.ts";
@@ -71,19 +72,19 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
   } catch (error) {
     throw withCallerStack(error, dashboard);
   }
-  const { logger } = dashboardContextOf(kron);
+  const { logger } = internalsOf(kron);
   const { authorize, hostNames = [], title = "" } = options;
   const handler = new Handler<unknown>({
     login: "application",
     hostNames: new Set(hostNames.map((name) => name.toLowerCase())),
     clock: systemClock(),
     logger,
-    about: () => ({ title, source: dashboardContextOf(kron).source ?? null }),
+    about: () => ({ title, source: internalsOf(kron).source ?? null }),
     authenticate: async ({ native }) => toViewer(await authorize(native as FrameworkRequest)),
     async execute(name, input) {
       // A shutdown waits for in-flight requests, so an open page's event stream has to end.
       if (name === "pulse" && kron.state === "draining") throw new KronError("KRON_STOPPED", "Kron is shutting down");
-      return dashboardContextOf(kron).execute(name, input as never);
+      return internalsOf(kron).execute(name, input as never);
     },
   });
   const handle = (...[native, reply]: Parameters<Dashboard>): Promise<void> => {

@@ -5,17 +5,20 @@
  */
 
 import { EventEmitter } from "node:events";
+import { dependencyKeysOf } from "../api/contract/call-order.ts";
 import type { InputOf, ResponseOf } from "../api/contract/operations.ts";
 import type { Metric, RuntimeView } from "../api/contract/results.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
 import { fromConfigFile, type KronSettings } from "../config/kron-options.ts";
 import type { Health } from "../core/health/health.ts";
-import { tenantOf } from "../core/model/ids.ts";
+import { scopeToTenant, type Tenant, tenantOf } from "../core/model/ids.ts";
+import { type EnqueueCall, hasOnlyGeneratedIds } from "../core/options/job-options.ts";
 import { defaultDrainMs, type NetworkAddress, optionError } from "../core/options/option-parser.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 import type { Registration } from "../engine/commands/registration.ts";
 import type { EventHub } from "../engine/events/event-hub.ts";
 import type { KronEvents } from "../engine/events/events.ts";
+import { withActiveTrace } from "../engine/execution/tracing.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { toDirectoryError } from "../journal/opening.ts";
 import { AdmissionQueue, type Scope } from "../primitives/admission-queue.ts";
@@ -47,6 +50,7 @@ import { Producer } from "./outbox/producer.ts";
 import type { Runtime, TimerCalls } from "./runtime.ts";
 import { stopHandlers } from "./stop-handlers.ts";
 import type { Task, Tasks } from "./tasks.ts";
+import { FailureLog } from "./warnings.ts";
 
 /** How many times a start is retried because the outcome of a queued change is unknown. */
 const maxStartRetries = 5;
@@ -90,6 +94,7 @@ export class Lifecycle {
   readonly producer: Producer | undefined;
   readonly #deps: LifecycleDeps;
   readonly #admission = new AdmissionQueue();
+  readonly #stopLoggingFailures: () => void;
 
   #settings: KronSettings;
   #state: LifecycleState = "new";
@@ -119,6 +124,7 @@ export class Lifecycle {
   constructor(settings: KronSettings, deps: LifecycleDeps) {
     this.#settings = settings;
     this.#deps = deps;
+    this.#stopLoggingFailures = new FailureLog(settings.logger).follow(deps.events);
     this.producer = this.#isProducer && deps.outbox !== undefined ? new Producer(deps.outbox, this) : undefined;
   }
 
@@ -182,36 +188,36 @@ export class Lifecycle {
    */
   admit<Result>(scope: Scope, change: () => Promise<Result>, validation?: Promise<unknown>): Promise<Result> {
     const { producer } = this;
-    if (producer === undefined) return this.admitJobs(scope, change, validation);
+    if (producer === undefined) return this.#admitJobs(scope, change, validation);
 
     const afterOwnJobs = () =>
       producer.hasPendingRows && !this.#isBeforeStart ? producer.whenDelivered().then(change) : change();
-    return this.admitJobs(scope, afterOwnJobs, validation);
+    return this.#admitJobs(scope, afterOwnJobs, validation);
   }
 
   /** Like `admit`, but doesn't wait for a producer's earlier jobs to leave the outbox, since new ones can follow them there. */
-  admitJobs<Result>(scope: Scope, change: () => Promise<Result>, validation?: Promise<unknown>): Promise<Result> {
+  #admitJobs<Result>(scope: Scope, change: () => Promise<Result>, validation?: Promise<unknown>): Promise<Result> {
     const starting = this.#starting;
     const ready = validation?.then(() => starting) ?? starting;
     // A producer's calls take two routes, so they can't be pipelined.
     return this.#admission.run(this.producer ? { ...scope, pipeline: undefined } : scope, change, ready);
   }
 
-  /** Like `admitJobs`, for jobs with `dependsOn`. A dependency may still be in the outbox, and a call that's made twice can't be pipelined. */
-  admitDependents<Result>(
+  /** Like `#admitJobs`, for jobs with `dependsOn`. A dependency may still be in the outbox, and a call that's made twice can't be pipelined. */
+  #admitDependents<Result>(
     scope: Scope,
     enqueue: () => Promise<Result>,
     validation?: Promise<unknown>,
   ): Promise<Result> {
     const { outbox } = this.#deps;
-    if (outbox === undefined) return this.admitJobs({ ...scope, pipeline: timerPipeline }, enqueue, validation);
+    if (outbox === undefined) return this.#admitJobs({ ...scope, pipeline: timerPipeline }, enqueue, validation);
 
     const flushAndRetry = async (error: unknown): Promise<Result> => {
       if (!isKronError(error, "KRON_DEPENDENCY_INVALID")) throw error;
       await outbox.flush();
       return enqueue();
     };
-    return this.admitJobs(scope, () => enqueue().catch(flushAndRetry), validation);
+    return this.#admitJobs(scope, () => enqueue().catch(flushAndRetry), validation);
   }
 
   /** Makes later changes to this timer wait until the ones in flight have settled. */
@@ -279,6 +285,31 @@ export class Lifecycle {
     return this.#isBeforeStart ? this.beforeStart.change(request, scope) : this.call(request);
   }
 
+  /** Parses the jobs, and sends them to the engine in their turn. Throws synchronously if they're malformed. */
+  enqueue(call: EnqueueCall, tenant: Tenant): Promise<readonly ScheduleResult[]> {
+    const { producer } = this;
+    const { tasks, outbox } = this.#deps;
+
+    // A producer falls back to the outbox while it has no leader.
+    const prepared = producer && outbox?.prepare(call, tenant);
+    const jobs = prepared?.jobs ?? tasks.parseJobs(call).map((job) => withActiveTrace(scopeToTenant(tenant, job)));
+
+    // An ID that the caller chose may belong to a job in any queue.
+    const areIdsNew = hasOnlyGeneratedIds(call);
+    const keys = areIdsNew ? [] : jobs.map(({ id }) => id);
+    const queue = areIdsNew ? tasks.queueOf(jobs) : undefined;
+
+    const validation = tasks.checkAll(jobs, call);
+    const send = () =>
+      producer && prepared ? producer.enqueue(prepared, areIdsNew) : this.requireRuntime().enqueue(jobs, areIdsNew);
+
+    if (jobs.some(({ dependsOn }) => dependsOn !== undefined)) {
+      const allKeys = [...new Set([...keys, ...jobs.flatMap(dependencyKeysOf)])];
+      return this.#admitDependents({ keys: allKeys, tenant }, send, validation);
+    }
+    return this.#admitJobs({ keys, tenant, queue, pipeline: timerPipeline }, send, validation);
+  }
+
   /** Schedules a timer, or queues it if `start()` hasn't been called. */
   schedule(
     registration: Registration,
@@ -314,6 +345,9 @@ export class Lifecycle {
     this.#isService = true;
     this.#settings = fromConfigFile(this.#settings);
     this.#drainMs = drainMs;
+
+    // A service logs every event itself.
+    this.#stopLoggingFailures();
   }
 
   /** Implements `kron.start()`, which must call it synchronously so that its caller is still on the stack. */

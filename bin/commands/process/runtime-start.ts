@@ -4,11 +4,12 @@ import { timerStore, toStoredTimer } from "../../../src/admin/timer-store.ts";
 import type { ConfigProblem } from "../../../src/config/config-timers.ts";
 import { type Config, readConfig } from "../../../src/config/read-config.ts";
 import { type SyncResult, syncTimers, type TimerStore } from "../../../src/config/sync.ts";
-import { Kron, startPaused } from "../../../src/kron.ts";
+import { Kron } from "../../../src/kron.ts";
 import type { Clock, Logger } from "../../../src/ports.ts";
 import { assert } from "../../../src/primitives/assert.ts";
 import { isKronError, type KronError, messageOf } from "../../../src/primitives/errors.ts";
 import { omitUndefined } from "../../../src/primitives/omit-undefined.ts";
+import { internalsOf } from "../../../src/runtime/kron-internals.ts";
 import type { Runtime } from "../../../src/runtime/runtime.ts";
 import { reserveDirectory } from "../../../src/runtime/storage/service-files.ts";
 import { linkedDirectory } from "../../../src/supervisor/linked-directory.ts";
@@ -153,7 +154,11 @@ class RuntimeService {
   }
 
   async #start(): Promise<void> {
-    const runtime = await startPaused(this.#kron, () => this.#config.drainMs);
+    const runtime = internalsOf(this.#kron);
+    runtime.configureAsService(() => this.#config.drainMs);
+    await this.#kron.start();
+
+    // No run starts until the timers match the config file.
     this.#store = asTimerStore(this.#kron, runtime);
     await this.#sync(this.#config);
     await runtime.ready();

@@ -1,0 +1,38 @@
+/** How the package's other entry points (the dashboard, the test helpers, and the CLI) reach the runtime behind a `Kron`. */
+
+import { optionError } from "../core/options/option-parser.ts";
+import type { Logger } from "../ports.ts";
+import { describe } from "../primitives/describe.ts";
+import type { Lifecycle } from "./lifecycle.ts";
+import type { Runtime } from "./runtime.ts";
+
+/** What they need beyond the public API. */
+export interface KronInternals extends Pick<Runtime, "execute" | "ready">, Pick<Lifecycle, "configureAsService"> {
+  /** Describes where the data is stored. */
+  readonly source: string | undefined;
+  readonly logger: Logger;
+}
+
+/** A global symbol, so that it works across copies of this package, which Next.js creates. */
+const internalsKey = Symbol.for("kron.watch");
+
+/** Makes `internalsOf` work for a new instance. */
+export function registerInternals(kron: object, lifecycle: Lifecycle): void {
+  const getInternals = (): KronInternals => ({
+    execute: (name, input) => lifecycle.call((runtime) => runtime.execute(name, input)),
+    ready: () => lifecycle.requireRuntime().ready(),
+    configureAsService: (drainMs) => lifecycle.configureAsService(drainMs),
+    source: lifecycle.settings.store === undefined ? lifecycle.dataDir : "PostgreSQL",
+    logger: lifecycle.settings.logger,
+  });
+
+  // Configurable, or a proxy that binds the instance's methods would throw.
+  Object.defineProperty(kron, internalsKey, { value: getInternals, configurable: true });
+}
+
+/** Returns an instance's internals. Throws `KRON_OPTION_INVALID` if `kron` isn't a `Kron`. */
+export function internalsOf(kron: unknown): KronInternals {
+  const method: unknown = Object(kron)[internalsKey];
+  if (typeof method !== "function") throw optionError("kron", `Expected a Kron instance, got ${describe(kron)}`);
+  return method.call(kron);
+}
