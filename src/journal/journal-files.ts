@@ -315,8 +315,11 @@ class JournalScan {
       if (header.kind === FRAME_KIND.truncate) {
         this.#uncommitted.truncate(header.seq);
         index?.truncate(header.seq);
-      } else if (header.kind !== FRAME_KIND.hardState) index?.add(segment, offset, header);
-      else if (chain.state !== undefined) this.#uncommitted.commit(chain.state.commit);
+      } else if (header.kind === FRAME_KIND.hardState) {
+        if (chain.state !== undefined) this.#uncommitted.commit(chain.state.commit);
+      } else {
+        index?.add(segment, offset, header);
+      }
     };
   }
 
@@ -335,10 +338,14 @@ class JournalScan {
     // A replica's sync marker doesn't cover entries that it has acknowledged but that aren't committed yet.
     const matchesMarker =
       syncMarker?.durable === reachedIndex && !((endsBeforeSnapshot || tailDamage !== undefined) && this.#isReplica());
+
+    const hasLostSyncedData = knownIndex > reachedIndex || lostWrites !== undefined;
+    const syncedPerMarker = matchesMarker ? "same" : "unknown";
+    const activeTail = hasBadTail ? "active" : "zeros";
     const decision = decide(endTable, {
-      synced: knownIndex > reachedIndex || lostWrites !== undefined ? "more" : matchesMarker ? "same" : "unknown",
+      synced: hasLostSyncedData ? "more" : syncedPerMarker,
       coverage: endsBeforeSnapshot ? "short" : "snapshot",
-      tail: tailDamage !== undefined ? "sealed" : hasBadTail ? "active" : "zeros",
+      tail: tailDamage === undefined ? activeTail : "sealed",
     });
     const firstIndex = chain.index + 1;
     const fault = knownIndex > chain.index || lostWrites === undefined ? endFault(active) : lostWrites;
@@ -399,9 +406,8 @@ function checkWrites(chain: Chain, active: ActiveSegmentScan | undefined, marker
   if (syncedWrites === 0) return undefined;
   const isLastWriteTorn = active !== undefined && active.frameCount > 0 && active.isBatchOpen;
   const completeWrites = isLastWriteTorn ? chain.writes - 1 : chain.writes;
-  return syncedWrites > completeWrites
-    ? `write ${completeWrites + 1} of ${syncedWrites} is damaged or missing`
-    : undefined;
+  if (syncedWrites <= completeWrites) return undefined;
+  return `write ${completeWrites + 1} of ${syncedWrites} is damaged or missing`;
 }
 
 /** Called with each entry and the name of the segment that contains it. */

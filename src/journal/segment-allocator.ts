@@ -233,7 +233,10 @@ export class SegmentAllocator {
     if (this.#allocation !== allocation || allocation.isReady) {
       // The segment was taken or discarded during the sync. If it's in use, the failure is fatal.
       if (error !== null && allocation.isReady) this.#context.onSyncFailed(error);
-    } else if (error !== null) this.#abort(error);
+      return;
+    }
+
+    if (error !== null) this.#abort(error);
     else if (allocation.synced === allocation.capacity) allocation.isReady = true;
     else this.#syncIfDue(allocation);
   }

@@ -273,7 +273,8 @@ export class SegmentScan {
     if (this.offset + bytes > this.#window.size) return ["bytes", "truncated frame body"];
     const { kind, seq } = this.#header;
     const isEntry = kind === FRAME_KIND.entry || kind === FRAME_KIND.membership;
-    return [isEntry && seq === this.#chain.index + 1 && !this.#isChainBroken() ? "body" : "bytes", "body checksum"];
+    const isNextEntry = isEntry && seq === this.#chain.index + 1 && !this.#isChainBroken();
+    return [isNextEntry ? "body" : "bytes", "body checksum"];
   }
 
   /** Reads a frame kind that only appears in replica journals. */

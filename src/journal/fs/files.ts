@@ -41,7 +41,8 @@ export function roundToSectors(bytes: number): number {
  * generation number in the first four digits.
  */
 export function sealedName(firstIndex: number, last?: SealedSegment): string {
-  const generation = last === undefined ? 0 : generationOf(last) + (firstIndex <= last.firstIndex ? 1 : 0);
+  let generation = last === undefined ? 0 : generationOf(last);
+  if (last !== undefined && firstIndex <= last.firstIndex) generation += 1;
   assert(generation < 2 ** 16, "the segment generation fits in 16 bits");
   return `${activeName}.${generation.toString(16).padStart(4, "0")}${firstIndex.toString(16).padStart(12, "0")}`;
 }

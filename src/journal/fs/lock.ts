@@ -119,15 +119,17 @@ function lockOpenFile(path: string, file: number, { flock }: LockSystem): boolea
   const { error, status, stderr } = codeOf(first.error) === "ETIMEDOUT" ? flock(file) : first;
   if (error !== undefined) {
     const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
-    throw cannotLockError(path, isMissing ? "the `flock` command isn't installed" : error.message, isMissing, error);
+    const reason = isMissing ? "the `flock` command isn't installed" : error.message;
+    throw cannotLockError(path, reason, error);
   }
   if (status === 0) return true;
   // Both implementations exit silently with 1 if the file is locked. BusyBox also exits with 1 on errors, but prints a message.
   if (status === 1 && stderr === "") return false;
-  throw cannotLockError(path, stderr.trim() || `flock exited with code ${status}`, false);
+  throw cannotLockError(path, stderr.trim() || `flock exited with code ${status}`);
 }
 
-function cannotLockError(path: string, reason: string, isMissing: boolean, cause?: unknown): KronError {
+function cannotLockError(path: string, reason: string, cause?: unknown): KronError {
+  const isMissing = codeOf(cause) === "ENOENT";
   return new KronError("KRON_DIR_UNUSABLE", `Cannot lock ${path}: ${reason}`, {
     cause,
     hint: isMissing

@@ -121,6 +121,8 @@ export function syncDirectory(path: string, platform: string): void {
 function stat(path: string): ReturnType<Disk["stat"]> {
   const stats = lstatSync(path, { throwIfNoEntry: false });
   if (stats === undefined) return undefined;
-  const kind = stats.isFile() ? "file" : stats.isDirectory() ? "directory" : "other";
-  return { kind, mode: stats.mode & 0o7777, uid: stats.uid, bytes: stats.size };
+
+  const details = { mode: stats.mode & 0o7777, uid: stats.uid, bytes: stats.size };
+  if (stats.isFile()) return { kind: "file", ...details };
+  return { kind: stats.isDirectory() ? "directory" : "other", ...details };
 }
