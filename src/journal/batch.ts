@@ -67,9 +67,11 @@ export class Batch {
     if (!isEntry(entry)) {
       throw new KronError("KRON_PAYLOAD_INVALID", "Expected an entry: an integer timestamp followed by record tuples");
     }
+
     const at = this.frameBytes;
     const bodyBytes = this.#pack(entry, at + frameHeaderBytes);
     const bytes = frameBytes(bodyBytes);
+
     const header = this.#header;
     header.kind = FRAME_KIND.entry;
     header.bodyBytes = bodyBytes;
@@ -101,6 +103,7 @@ export class Batch {
     header.durable = stamp.durable;
     stamp.prev = writeHeader(this.#bytes, this.#lastFrameAt, header, stamp.salt);
     this.lastCrc = stamp.prev;
+
     this.#bytes.fill(0, this.frameBytes, this.sectorBytes);
     this.isClosed = true;
   }
@@ -132,6 +135,7 @@ export class Batch {
     const { bytes, start, end } = packValue(entry);
     const length = end - start;
     const paddedEnd = at + paddedBytes(length);
+
     this.#ensureCapacity(paddedEnd);
     this.#bytes.set(bytes.subarray(start, end), at);
     this.#bytes.fill(0, at + length, paddedEnd);
@@ -141,6 +145,7 @@ export class Batch {
   #ensureCapacity(frameEnd: number): void {
     const needed = frameEnd + sectorBytes;
     if (needed <= this.#bytes.length) return;
+
     const larger = Buffer.allocUnsafeSlow(Math.max(needed, this.#bytes.length * 2));
     this.#bytes.copy(larger, 0, 0, this.frameBytes);
     this.#bytes = larger;
@@ -172,6 +177,7 @@ export class Backlog {
     if (last !== undefined && !last.isClosed && last.frameBytes < this.#maxBatchBytes) {
       return last.append(entry, this.stamp);
     }
+
     // Queue the new batch only once its first entry has been encoded, so that no batch is ever empty. We have to close the previous batch
     // first, because the new frame chains to its last checksum. If the entry is then rejected, that batch is just shorter than it could
     // have been.

@@ -104,6 +104,7 @@ export class GroupCommit {
         `Too many changes are waiting to be written to disk (limit: ${maxPendingBytes} bytes)`,
       );
     }
+
     this.#pendingBytes += backlog.append(entry);
     this.#pendingCount += 1;
     if (this.#cancelFlush === undefined && (this.#syncStartedMs === undefined || this.#isEverysec)) this.#flushLater();
@@ -116,9 +117,11 @@ export class GroupCommit {
       earlier?.();
       done();
     };
+
     this.#cancelFlush?.();
     this.#cancelEverysec?.();
     this.#cancelEverysec = undefined;
+
     this.#cancelFlush = atEndOfTurn(() => {
       this.#cancelFlush = undefined;
       this.#continue();
@@ -128,14 +131,17 @@ export class GroupCommit {
   /** Permanently stops acknowledging entries. Also called when a sync of another journal file fails. Must not be called from `propose`. */
   fail(cause: unknown): void {
     if (this.#failure !== undefined) return;
+
     const { sink, markerWriter, backlog, waiters } = this.#context;
     const error = syncFailedError(cause);
     this.#failure = error;
     this.#cancelFlush?.();
     this.#cancelEverysec?.();
+
     markerWriter.recordSyncFailure(backlog.stamp.durable);
     waiters.rejectAll(error);
     this.#notify(() => sink.failed(error));
+
     // The flush we just cancelled would have called the `drain` callback, so schedule that again.
     if (this.#onDrained !== undefined) this.#cancelFlush = atEndOfTurn(() => this.#continue());
   }
@@ -146,6 +152,7 @@ export class GroupCommit {
     const pauseMs = this.#pausedUntilMs === 0 ? 0 : this.#pausedUntilMs - clock.monotonicMs();
     const groupDelayMs = durability.kind === "group" && this.#onDrained === undefined ? durability.ms : 0;
     const waitMs = Math.max(pauseMs, groupDelayMs);
+
     const run = (): void => {
       this.#cancelFlush = undefined;
       this.#flush();
@@ -156,13 +163,16 @@ export class GroupCommit {
   /** Writes the oldest batch and starts syncing it, if possible. */
   #flush(): void {
     if (this.#failure !== undefined || this.#mustWaitForSync()) return;
+
     const batch = this.#context.backlog.first();
     if (batch === undefined || !this.#ensureCapacity(batch)) return;
     if (!this.#write(batch)) return;
+
     this.#context.backlog.removeFirst();
     this.#writtenIndex = batch.firstIndex + batch.entries.length - 1;
     this.#writtenCrc = batch.lastCrc;
     this.#writtenBytes += batch.sectorBytes;
+
     if (this.#isEverysec) this.#acknowledgeWritten(batch);
     else this.#sync(() => this.#commit(batch));
     this.#context.allocator.prepareNext(this.#context.segment, this.#context.limits.maxSegmentBytes);
@@ -185,6 +195,7 @@ export class GroupCommit {
   #ensureCapacity(batch: Batch): boolean {
     const { segment, allocator, disk, backlog } = this.#context;
     if (segment.hasRoom(batch.sectorBytes)) return true;
+
     try {
       // A segment must be synced before it's sealed. Only `everysec` can have unsynced data at this point.
       if (backlog.stamp.durable < this.#writtenIndex) disk.syncDataNow(segment.file);
@@ -193,6 +204,7 @@ export class GroupCommit {
       return false;
     }
     this.#markDurable(this.#writtenIndex);
+
     let rotationError: unknown;
     try {
       rotationError = segment.rotate(allocator, batch.firstIndex);
@@ -204,6 +216,7 @@ export class GroupCommit {
       this.#rejectBatch(batch, rotationError);
       return false;
     }
+
     backlog.restamp(this.#writtenIndex, this.#writtenCrc, segment.salt);
     return true;
   }
@@ -221,6 +234,7 @@ export class GroupCommit {
         this.fail(rollbackError);
         return false;
       }
+
       this.#rejectBatch(batch, cause);
       return false;
     }
@@ -230,9 +244,11 @@ export class GroupCommit {
   #sync(onDurable: () => void): void {
     const { disk, segment, clock } = this.#context;
     const covered = this.#writtenIndex;
+
     // A drain can get here while an `everysec` sync is scheduled, and the two must not overlap.
     this.#cancelEverysec?.();
     this.#cancelEverysec = undefined;
+
     this.#syncStartedMs = clock.monotonicMs();
     disk.syncData(segment.file, (error) => {
       this.#syncStartedMs = undefined;
@@ -249,8 +265,10 @@ export class GroupCommit {
     this.#deferred = [];
     // Start the next write and sync first, so they overlap with applying these entries.
     if (this.#context.durability.kind === "always" && this.#cancelFlush === undefined) this.#flush();
+
     this.#context.markerWriter.recordSynced(this.#context.backlog.stamp.durable);
     this.#deliver(batch);
+
     const deferred = this.#deferred;
     this.#deferred = undefined;
     for (const notify of deferred) notify();
@@ -264,6 +282,7 @@ export class GroupCommit {
       this.#continue();
       return;
     }
+
     if (this.#syncStartedMs === undefined) this.#scheduleEverysecSync();
     if (!backlog.isEmpty && this.#cancelFlush === undefined) this.#flushLater();
   }
@@ -277,6 +296,7 @@ export class GroupCommit {
     const { backlog, markerWriter } = this.#context;
     // A segment rotation may have synced everything already.
     if (backlog.stamp.durable >= this.#writtenIndex) return;
+
     this.#sync(() => {
       markerWriter.recordSynced(backlog.stamp.durable);
       if (backlog.stamp.durable < this.#writtenIndex) this.#scheduleEverysecSync();
@@ -287,9 +307,11 @@ export class GroupCommit {
     const { backlog, sink } = this.#context;
     const { entries } = batch;
     let index = batch.firstIndex;
+
     this.#pendingCount -= entries.length;
     this.#pendingBytes -= batch.frameBytes;
     backlog.recycle(batch);
+
     const term = backlog.stamp.term;
     for (const entry of entries) {
       sink.committed(index, term, entry);
@@ -301,16 +323,19 @@ export class GroupCommit {
   /** After a sync or a failed write, moves on to the next batch or finishes draining. */
   #continue(): void {
     if (this.#syncStartedMs !== undefined) return;
+
     const { backlog, markerWriter } = this.#context;
     if (this.#failure === undefined && !backlog.isEmpty) {
       if (this.#cancelFlush === undefined) this.#flushLater();
       return;
     }
+
     if (this.#onDrained === undefined) return;
     if (this.#failure === undefined && backlog.stamp.durable < this.#writtenIndex) {
       this.#sync(() => markerWriter.recordSynced(backlog.stamp.durable));
       return;
     }
+
     const done = this.#onDrained;
     this.#onDrained = undefined;
     done();
@@ -327,11 +352,13 @@ export class GroupCommit {
     const { clock, segment, report, backlog, sink } = this.#context;
     const error = writeFailedError(`${batch.sectorBytes} bytes`, cause);
     const { entries } = batch;
+
     this.#pendingCount -= entries.length;
     this.#pendingBytes -= batch.frameBytes;
     backlog.removeFirst();
     backlog.recycle(batch);
     backlog.restamp(this.#writtenIndex, this.#writtenCrc, segment.salt);
+
     this.#pausedUntilMs = clock.monotonicMs() + writeFailurePauseMs;
     this.#notify(() => {
       if (!this.#isWriteFailureReported) report({ kind: "write-failed", entries: entries.length, error });

@@ -55,6 +55,7 @@ export function inspectJournal(directory: string, disk: Disk): JournalLayout {
     });
     const active = activeFile === undefined ? unknownStart : peek(disk, activeFile);
     if (syncMarker === undefined && active.firstIndex === undefined) rejectPythonData(directory, disk);
+
     const { sealed, leftovers } = splitLeftovers(segments, active.firstIndex, syncMarker?.firstIndex ?? 0);
     return {
       syncMarker,
@@ -80,6 +81,7 @@ function rejectPythonData(directory: string, disk: Disk): void {
     disk.exists(join(directory, "raft", "manifest.json")) ||
     [activeName, "kron.snapshot"].some((name) => startsWithJson(disk, join(directory, name)));
   if (!isPythonData) return;
+
   throw new KronError(
     "KRON_DATA_VERSION",
     `${directory} contains data from Kron for Python, which this version can't read`,
@@ -113,6 +115,7 @@ export function loadSyncMarker(directory: string, disk: Disk): SyncMarkerState |
 function readIfExists<Value>(disk: Disk, path: string, read: (file: FileHandle) => Value): Value | undefined {
   const file = openIfExists(disk, path);
   if (file === undefined) return undefined;
+
   try {
     return read(file);
   } finally {
@@ -141,6 +144,7 @@ function splitLeftovers(
     // Without a following segment, we don't know where this one ends. It may also be the one we opened as active (see above).
     return next === undefined || next <= segment.firstIndex || next > firstIndex;
   });
+
   const count = firstRetained < 0 ? segments.length : firstRetained;
   return { sealed: segments.slice(count), leftovers: segments.slice(0, count) };
 }
@@ -163,6 +167,7 @@ function peek(disk: Disk, file: FileHandle): SegmentStart {
   const segmentHeader = unpackSegmentHeader(bytes, 0);
   // The full scan will report the fault.
   if (typeof segmentHeader === "string") return unknownStart;
+
   const header = emptyHeader();
   const fault = readHeader(bytes, segmentHeaderBytes, header, segmentHeader.salt);
   if (fault !== undefined) return { uuid: segmentHeader.uuid, firstIndex: undefined };
@@ -173,8 +178,10 @@ function peek(disk: Disk, file: FileHandle): SegmentStart {
 function firstIndexOf(bytes: Uint8Array, header: FrameHeader): number | undefined {
   if (header.kind === FRAME_KIND.entry && header.stream === 0) return header.seq;
   if (header.kind !== FRAME_KIND.hardState || frameBytes(header.bodyBytes) > sectorBytes) return undefined;
+
   const bodyAt = segmentHeaderBytes + frameHeaderBytes;
   if (bodyChecksum(bytes, bodyAt, header.bodyBytes) !== header.bodyCrc) return undefined;
+
   const body = unpackHardState(bytes, bodyAt, bodyAt + header.bodyBytes);
   if (body === undefined) return undefined;
   const [, , lastIndex] = body;
@@ -202,9 +209,11 @@ export function planScan(
   const isActiveLast = activeFirstIndex !== undefined && (newest === undefined || newest.firstIndex < activeFirstIndex);
   if (isActiveLast && activeFirstIndex <= firstNeededIndex)
     return { position: sealed.length, chainFirstIndex: activeFirstIndex, firstNeededIndex };
+
   const position = sealed.findLastIndex((segment) => segment.firstIndex <= firstNeededIndex);
   const first = sealed[position];
   if (first !== undefined) return { position, chainFirstIndex: first.firstIndex, firstNeededIndex };
+
   // An empty journal ends just before its first index. In any other case, the entries are missing.
   const isEmpty = sealed.length === 0 && activeFirstIndex === undefined;
   return { position: 0, chainFirstIndex: isEmpty ? firstIndex : firstNeededIndex, firstNeededIndex };

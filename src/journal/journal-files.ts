@@ -108,6 +108,7 @@ export function* scanJournalFiles(
     if (base !== undefined && layout.uuid !== undefined && Buffer.compare(base.uuid, layout.uuid) !== 0) {
       throw foreignSnapshotError(directory, base, layout.uuid);
     }
+
     return yield* new JournalScan(directory, disk, onEntry, options, layout).run();
   } finally {
     if (layout.activeFile !== undefined) disk.close(layout.activeFile);
@@ -157,9 +158,11 @@ class JournalScan {
   *run(): Steps<JournalFiles> {
     const { syncMarker, firstIndex, sealed, leftovers, activeFile } = this.#layout;
     const { chain, active, damage, isTorn } = yield* this.#readSegments();
+
     if (this.#withUncommitted) this.#uncommitted.commit(chain.index);
     else if (this.#committed !== undefined && this.#uncommitted.has(this.#committed))
       this.#uncommitted.commit(this.#committed.index);
+
     const droppedTo = damage === undefined ? undefined : this.#droppedTo(damage);
     let bytes = this.#activeBytes;
     for (const segment of sealed) bytes += segment.bytes;
@@ -185,6 +188,7 @@ class JournalScan {
     const { position, chainFirstIndex } = this.#plan;
     const gap = this.#checkStart();
     if (gap !== undefined) return damagedResult(startChain(gap.firstIndex, this.#base), gap);
+
     const result = yield* this.#readFrom(position, startChain(chainFirstIndex, this.#base));
     const last = sealed.at(-1);
     const isChainLost = position === sealed.length && result.active?.frameCount === 0 && last !== undefined;
@@ -199,10 +203,12 @@ class JournalScan {
     for (const segment of sealed.slice(position)) {
       const gap = gapBefore(segment, chain);
       if (gap !== undefined) return damagedResult(chain, tailDamage ?? gap);
+
       this.#recordSkipped(tailDamage);
       tailDamage = yield* this.#readSealed(segment, sealed, chain);
       if (tailDamage?.fault === foreignSegment) return damagedResult(chain, tailDamage);
     }
+
     const active = activeFile === undefined ? undefined : yield* this.#readActive(activeFile, chain);
     if (active === undefined || active.frameCount === 0) return this.#classifyEnd(chain, active, tailDamage);
     this.#recordSkipped(tailDamage);
@@ -222,6 +228,7 @@ class JournalScan {
   #checkStart(): Damage | undefined {
     const { firstIndex } = this.#layout;
     if (this.#base === undefined || firstIndex <= this.#base.index + 1) return undefined;
+
     const fault = `the journal starts at entry ${firstIndex}, but the snapshot ends at entry ${this.#base.index}`;
     return { segment: syncMarkerName, offset: 0, firstIndex: this.#base.index + 1, lastIndex: firstIndex - 1, fault };
   }
@@ -240,12 +247,15 @@ class JournalScan {
     const { name, firstIndex } = segment;
     const following = sealed.find((candidate) => candidate.firstIndex > firstIndex);
     const lastIndex = (following?.firstIndex ?? 0) - 1;
+
     const file = openIfExists(this.#disk, join(this.#directory, name));
     if (file === undefined) {
       return { segment: name, offset: 0, firstIndex, lastIndex: Math.max(firstIndex, lastIndex), fault: "missing" };
     }
+
     const { end, frameCount } = yield* this.#scanAndClose(name, file, chain);
     if (end.kind === "end" && frameCount > 0) return undefined;
+
     // A segment is fully synced before it's sealed, so all of its entries were acknowledged.
     return {
       segment: name,
@@ -268,6 +278,7 @@ class JournalScan {
     const firstIndex = chain.index + 1;
     const scanned = yield* this.#scan(activeName, file, chain);
     this.#activeBytes = scanned.bytes;
+
     // The segment was sealed after we opened it, and we've already read it under its new name.
     if (this.#rereads > 0 && scanned.isAlreadyRead) return undefined;
     return { ...scanned, firstIndex };
@@ -288,6 +299,7 @@ class JournalScan {
     const onEntry: OnEntry = (index, term, entry, position) => {
       this.#uncommitted.add(hasReplicaWrites(chain), name, index, term, entry, position);
     };
+
     let end = yield* scan.run(onEntry);
     for (let attempt = 0; end.kind === "bad"; attempt += 1) {
       const durable = findDurableEvidence(window, end.offset, scan.salt);
@@ -297,10 +309,12 @@ class JournalScan {
         chain.durableWrites = Math.max(chain.durableWrites, durable.writes);
         break;
       }
+
       // A concurrent writer may have finished the frame by now. Real damage will look the same on a reread.
       window.invalidate();
       end = yield* scan.run(onEntry);
     }
+
     const isAlreadyRead =
       (scan.unexpectedIndex > 0 && scan.unexpectedIndex <= chain.index) ||
       (scan.unexpectedWrite > 0 && scan.unexpectedWrite <= chain.writes);
@@ -347,6 +361,7 @@ class JournalScan {
       coverage: endsBeforeSnapshot ? "short" : "snapshot",
       tail: tailDamage === undefined ? activeTail : "sealed",
     });
+
     const firstIndex = chain.index + 1;
     const fault = knownIndex > chain.index || lostWrites === undefined ? endFault(active) : lostWrites;
     const position = tailDamage ?? { segment: activeName, offset: active?.end.offset ?? 0, firstIndex, fault };
@@ -356,8 +371,10 @@ class JournalScan {
         : this.#checkJournalId(chain, active, firstIndex);
     if (damage !== undefined) return { chain, active, damage, isTorn: false };
     if (decision !== "skip") return { chain, active, damage, isTorn: decision === "truncate" };
+
     this.#recordSkipped(position);
     if (!endsBeforeSnapshot) return { chain, active, damage, isTorn: hasBadTail };
+
     // The next entry will follow the snapshot, in a new segment.
     const resumedChain = { ...chain, index: base.index, term: base.term, prev: undefined };
     return { chain: resumedChain, active: active && { ...active, hasSkipped: true }, damage, isTorn: false };
@@ -370,8 +387,10 @@ class JournalScan {
     if (syncMarker !== undefined && uuid !== undefined && Buffer.compare(syncMarker.uuid, uuid) !== 0) {
       return { ...position, segment: syncMarkerName, fault: foreignSyncMarker };
     }
+
     // A valid header with another journal's ID is never a torn write, whatever follows it.
     if (endFault(active) === foreignSegment) return { ...position, fault: foreignSegment };
+
     // With neither a header nor a sync marker, we can't tell an empty journal from a lost one.
     const isUnknown = active !== undefined && syncMarker === undefined && this.#layout.uuid === undefined;
     return isUnknown ? { ...position, fault: "both the segment header and the sync marker are unreadable" } : undefined;
@@ -404,6 +423,7 @@ function checkWrites(chain: Chain, active: ActiveSegmentScan | undefined, marker
     hasReplicaWrites(chain) && chain.writes === 0 ? 1 : 0,
   );
   if (syncedWrites === 0) return undefined;
+
   const isLastWriteTorn = active !== undefined && active.frameCount > 0 && active.isBatchOpen;
   const completeWrites = isLastWriteTorn ? chain.writes - 1 : chain.writes;
   if (syncedWrites <= completeWrites) return undefined;
@@ -452,6 +472,7 @@ class UncommittedEntries {
   commit(index: number): void {
     if (index <= this.#commit) return;
     this.#commit = index;
+
     const count = this.#entries.findIndex((pending) => pending.index > index);
     const ready = this.#entries.splice(0, count < 0 ? this.#entries.length : count);
     for (const { segment, index: at, term, entry, position } of ready)

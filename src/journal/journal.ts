@@ -130,6 +130,7 @@ export function openJournalDeps(
     report,
     onSyncFailed,
   });
+
   return { directory, disk, clock, report, limits, segment, sealed, allocator, markerWriter };
 }
 
@@ -198,6 +199,7 @@ export class FileJournal implements Log {
     if (this.#commit !== undefined || this.#closing !== undefined) {
       throw new KronError("KRON_ALREADY_STARTED", "The journal has already been started or closed");
     }
+
     const deps = this.#deps;
     const { chain } = this.#recovered;
 
@@ -217,6 +219,7 @@ export class FileJournal implements Log {
       backlog,
       shouldSyncFirstWrite,
     });
+
     this.#dropper = new SegmentDropper({
       ...deps,
       durableIndex: () => commit.durableIndex,
@@ -235,6 +238,7 @@ export class FileJournal implements Log {
     if (this.#closing !== undefined || failure !== undefined) {
       throw stoppedError("is no longer accepting entries", failure);
     }
+
     this.#commit.propose(entry);
   }
 
@@ -281,6 +285,7 @@ export class FileJournal implements Log {
     await this.drain();
     await this.#dropper?.stop();
     this.#waiters.rejectAll(stoppedError("was closed"));
+
     try {
       await this.#deps.markerWriter.close(this.#commit?.failure !== undefined);
     } finally {

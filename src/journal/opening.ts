@@ -37,6 +37,7 @@ export class JournalOpening {
   constructor(context: OpeningContext) {
     const { directory, disk } = context;
     this.#context = context;
+
     let lock: DirectoryLock | undefined;
     try {
       prepareDirectory(directory, disk, context.report);
@@ -72,6 +73,7 @@ export function clusteredError(directory: string): KronError {
 /** Wraps a file system error in a `KronError`. Returns any other error unchanged. */
 export function toOpenError(error: unknown, directory: string, action = "open the journal in"): unknown {
   if (isKronError(error) || !(error instanceof Error) || !("code" in error)) return error;
+
   const isFull = isDiskFull(error);
   const hint =
     "Check the disk and the directory's owner and permissions, or choose another directory with dataDir or KRON_HOME";
@@ -107,12 +109,14 @@ export function createJournal(directory: string, disk: Disk, options: CreateJour
   const { uuid, firstIndex } = options;
   assert(uuid.length === uuidBytes, "a journal UUID is 16 bytes");
   assert(Number.isSafeInteger(firstIndex) && firstIndex >= 1, "indexes start at 1");
+
   let lock: DirectoryLock | undefined;
   try {
     prepareDirectory(directory, disk);
     lock = (options.acquireLock ?? acquireLock)(directory);
     const existingFile = disk.list(directory).find((name) => name === syncMarkerName || name.startsWith(activeName));
     if (existingFile !== undefined) throw journalExistsError(directory, existingFile);
+
     try {
       createSyncMarker(disk, join(directory, syncMarkerName), { uuid, firstIndex, durable: firstIndex - 1 });
     } catch (error) {

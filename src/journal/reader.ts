@@ -79,6 +79,7 @@ export function readJournal(
   options: ReadOptions = {},
 ): JournalReadResult {
   if (!disk.exists(directory)) return emptyResult();
+
   let entries = 0;
   const files = readJournalFiles(
     directory,
@@ -89,6 +90,7 @@ export function readJournal(
     },
     { ...options, rereads: maxRereads },
   );
+
   const { chain, syncMarker, firstIndex, segments, bytes } = files;
   return {
     verdict: verdictOf(files),
@@ -109,6 +111,7 @@ function verdictOf({ active, damage, droppedTo, hasSegments, isTorn }: JournalFi
   if (droppedTo !== undefined) return { kind: "dropped", firstIndex: droppedTo };
   if (!hasSegments) return { kind: "missing" };
   if (active === undefined || !isTorn) return { kind: "clean" };
+
   const { offset } = active.end;
   return { kind: "torn", segment: activeName, offset, bytes: Math.max(0, active.bytes - offset) };
 }
@@ -133,6 +136,7 @@ function emptyResult(): JournalReadResult {
 /** Wraps `disk` so that reads are reported to `progress`, if there is one. */
 export function withReadProgress(disk: Disk, progress: Progress | undefined): Disk {
   if (progress === undefined) return disk;
+
   const read: Disk["read"] = (file, into, position) => {
     const count = disk.read(file, into, position);
     progress.add(count, "bytes");
@@ -175,6 +179,7 @@ export function bytesToRead(directory: string, disk: Disk, from: number): number
     bytes = disk.size(layout.activeFile);
     disk.close(layout.activeFile);
   }
+
   const { position } = planScan(layout, from);
   for (const segment of layout.sealed.slice(position)) bytes += segment.bytes;
   return bytes;

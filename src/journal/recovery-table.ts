@@ -109,6 +109,7 @@ export function decide<TableFacts extends Facts, Decision extends string>(
   const matching = rows.filter(([row]) =>
     knownFacts.every(([name, value]) => row[name] === "any" || row[name] === value),
   );
+
   const [decision, conflicting] = new Set(matching.map(([, rowDecision]) => rowDecision));
   return conflicting === undefined ? decision : undefined;
 }

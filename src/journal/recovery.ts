@@ -62,14 +62,17 @@ export function* recover(
   const { directory, disk } = context;
   // A crash may have interrupted a segment rotation before it synced the directory.
   disk.syncDirectory(directory);
+
   const files = yield* scanJournalFiles(directory, disk, replay, { base, index });
   if (files.damage !== undefined) throw corruptError(directory, files.damage);
   if (files.skipped !== undefined) context.report({ kind: "damage-skipped", ...files.skipped });
+
   removeIfExists(disk, join(directory, nextName));
   const uuid = files.chain.uuid ?? files.syncMarker?.uuid ?? context.random.bytes(uuidBytes);
   const reopened = files.active === undefined ? nothingReopened : reopenActive(context, files, files.active);
   for (const { name } of reopened.sealed) index?.seal(name);
   const { active } = reopened;
+
   try {
     // An empty journal starts right after the snapshot.
     const isEmpty = active === undefined && files.sealed.length + reopened.sealed.length === 0;
@@ -113,6 +116,7 @@ function reopenActive(context: RecoveryContext, files: JournalFiles, active: Act
   const path = join(directory, activeName);
   const file = disk.openWrite(path, { create: false });
   let isResumed = false;
+
   try {
     const { end, salt, firstIndex } = active;
     const { isTorn } = files;
@@ -126,19 +130,23 @@ function reopenActive(context: RecoveryContext, files: JournalFiles, active: Act
         firstIndex: files.chain.index + 1,
       });
     }
+
     if (files.syncMarker?.syncFailed === true) rewriteTail(context, file, end.offset);
     // The entries may exist only in the page cache, and must be durable before we act on them.
     disk.syncDataNow(file);
+
     if (!isTorn && !active.hasSkipped && salt !== undefined) {
       isResumed = true;
       const capacity = Math.max(active.bytes, sectorBytes);
       return { active: { file, salt, offset: end.offset, capacity, firstIndex }, sealed: [] };
     }
+
     // An empty segment is simply replaced by the next one. Any other is sealed as is.
     if (active.frameCount === 0) return nothingReopened;
     const name = sealedName(firstIndex, files.sealed.at(-1));
     disk.rename(path, join(directory, name));
     disk.syncDirectory(directory);
+
     return {
       active: undefined,
       sealed: [{ name, firstIndex, bytes: isTorn ? Math.min(active.bytes, end.offset) : active.bytes }],
@@ -161,6 +169,7 @@ export function truncateTail(
     copyToFile(disk, window, offset, bytes, savedAs);
     disk.syncDirectory(directory);
   }
+
   if (offset < window.size) disk.truncate(file, offset);
   return { bytes, savedAs };
 }
@@ -176,6 +185,7 @@ export function copyToFile(disk: Disk, from: FileWindow, offset: number, bytes: 
       writeFully(disk, file, from.bytes.subarray(start, start + count), done);
       done += count;
     }
+
     disk.syncDataNow(file);
   } finally {
     disk.close(file);
@@ -194,10 +204,12 @@ function rewriteTail(context: RecoveryContext, file: FileHandle, offset: number)
     const count = Math.min(offset - at, window.available(at));
     // The last batch's padding may be missing.
     if (count === 0) break;
+
     const start = window.ensure(at, count);
     writeFully(disk, file, window.bytes.subarray(start, start + count), at);
     at += count;
   }
+
   report({ kind: "tail-rewritten", segment: activeName, offset: 0, bytes: at });
 }
 
@@ -220,14 +232,17 @@ function openSyncMarker(
   const { chain, leftovers, syncMarker: state } = files;
   const path = join(directory, syncMarkerName);
   const durable = durableIndexOf(chain);
+
   if (state === undefined) {
     createSyncMarker(disk, path, { uuid, firstIndex, durable, writes: chain.writes });
     if (files.hasSegments) report({ kind: "sync-marker-rebuilt", path });
   }
+
   const syncMarker = new SyncMarker(disk, path, uuid, firstIndex, state?.serial ?? 1);
   syncMarker.writes = chain.writes;
   if (state === undefined || !(isBehind(state, chain, firstIndex) || state.syncFailed || leftovers.length > 0))
     return syncMarker;
+
   try {
     syncMarker.write(durable);
     syncMarker.syncNow();

@@ -56,10 +56,12 @@ export function repairJournal(directory: string, disk: Disk, options: RepairOpti
     const lastIndex = Math.max(files.chain.index, base?.index ?? 0);
     const knownIndex = Math.max(lastIndex, damage?.lastIndex ?? 0, files.syncMarker?.durable ?? 0);
     const summary = { damage, skipped, knownIndex, lastIndex };
+
     if (damage === undefined) return { outcome: "nothing to do", ...summary, quarantined: [] };
     if (!options.acceptLoss) return { outcome: "loss not accepted", ...summary, quarantined: [] };
     // A node must not vote after losing entries it has acknowledged.
     if (disk.exists(join(directory, voteName))) throw clusteredError(directory);
+
     const quarantined = truncateJournal(directory, disk, options, files, damage);
     return { outcome: "repaired", ...summary, quarantined };
   } finally {
@@ -84,20 +86,24 @@ function truncateJournal(
       },
     );
   }
+
   const quarantined: string[] = [];
   const lastIndex = Math.max(files.chain.index, base?.index ?? 0);
   // If the surviving entries end before the snapshot does, start an empty journal right after the snapshot.
   const isBehindSnapshot = files.chain.index < lastIndex;
+
   // The last step. Once the sync marker no longer claims the discarded entries as durable, the directory counts as healthy.
   const finish = (): string[] => {
     const firstIndex = isBehindSnapshot ? lastIndex + 1 : Math.min(files.firstIndex, lastIndex + 1);
     createSyncMarker(disk, join(directory, syncMarkerName), { uuid, firstIndex, durable: lastIndex });
     return quarantined;
   };
+
   // The segments are fine. Only the sync marker needs replacing.
   if (damage.fault === foreignSyncMarker) return finish();
   const names = disk.list(directory);
   if (names.includes(nextName)) disk.remove(join(directory, nextName));
+
   // Go newest first, so an interrupted repair never looks like a shorter, intact journal.
   const laterSegments = findSealed(names).filter(
     ({ firstIndex }) => isBehindSnapshot || firstIndex > files.chain.index,
@@ -106,12 +112,14 @@ function truncateJournal(
   const isInActive =
     !isBehindSnapshot && damage.segment === activeName && files.active !== undefined && files.active.frameCount > 0;
   if (names.includes(activeName) && !isInActive) discardedSegments.unshift(activeName);
+
   for (const name of discardedSegments) {
     const savedPath = tornBytesPath(directory, disk, clock.nowMs());
     disk.rename(join(directory, name), savedPath);
     quarantined.push(savedPath);
   }
   disk.syncDirectory(directory);
+
   const isSegment = damage.segment !== syncMarkerName && names.includes(damage.segment);
   if (isSegment && !discardedSegments.includes(damage.segment)) {
     quarantined.push(...truncateSegment(directory, disk, clock, damage));

@@ -86,12 +86,14 @@ export class SegmentAllocator {
   prepare(capacity: number): void {
     if (this.#allocation !== undefined) return;
     if (this.#context.clock.monotonicMs() - this.#failedAtMs < failureBackoffMs) return;
+
     try {
       this.#allocation = this.#create(capacity);
     } catch (cause) {
       this.#recordFailure(cause);
       return;
     }
+
     this.#continueLater();
   }
 
@@ -110,6 +112,7 @@ export class SegmentAllocator {
   fillTo(fraction: number): void {
     const allocation = this.#allocation;
     if (allocation === undefined || allocation.isReady) return;
+
     const targetBytes = Math.min(1, fraction) * allocation.capacity;
     while (this.#allocation === allocation && allocation.filled < targetBytes) if (!this.#advance(allocation)) return;
   }
@@ -123,6 +126,7 @@ export class SegmentAllocator {
     this.#allocation ??= this.#create(this.#context.limits.minSegmentBytes);
     const allocation = this.#allocation;
     if (allocation.isReady) return allocation;
+
     try {
       allocation.capacity = Math.min(
         allocation.capacity,
@@ -134,6 +138,7 @@ export class SegmentAllocator {
       this.discard();
       throw cause;
     }
+
     allocation.isReady = true;
     return allocation;
   }
@@ -150,6 +155,7 @@ export class SegmentAllocator {
     const allocation = this.#allocation;
     this.#allocation = undefined;
     if (allocation === undefined) return;
+
     ignoreErrors(() => this.#context.disk.close(allocation.file));
     ignoreErrors(() => this.#context.disk.remove(this.#path));
   }
@@ -158,6 +164,7 @@ export class SegmentAllocator {
     const { disk, random, clock, uuid } = this.#context;
     const segmentHeader = createSegmentHeader(uuid, random, clock.nowMs());
     const file = disk.openWrite(this.#path, { create: true });
+
     try {
       disk.truncate(file, 0);
       const sector = packSegmentHeader(segmentHeader);
@@ -190,8 +197,10 @@ export class SegmentAllocator {
       // Give back half of the space, so that preallocation doesn't fill up the disk.
       const half = roundToSectors(disk.size(allocation.file) / 2);
       if (half < this.#context.limits.lowSpaceSegmentBytes) throw cause;
+
       if (!this.#isLowSpaceReported) this.#context.report({ kind: "low-disk-space", path: this.#path });
       this.#isLowSpaceReported = true;
+
       allocation.capacity = half;
       allocation.filled = half;
       disk.truncate(allocation.file, allocation.capacity);
@@ -216,6 +225,7 @@ export class SegmentAllocator {
       this.#abort(cause);
       return false;
     }
+
     this.#syncIfDue(allocation);
     return allocation.filled < allocation.capacity;
   }
@@ -223,6 +233,7 @@ export class SegmentAllocator {
   #syncIfDue(allocation: Allocation): void {
     const isFull = allocation.filled === allocation.capacity;
     if (allocation.isSyncing || (!isFull && allocation.filled - allocation.synced < syncEveryBytes)) return;
+
     allocation.isSyncing = true;
     allocation.synced = allocation.filled;
     this.#context.disk.syncData(allocation.file, (error) => this.#onSynced(allocation, error));

@@ -154,8 +154,10 @@ export class SegmentScan {
       this.unexpectedWrite = 0;
       const fault = this.salt === undefined ? this.#readSegmentHeader() : this.#readEntry(this.salt, onEntry);
       if (fault === undefined) continue;
+
       const { offset } = this;
       if (findNonZero(this.#window, offset) < 0) return { kind: "end", offset };
+
       const [bad, description] = fault;
       if (!this.#skip(bad)) return { kind: "bad", offset, fault: description };
       this.hasSkipped = true;
@@ -189,6 +191,7 @@ export class SegmentScan {
       const before = this.#indexBefore(offset);
       if (before === undefined || before < chain.index) continue;
       if (before >= this.#options.firstNeededIndex) return false;
+
       // Entries with term 0 predate the cluster.
       const mayHaveSkippedWrites = this.#header.term > 0 && this.#options.isReplica();
       chain.index = before;
@@ -206,8 +209,10 @@ export class SegmentScan {
     const window = this.#window;
     const header = this.#header;
     const { writes } = this.#chain;
+
     const at = window.ensure(offset, frameHeaderBytes);
     if (readHeader(window.bytes, at, header, this.salt as number) !== undefined) return undefined;
+
     if (header.kind === FRAME_KIND.hardState) {
       const bodyAt = header.seq > writes ? this.#loadValidBody(offset) : -1;
       return bodyAt < 0 ? undefined : unpackHardState(window.bytes, bodyAt, bodyAt + header.bodyBytes)?.[2];
@@ -229,12 +234,15 @@ export class SegmentScan {
   #readSegmentHeader(): Fault | undefined {
     const at = this.#window.ensure(0, segmentHeaderBytes);
     if (at < 0) return ["header", "truncated segment header"];
+
     const segmentHeader = unpackSegmentHeader(this.#window.bytes, at);
     if (segmentHeader === "version") throw versionError(this.#options.path, 0);
     if (typeof segmentHeader === "string") return ["header", `invalid segment header: ${segmentHeader}`];
+
     const expectedUuid = this.#chain.uuid;
     if (expectedUuid !== undefined && Buffer.compare(expectedUuid, segmentHeader.uuid) !== 0)
       return ["order", foreignSegment];
+
     this.#chain.uuid = segmentHeader.uuid;
     this.salt = segmentHeader.salt;
     this.offset = segmentHeaderBytes;
@@ -245,24 +253,30 @@ export class SegmentScan {
   #readEntry(salt: number, onEntry: OnEntry): Fault | undefined {
     const window = this.#window;
     const header = this.#header;
+
     const at = window.ensure(this.offset, frameHeaderBytes);
     if (at < 0) return ["bytes", "truncated frame header"];
     const headerFault = readHeader(window.bytes, at, header, salt);
     if (headerFault === "version") throw versionError(this.#options.path, this.offset);
     if (headerFault !== undefined) return ["bytes", headerFault];
+
     const bytes = frameBytes(header.bodyBytes);
     const bodyAt = this.#loadValidBody(this.offset);
     if (bodyAt < 0) return this.#bodyFault(bytes);
+
     if ((header.flags & ~FRAME_FLAG.lastOfBatch) !== 0) throw versionError(this.#options.path, this.offset);
     if (header.kind !== FRAME_KIND.entry || header.stream !== 0) return this.#readReplicaFrame(bodyAt, bytes, onEntry);
+
     const chainFault = this.#checkChain();
     if (chainFault !== undefined) return chainFault;
     if (header.seq < this.#options.firstNeededIndex) {
       this.#accept(bytes);
       return undefined;
     }
+
     const entry = tryUnpackEntry(window.bytes, bodyAt, bodyAt + header.bodyBytes);
     if (typeof entry === "string") return ["body", entry];
+
     this.#accept(bytes);
     onEntry(header.seq, header.term, entry, this.#position);
     return undefined;
@@ -285,18 +299,22 @@ export class SegmentScan {
     // The other kinds are valid only after a hard state.
     if (kind === FRAME_KIND.hardState && stream === 1) return this.#readHardState(bodyAt, bytes);
     if (!hasReplicaWrites(chain) || stream !== 0) throw versionError(this.#options.path, this.offset);
+
     if (kind === FRAME_KIND.membership) {
       const chainFault = this.#checkChain();
       if (chainFault !== undefined) return chainFault;
       const fault = scanMsgpack(this.#window.bytes, bodyAt, bodyAt + bodyBytes);
       if (fault !== undefined) return ["body", fault];
+
       this.#accept(bytes);
       if (seq >= this.#options.firstNeededIndex) onEntry(seq, term, blankEntry, this.#position);
       return undefined;
     }
+
     if (kind !== FRAME_KIND.truncate) throw versionError(this.#options.path, this.offset);
     if (this.#isChainBroken()) return brokenChainFault;
     if (seq > chain.index || seq < chain.durable) return ["order", `truncates ${chain.index} entries to ${seq}`];
+
     this.#accept(bytes);
     return undefined;
   }
@@ -307,6 +325,7 @@ export class SegmentScan {
     const { seq, term, bodyBytes } = this.#header;
     const body = unpackHardState(this.#window.bytes, bodyAt, bodyAt + bodyBytes);
     if (body === undefined) return ["bytes", "invalid hard state"];
+
     const [vote, commit, lastIndex] = body;
     const isNext = chain.mayHaveSkippedWrites ? seq > chain.writes : seq === chain.writes + 1;
     if (chain.writes !== 0 && !isNext) {
@@ -317,9 +336,11 @@ export class SegmentScan {
       if (this.frameCount === 0) this.unexpectedIndex = lastIndex + 1;
       return this.#sequenceFault(`expected index ${chain.index + 1}, found ${lastIndex + 1}`);
     }
+
     // A node's first segments may have had no entries, in which case a later segment also starts at entry 1.
     const isFirstRead = chain.prev === 0 && chain.writes === 0 && seq > 1;
     if (!isFirstRead && this.#isChainBroken()) return brokenChainFault;
+
     chain.writes = seq;
     chain.mayHaveSkippedWrites = false;
     chain.durableWrites = Math.max(chain.durableWrites, seq - 1);
@@ -344,6 +365,7 @@ export class SegmentScan {
       if (this.frameCount === 0) this.unexpectedIndex = header.seq;
       return this.#sequenceFault(`expected index ${chain.index + 1}, found ${header.seq}`);
     }
+
     if (this.#isChainBroken()) return brokenChainFault;
     if (header.term < chain.term) return ["order", `term ${header.term} after ${chain.term}`];
     return header.durable < header.seq ? undefined : ["order", "durable index isn't below the entry's own index"];
@@ -358,9 +380,11 @@ export class SegmentScan {
       chain.term = header.term;
       if (header.durable > chain.durable) chain.durable = header.durable;
     }
+
     this.#options.onFrame(header, this.offset);
     this.#position.offset = this.offset;
     this.#position.bytes = bytes;
+
     this.frameCount += 1;
     this.isBatchOpen = (header.flags & FRAME_FLAG.lastOfBatch) === 0;
     this.offset += bytes;
@@ -391,15 +415,18 @@ export function findDurableEvidence(window: FileWindow, offset: number, salt: nu
   const header = emptyHeader();
   let maxDurable = 0;
   let writes = 0;
+
   for (let at = findMagic(window, offset); at >= 0; at = findMagic(window, at + 8)) {
     const start = window.ensure(at, frameHeaderBytes);
     if (salt === undefined) readFields(window.bytes, start, header);
     else if (readHeader(window.bytes, start, header, salt) !== undefined) continue;
     if (header.version !== 1) continue;
+
     const isEntry = (header.kind === FRAME_KIND.entry || header.kind === FRAME_KIND.membership) && header.stream === 0;
     if (isEntry && header.durable < header.seq && header.durable > maxDurable) maxDurable = header.durable;
     // A write begins after the previous one was synced.
     if (header.kind === FRAME_KIND.hardState && header.stream === 1) writes = Math.max(writes, header.seq - 1);
   }
+
   return { index: maxDurable, writes };
 }

@@ -73,6 +73,7 @@ export class ActiveSegment {
     nextIndex: number,
   ): ActiveSegment {
     if (recovered !== undefined) return new ActiveSegment(disk, directory, sealed, recovered);
+
     try {
       const ready = allocator.take();
       disk.rename(join(directory, nextName), join(directory, activeName));
@@ -150,6 +151,7 @@ export class ActiveSegment {
     const activePath = join(this.#directory, activeName);
     const name = sealedName(firstIndex, this.#sealed.newest);
     const sealedPath = join(this.#directory, name);
+
     let isNameTaken: boolean;
     try {
       isNameTaken = this.#disk.exists(sealedPath);
@@ -157,6 +159,7 @@ export class ActiveSegment {
       return cause;
     }
     assert(!isNameTaken, "sealed segment names are unique");
+
     let ready: ReadySegment;
     try {
       ready = allocator.take();
@@ -164,11 +167,14 @@ export class ActiveSegment {
     } catch (cause) {
       return cause;
     }
+
     this.#disk.rename(join(this.#directory, nextName), activePath);
     this.#disk.syncDirectory(this.#directory);
+
     // A failure here only leaks space or a file handle, since a sealed segment is allowed to end in zeros.
     ignoreErrors(() => this.#disk.truncate(file, offset));
     ignoreErrors(() => this.#disk.close(file));
+
     this.#sealed.add({ name, firstIndex, bytes: offset });
     this.#state = createActiveState(ready, nextIndex);
     allocator.release();
@@ -241,6 +247,7 @@ export class SealedSegments {
       firstIndex = next;
       count += 1;
     }
+
     return { files: this.#files.slice(0, count), firstIndex };
   }
 }
@@ -300,6 +307,7 @@ export class SegmentDropper {
     let segments = 0;
     let bytes = 0;
     if (files.length === 0 || !(await this.#advanceFirstIndex(firstIndex))) return { segments, bytes };
+
     for (const file of files) {
       if (this.#isStopped) break;
       const path = join(directory, file.name);
@@ -309,6 +317,7 @@ export class SegmentDropper {
         this.#reportFailure(file.name, cause);
         break;
       }
+
       this.#isFailureReported = false;
       sealed.removeOldest(file);
       this.#context.onDropped?.(file.name);
@@ -316,6 +325,7 @@ export class SegmentDropper {
       bytes += file.bytes;
       await new Promise<void>((resolve) => atEndOfTurn(resolve));
     }
+
     return { segments, bytes };
   }
 
@@ -328,11 +338,13 @@ export class SegmentDropper {
         if (error === undefined) resolve(true);
         else reject(error);
       };
+
       // The sync marker is already up to date if an earlier drop wrote it and then failed to delete a file.
       if (this.#isStopped || failure() !== undefined || firstIndex <= markerWriter.firstIndex) {
         settle();
         return;
       }
+
       try {
         markerWriter.advanceFirstIndex(firstIndex, durableIndex(), settle);
       } catch (cause) {

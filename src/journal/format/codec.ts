@@ -37,6 +37,7 @@ export function packValue(
   if (fault === "invalid UTF-8")
     fault = packAndScan(replaceLoneSurrogates(value), allowUndefined, maxBytes, maxContainers);
   if (fault === undefined) return packed;
+
   throw new KronError("KRON_PAYLOAD_INVALID", `Cannot serialize the value as plain data (${fault})`);
 }
 
@@ -53,6 +54,7 @@ function packAndScan(
   } catch (cause) {
     throw new KronError("KRON_PAYLOAD_INVALID", "Cannot serialize the value as msgpack", { cause });
   }
+
   packed.bytes = buffer;
   packed.start = buffer.start;
   packed.end = buffer.end;
@@ -63,6 +65,7 @@ function packAndScan(
       `The serialized value is too large: ${length} bytes (limit: ${maxBytes})`,
     );
   }
+
   return scanMsgpack(buffer, packed.start, packed.end, maxContainers, allowUndefined);
 }
 
@@ -107,6 +110,7 @@ export function unpackUuidAndNumber(bytes: Uint8Array, start: number, end: numbe
   if (!Array.isArray(value) || !(value[0] instanceof Uint8Array) || value[0].length !== uuidBytes) {
     throw new KronError("KRON_FRAME_INVALID", "Expected a 16-byte UUID followed by an integer");
   }
+
   if (!Number.isSafeInteger(value[1])) throw new KronError("KRON_FRAME_INVALID", "Expected an integer after the UUID");
   return [value[0], value[1] as number];
 }
@@ -115,6 +119,7 @@ export function unpackUuidAndNumber(bytes: Uint8Array, start: number, end: numbe
 export function tryUnpackEntry(bytes: Uint8Array, start: number, end: number): Entry | string {
   const fault = scanMsgpack(bytes, start, end);
   if (fault !== undefined) return `Invalid msgpack: ${fault}`;
+
   const value = unpack(bytes, start, end, hasByteOrderMark());
   return isEntry(value) ? value : "Expected an entry: a timestamp followed by record tuples";
 }
@@ -156,6 +161,7 @@ type HardStateBody = readonly [vote: number, commit: number, lastIndex: number];
 export function unpackHardState(bytes: Uint8Array, start: number, end: number): HardStateBody | undefined {
   const value = tryUnpackValue(bytes, start, end);
   if (!Array.isArray(value) || value.length < 3) return undefined;
+
   const [vote, commit, lastIndex] = value as unknown[];
   if (!isNonNegativeInteger(vote) || !isNonNegativeInteger(commit) || !isNonNegativeInteger(lastIndex))
     return undefined;

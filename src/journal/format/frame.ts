@@ -130,6 +130,7 @@ export function writeHeader(bytes: Uint8Array, at: number, header: FrameHeader, 
   const seqHigh = seq === seqLow ? 0 : (seq - seqLow) / 0x1_0000_0000;
   const durableLow = durable >>> 0;
   const durableHigh = durable === durableLow ? 0 : (durable - durableLow) / 0x1_0000_0000;
+
   // Hot path: pack the fields into ten 32-bit writes.
   view.setUint32(at, 0x4e4b | (header.version << 16) | (header.kind << 24), true);
   view.setUint32(at + 4, header.bodyBytes, true);
@@ -140,6 +141,7 @@ export function writeHeader(bytes: Uint8Array, at: number, header: FrameHeader, 
   view.setUint32(at + 24, durableHigh | (header.stream << 16), true);
   view.setUint32(at + 28, header.prev, true);
   view.setUint32(at + 32, header.bodyCrc, true);
+
   header.headerCrc = (crc32(bytes, at, at + 36) ^ salt) >>> 0;
   view.setUint32(at + 36, header.headerCrc, true);
   return header.headerCrc;
@@ -153,6 +155,7 @@ export function readHeader(bytes: Uint8Array, at: number, header: FrameHeader, s
   if (bytes[at] !== 0x4b || bytes[at + 1] !== 0x4e) return "magic";
   header.headerCrc = getU32(bytes, at + 36);
   if ((crc32(bytes, at, at + 36) ^ salt) >>> 0 !== header.headerCrc) return "header-checksum";
+
   readFields(bytes, at, header);
   if (header.version !== frameVersion) return "version";
   return header.bodyBytes > maxBodyBytes ? "length" : undefined;
@@ -183,6 +186,7 @@ export function writeFrame(bytes: Uint8Array, at: number, header: FrameHeader, b
   const end = bodyAt + paddedBytes(body.length);
   bytes.set(body, bodyAt);
   bytes.fill(0, bodyAt + body.length, end);
+
   header.bodyBytes = body.length;
   header.bodyCrc = bodyChecksum(bytes, bodyAt, body.length);
   writeHeader(bytes, at, header, salt);
@@ -229,6 +233,7 @@ export function readSlot(
     throw newerVersionError(`an unknown ${name} at ${path}:${at}`);
   }
   if (fault !== undefined || frameBytes(header.bodyBytes) > slotBytes) return undefined;
+
   const bodyAt = at + frameHeaderBytes;
   if (bodyChecksum(bytes, bodyAt, header.bodyBytes) !== header.bodyCrc) return undefined;
   return { header, bodyAt, bodyEnd: bodyAt + header.bodyBytes };
@@ -257,6 +262,7 @@ function createTables(): Tables {
     for (let bit = 0; bit < 8; bit += 1) crc = (crc & 1) === 1 ? (crc >>> 1) ^ 0xedb88320 : crc >>> 1;
     for (const table of tables) table[byte] = crc;
   }
+
   const [first, ...rest] = tables as unknown as Tables;
   for (let byte = 0; byte < 256; byte += 1) {
     let crc = first[byte] as number;
@@ -265,12 +271,14 @@ function createTables(): Tables {
       table[byte] = crc;
     }
   }
+
   return [first, ...rest];
 }
 
 /** Returns the unsigned CRC-32 of `bytes[start, end)`, which is 0 for an empty range. */
 export function crc32(bytes: Uint8Array, start: number, end: number): number {
   if (end - start >= minNativeCrcBytes) return nativeCrc32(bytes.subarray(start, end));
+
   let crc = -1;
   let index = start;
   // Avoid creating a view for fewer than 8 bytes.
@@ -288,6 +296,7 @@ export function crc32(bytes: Uint8Array, start: number, end: number): number {
       (step1[(second >>> 16) & 0xff] as number) ^
       (step0[second >>> 24] as number);
   }
+
   for (; index < end; index += 1) crc = (step0[(crc ^ (bytes[index] as number)) & 0xff] as number) ^ (crc >>> 8);
   return (crc ^ -1) >>> 0;
 }

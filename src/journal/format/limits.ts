@@ -49,6 +49,7 @@ export function journalLimits(
   const maxSegmentBytes = overrides.maxSegmentBytes ?? defaults.maxSegmentBytes;
   const minSegmentBytes = Math.min(overrides.minSegmentBytes ?? defaults.minSegmentBytes, maxSegmentBytes);
   const sixteenth = Math.max(segmentBytesFloor, roundToSectors(minSegmentBytes / 16));
+
   return {
     minSegmentBytes,
     maxSegmentBytes,

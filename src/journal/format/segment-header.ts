@@ -48,6 +48,7 @@ export function packSegmentHeader(segmentHeader: SegmentHeader): Uint8Array {
   header.kind = FRAME_KIND.segment;
   header.flags = FRAME_FLAG.lastOfBatch;
   header.prev = segmentHeader.salt;
+
   writeFrame(sector, 0, header, packCopy([segmentHeader.uuid, segmentHeader.createdAtMs]));
   return sector;
 }
@@ -59,8 +60,10 @@ export function unpackSegmentHeader(bytes: Uint8Array, at: number): SegmentHeade
   if (fault !== undefined) return fault;
   if (header.kind !== FRAME_KIND.segment) return "version";
   if (frameBytes(header.bodyBytes) > segmentHeaderBytes) return "length";
+
   const bodyAt = at + frameHeaderBytes;
   if (bodyChecksum(bytes, bodyAt, header.bodyBytes) !== header.bodyCrc) return "body";
+
   const [uuid, createdAtMs] = unpackUuidAndNumber(bytes, bodyAt, bodyAt + header.bodyBytes);
   return { uuid, salt: header.prev, createdAtMs };
 }
@@ -77,11 +80,13 @@ export function findSalt(window: FileWindow): number | undefined {
     const bytes = frameBytes(header.bodyBytes);
     const at = header.bodyBytes > maxBodyBytes ? -1 : window.ensure(offset, bytes);
     if (at < 0 || bodyChecksum(window.bytes, at + frameHeaderBytes, header.bodyBytes) !== header.bodyCrc) continue;
+
     const salt = (crc32(window.bytes, at, at + 36) ^ viewOf(window.bytes).getUint32(at + 36, true)) >>> 0;
     counts.set(salt, (counts.get(salt) ?? 0) + 1);
     // Skip the body, since payload bytes can look like a frame.
     offset += bytes - 8;
   }
+
   return [...counts].sort(([, countA], [, countB]) => countB - countA)[0]?.[0];
 }
 

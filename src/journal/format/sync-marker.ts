@@ -42,6 +42,7 @@ export function readSyncMarker(disk: Disk, file: FileHandle, path: string): Sync
 function unpackState(bytes: Uint8Array, at: number, path: string): SyncMarkerState | undefined {
   const slot = readSlot(bytes, at, { kind: FRAME_KIND.syncMarker, name: "sync marker", path });
   if (slot === undefined) return undefined;
+
   const { header, bodyAt, bodyEnd } = slot;
   const [uuid, firstIndex] = unpackUuidAndNumber(bytes, bodyAt, bodyEnd);
   return {
@@ -122,6 +123,7 @@ export class SyncMarker {
     this.#header.seq = serial;
     this.#header.durable = durable;
     this.#header.flags = syncFailed ? FRAME_FLAG.syncFailed : 0;
+
     const bytes = writeFrame(this.#slot, 0, this.#header, packBody(this.#uuid, this.#firstIndex, this.#writes));
     writeFully(this.#disk, this.#file, this.#slot.subarray(0, bytes), (serial % 2) * slotBytes);
     // Only advance on success, so a retry reuses the same slot and the other one stays valid.
@@ -194,6 +196,7 @@ export class SyncMarkerWriter {
       if (!this.#isFailing) this.#context.report({ kind: "sync-marker-stale", path: this.#context.path, cause });
       this.#isFailing = true;
     }
+
     this.#isBusy = true;
     this.#cancel ??= this.#scheduleIdleCheck();
   }
@@ -216,12 +219,14 @@ export class SyncMarkerWriter {
     const { syncMarker } = this.#context;
     const before = syncMarker.firstIndex;
     syncMarker.firstIndex = firstIndex;
+
     try {
       syncMarker.write(durable);
     } catch (cause) {
       syncMarker.firstIndex = before;
       throw cause;
     }
+
     this.#sync(done);
   }
 
@@ -230,6 +235,7 @@ export class SyncMarkerWriter {
     this.#cancelIdleCheck();
     // A file must not be closed during a sync.
     await new Promise<void>((done) => this.#whenIdle(done));
+
     try {
       if (!hasFailed) this.#context.syncMarker.syncNow();
     } catch (cause) {
@@ -259,6 +265,7 @@ export class SyncMarkerWriter {
       this.#cancel = this.#scheduleIdleCheck();
       return;
     }
+
     this.#cancel = undefined;
     if (!this.#isDirty) return;
     this.#isDirty = false;
@@ -272,6 +279,7 @@ export class SyncMarkerWriter {
         done(this.#failure);
         return;
       }
+
       this.#isSyncing = true;
       this.#context.syncMarker.sync((error) => this.#onSynced(error, done));
     });
@@ -282,6 +290,7 @@ export class SyncMarkerWriter {
     this.#failure = error;
     if (error !== null) this.#context.onSyncFailed(error);
     done(error);
+
     // If a callback starts another sync, the rest keep waiting.
     while (!this.#isSyncing) {
       const next = this.#waiting.shift();

@@ -23,6 +23,7 @@ export function rejectBuildOutput(dataDir: string, disk: Pick<Disk, "exists">): 
       (name === "standalone" && hasSibling("BUILD_ID")) ||
       (isDefault && genericOutputs.includes(name) && hasSibling("package.json"));
     if (!isOutput) continue;
+
     throw new KronError(
       "KRON_DIR_UNUSABLE",
       `The data directory ${dataDir} is inside ${name}, so the next build would delete it`,

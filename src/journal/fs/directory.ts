@@ -29,6 +29,7 @@ export function prepareDirectory(
     disk.createDirectory(directory);
     disk.syncDirectory(dirname(directory));
   }
+
   if (!ensurePrivate(directory, disk, getUid(), checkModeSupport))
     report({ kind: "permissions-unsupported", directory });
   ignoreErrors(() => writeGitignore(directory, disk));
@@ -56,8 +57,10 @@ function ensurePrivate(
       "Use the directory's real path",
     );
   }
+
   let reason = checkPrivate(stats, uid);
   if (reason === undefined) return true;
+
   if (stats.uid === uid) {
     const names = disk.list(directory);
     const foreign = names.find((name) => name.startsWith("kron.") && disk.stat(join(directory, name))?.uid !== uid);
@@ -68,6 +71,7 @@ function ensurePrivate(
       if (updated !== undefined && checkPrivate(updated, uid) === undefined) return true;
     }
   }
+
   if (!checkModeSupport(directory)) return false;
   const hint =
     stats.uid === uid

@@ -30,6 +30,7 @@ export class FileWindow {
   ensure(position: number, count: number): number {
     if (position >= this.#start && position + count <= this.#end) return position - this.#start;
     if (position + count > this.size) return -1;
+
     if (count > this.bytes.length) this.bytes = Buffer.allocUnsafeSlow(count);
     this.#start = position;
     this.#end = position + readFully(this.#disk, this.#file, this.bytes, position);
@@ -77,6 +78,7 @@ export function endOfData(window: FileWindow, position: number): number {
     }
     at += count;
   }
+
   return end;
 }
 
@@ -87,6 +89,7 @@ function firstNonZero(bytes: Buffer, start: number, end: number): number {
     const stop = Math.min(end, at + zeros.length);
     // A native compare is much faster than a loop, and the range is usually all zeros.
     if (bytes.compare(zeros, 0, stop - at, at, stop) === 0) continue;
+
     let found = at;
     while (bytes[found] === 0) found += 1;
     return found;

@@ -121,6 +121,7 @@ export function replaceFile(disk: Disk, path: string, content: Uint8Array): void
   const tempPath = `${path}.new`;
   // A killed process may have left this behind.
   removeIfExists(disk, tempPath);
+
   const file = disk.openWrite(tempPath, { create: true, exclusive: true });
   try {
     try {
@@ -134,6 +135,7 @@ export function replaceFile(disk: Disk, path: string, content: Uint8Array): void
     ignoreErrors(() => disk.remove(tempPath));
     throw error;
   }
+
   disk.syncDirectory(dirname(path));
 }
 
@@ -154,6 +156,7 @@ export function ignoreErrors(action: () => void): void {
 /** Reads a whole file, or returns undefined if it doesn't exist. */
 export function readSmallFile(disk: Disk, path: string): Buffer | undefined {
   if (!disk.exists(path)) return undefined;
+
   const file = disk.openRead(path);
   try {
     const bytes = Buffer.alloc(disk.size(file));

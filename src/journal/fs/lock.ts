@@ -68,6 +68,7 @@ export function acquireLock(
   const path = join(directory, lockName);
   const file = open(path);
   if (file === undefined) throw lockedError(directory, path);
+
   try {
     const holder = `${JSON.stringify({ pid: process.pid, bootId: readBootId() })}\n`;
     ftruncateSync(file, 0);
@@ -77,6 +78,7 @@ export function acquireLock(
     closeSync(file);
     throw error;
   }
+
   return {
     release: () => {
       if (platform === "win32") ignoreErrors(() => rmSync(holderPath(path, platform)));
@@ -93,6 +95,7 @@ export function openLocked(path: string, system = nodeLockSystem): number | unde
   const locking = lockOnOpen[system.platform];
   // O_NOFOLLOW is undefined on Windows, which `|` treats as 0.
   const flags = constants.O_RDWR | constants.O_CREAT | constants.O_NOFOLLOW | (locking?.flags ?? 0);
+
   let file: number;
   try {
     const open = (): number => system.open(path, flags, 0o600);
@@ -104,6 +107,7 @@ export function openLocked(path: string, system = nodeLockSystem): number | unde
     throw error;
   }
   if (locking !== undefined) return file;
+
   let isLocked = false;
   try {
     isLocked = lockOpenFile(path, file, system);
@@ -122,6 +126,7 @@ function lockOpenFile(path: string, file: number, { flock }: LockSystem): boolea
     const reason = isMissing ? "the `flock` command isn't installed" : error.message;
     throw cannotLockError(path, reason, error);
   }
+
   if (status === 0) return true;
   // Both implementations exit silently with 1 if the file is locked. BusyBox also exits with 1 on errors, but prints a message.
   if (status === 1 && stderr === "") return false;
@@ -158,6 +163,7 @@ export function readHolder(path: string, platform = process.platform): number | 
   try {
     const holder: unknown = JSON.parse(readFileSync(holderPath(path, platform), "utf8"));
     if (typeof holder !== "object" || holder === null) return undefined;
+
     const { pid, bootId } = holder as { pid?: unknown; bootId?: unknown };
     return typeof pid === "number" && bootId === readBootId() ? pid : undefined;
   } catch {

@@ -99,6 +99,7 @@ function exists(path: string): boolean {
 function createDirectory(path: string): void {
   const parent = dirname(path);
   if (parent !== path && !existsSync(parent)) createDirectory(parent);
+
   try {
     mkdirSync(path, { mode: 0o700 });
   } catch (error) {
@@ -110,6 +111,7 @@ function createDirectory(path: string): void {
 /** Syncs a directory. A no-op on Windows, which can't open directories and applies metadata changes in order. */
 export function syncDirectory(path: string, platform: string): void {
   if (platform === "win32") return;
+
   const directory: FileHandle = openSync(path, O_RDONLY);
   try {
     fsyncSync(directory);

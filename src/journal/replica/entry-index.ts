@@ -81,15 +81,18 @@ export class EntryIndex {
   add(segment: string, offset: number, header: Readonly<Pick<FrameHeader, "seq" | "term" | "kind">>): void {
     const { seq: index, term, kind } = header;
     if (kind === FRAME_KIND.membership) this.#memberships.push(index);
+
     if (this.#segmentRef.name !== segment) {
       this.#segmentRef = { name: segment };
       this.#needsMark = true;
     }
+
     const last = this.#marks.at(-1);
     if (this.#needsMark || last === undefined || offset - last.offset >= markEveryBytes) {
       this.#marks.push({ index, segmentRef: this.#segmentRef, offset });
       this.#needsMark = false;
     }
+
     if (this.#terms.at(-1)?.term !== term) this.#terms.push({ index, term });
     this.#lastIndex = index;
   }
@@ -196,6 +199,7 @@ export class EntryReader {
         entries.push(entry);
       }
     }
+
     return entries;
   }
 
@@ -215,10 +219,12 @@ export class EntryReader {
       }
       return cursor;
     }
+
     this.reset();
     const path = join(this.#directory, segmentRef.name);
     const file = this.#disk.openRead(path);
     const window = new FileWindow(this.#disk, file);
+
     const at = window.ensure(0, segmentHeaderBytes);
     const segmentHeader = at < 0 ? "length" : unpackSegmentHeader(window.bytes, at);
     const salt = typeof segmentHeader === "string" ? (findSalt(window) ?? segmentHeader) : segmentHeader.salt;
@@ -226,6 +232,7 @@ export class EntryReader {
       this.#disk.close(file);
       throw unreadableEntryError(path, 0, index, salt);
     }
+
     this.#cursor = { segmentRef, file, window, salt, offset, index: 0 };
     return this.#cursor;
   }
@@ -238,17 +245,20 @@ export class EntryReader {
       const at = this.#ensure(cursor, frameHeaderBytes);
       const fault = at < 0 ? "end of file" : readHeader(window.bytes, at, header, salt);
       if (fault !== undefined) throw unreadableEntryError(segmentRef.name, cursor.offset, index, fault);
+
       const bytes = frameBytes(header.bodyBytes);
       const bodyAt = this.#ensure(cursor, bytes) + frameHeaderBytes;
       if (bodyAt < frameHeaderBytes || bodyChecksum(window.bytes, bodyAt, header.bodyBytes) !== header.bodyCrc) {
         throw unreadableEntryError(segmentRef.name, cursor.offset, index, "body");
       }
+
       const isEntry = header.kind === FRAME_KIND.entry || header.kind === FRAME_KIND.membership;
       const isWanted = isEntry && header.seq === index;
       const entry = isWanted ? this.#entryAt(window.bytes, bodyAt) : undefined;
       cursor.offset += bytes;
       if ((header.flags & FRAME_FLAG.lastOfBatch) !== 0) cursor.offset = roundToSectors(cursor.offset);
       if (entry === undefined) continue;
+
       cursor.index = index + 1;
       return entry;
     }
@@ -258,6 +268,7 @@ export class EntryReader {
   #ensure({ window, offset }: Cursor, bytes: number): number {
     const at = window.ensure(offset, bytes);
     if (at >= 0 && window.bytes[at] !== 0) return at;
+
     window.invalidate();
     return window.ensure(offset, bytes);
   }
@@ -268,6 +279,7 @@ export class EntryReader {
     if (kind === FRAME_KIND.membership) {
       return { index, term, type: "EntryConfChange", data: unpackValue(bytes, bodyAt, end) as Uint8Array };
     }
+
     const data = isBlank(bytes, bodyAt, end) ? new Uint8Array(0) : Uint8Array.prototype.slice.call(bytes, bodyAt, end);
     return { index, term, type: "EntryNormal", data };
   }

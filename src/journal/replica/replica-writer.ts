@@ -84,6 +84,7 @@ export class ReplicaWriter {
   write(state: ReplicaState, entries: readonly ReplicaEntry[], done: () => void): void {
     // The node may not have stopped yet.
     if (this.#failure !== undefined) return;
+
     assert(this.#write === undefined, "only one replica write is in flight at a time");
     this.#write = { state, entries, done };
     this.#tryWrite(this.#write);
@@ -99,6 +100,7 @@ export class ReplicaWriter {
   /** Stops the writer permanently after a failed sync of any journal file. */
   fail(cause: unknown): void {
     if (this.#failure !== undefined) return;
+
     const error = syncFailedError(cause);
     this.#failure = error;
     this.#cancelRetry?.();
@@ -109,6 +111,7 @@ export class ReplicaWriter {
   #tryWrite(write: Write): void {
     const { segment } = this.#context;
     if (!this.#ensureCapacity(write)) return;
+
     const before = { ...this.#stamp };
     const at = segment.end;
     const offsets: [offset: number, entry: ReplicaEntry][] = [];
@@ -116,6 +119,7 @@ export class ReplicaWriter {
     const bytes = this.#batch.build(write.state, write.entries, lastTerm, this.#stamp, (offset, entry) =>
       offsets.push([at + offset, entry]),
     );
+
     try {
       segment.write(bytes);
     } catch (cause) {
@@ -123,6 +127,7 @@ export class ReplicaWriter {
       this.#retryLater(write, cause);
       return;
     }
+
     this.#isWriteFailing = false;
     this.#writtenBytes += bytes.length;
     this.#indexEntries(offsets);
@@ -145,6 +150,7 @@ export class ReplicaWriter {
         index.truncate(seq - 1);
         reader.reset();
       }
+
       index.add(activeName, offset, {
         seq,
         term,
@@ -156,11 +162,13 @@ export class ReplicaWriter {
   #sync(write: Write): void {
     const { disk, segment, vote } = this.#context;
     const { term, vote: votedFor } = write.state;
+
     const onSynced = (error: Error | null): void => {
       this.#syncsInFlight -= 1;
       if (error !== null) this.fail(error);
       if (this.#syncsInFlight === 0) this.#finish(write);
     };
+
     this.#syncsInFlight = 1;
     if (!vote.matches(term, votedFor)) {
       this.#syncsInFlight = 2;
@@ -172,6 +180,7 @@ export class ReplicaWriter {
         this.fail(cause);
       }
     }
+
     disk.syncData(segment.file, onSynced);
   }
 
@@ -181,15 +190,18 @@ export class ReplicaWriter {
       const stamp = this.#stamp;
       stamp.durable = Math.max(stamp.durable, Math.min(write.state.commit, stamp.lastIndex));
       const { durable, writes } = stamp;
+
       // Acknowledge first. The cluster is waiting for this write, and nothing waits for the sync marker.
       if (this.#onIdle === undefined) write.done();
       if (this.failure === undefined) this.#context.markerWriter.recordSynced(durable, writes);
     }
+
     this.#checkIdle();
   }
 
   #checkIdle(): void {
     if (this.#syncsInFlight > 0) return;
+
     const onIdle = this.#onIdle;
     this.#onIdle = undefined;
     onIdle?.();
@@ -199,6 +211,7 @@ export class ReplicaWriter {
   #ensureCapacity(write: Write): boolean {
     const { segment, sealed, allocator, index } = this.#context;
     if (segment.hasRoom(ReplicaBatch.maxBytes(write.entries))) return true;
+
     let rotationError: unknown;
     try {
       rotationError = segment.rotate(allocator, this.#stamp.lastIndex + 1);
@@ -210,6 +223,7 @@ export class ReplicaWriter {
       this.#retryLater(write, rotationError);
       return false;
     }
+
     const { newest } = sealed;
     assert(newest !== undefined, "rotation sealed the previous segment");
     index.seal(newest.name);
@@ -225,9 +239,11 @@ export class ReplicaWriter {
       this.fail(rollbackError);
       return;
     }
+
     const error = writeFailedError("journal entries", cause);
     if (!this.#isWriteFailing) report({ kind: "write-failed", entries: write.entries.length, error });
     this.#isWriteFailing = true;
+
     this.#cancelRetry = clock.wakeAfter(writeRetryDelayMs, () => {
       this.#cancelRetry = undefined;
       this.#tryWrite(write);
@@ -284,6 +300,7 @@ class ReplicaBatch {
     this.#ensureCapacity(ReplicaBatch.maxBytes(entries));
     this.#at = 0;
     stamp.writes += 1;
+
     this.#begin(FRAME_KIND.hardState, stamp.writes, state.term);
     this.#header.stream = 1;
     this.#header.durable = stamp.writes - 1;
@@ -292,15 +309,18 @@ class ReplicaBatch {
     const commit = Math.min(state.commit, before);
     const { bytes, start, end } = packValue([state.vote, commit, stamp.lastIndex]);
     this.#finish(bytes, start, end, stamp);
+
     if (before < stamp.lastIndex) {
       this.#begin(FRAME_KIND.truncate, before, lastTerm);
       this.#header.durable = stamp.durable;
       this.#finish(blankBody, 0, 0, stamp);
     }
+
     for (const entry of entries) {
       onWritten(this.#at, entry);
       this.#add(entry, stamp);
     }
+
     stamp.lastIndex = before + entries.length;
     return this.#close(stamp);
   }
@@ -308,6 +328,7 @@ class ReplicaBatch {
   #add({ index, term, type, data }: ReplicaEntry, stamp: ReplicaStamp): void {
     this.#begin(type === "EntryNormal" ? FRAME_KIND.entry : FRAME_KIND.membership, index, term);
     this.#header.durable = stamp.durable;
+
     if (type === "EntryConfChange") {
       const packed = packValue(data);
       this.#finish(packed.bytes, packed.start, packed.end, stamp);
@@ -332,10 +353,12 @@ class ReplicaBatch {
     const bodyAt = this.#at + frameHeaderBytes;
     bytes.set(start === 0 && end === body.length ? body : body.subarray(start, end), bodyAt);
     bytes.fill(0, bodyAt + bodyBytes, bodyAt + paddedBytes(bodyBytes));
+
     header.bodyBytes = bodyBytes;
     header.bodyCrc = bodyChecksum(bytes, bodyAt, bodyBytes);
     header.prev = stamp.prev;
     stamp.prev = writeHeader(bytes, this.#at, header, stamp.salt);
+
     this.#lastAt = this.#at;
     this.#at += frameBytes(bodyBytes);
   }
@@ -345,6 +368,7 @@ class ReplicaBatch {
     readFields(this.#bytes, this.#lastAt, header);
     header.flags = FRAME_FLAG.lastOfBatch;
     stamp.prev = writeHeader(this.#bytes, this.#lastAt, header, stamp.salt);
+
     const end = roundToSectors(this.#at);
     this.#bytes.fill(0, this.#at, end);
     return this.#bytes.subarray(0, end);

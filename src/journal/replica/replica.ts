@@ -57,6 +57,7 @@ export function lockReplica(options: ReplicaOptions): LockedFiles<FileReplicaJou
     const node = vote ?? options.bootstrapNode;
     if (node === undefined) throw notANodeError(options.directory);
     if (vote !== undefined && opening.info.uuid === undefined) throw missingJournalError(options.directory);
+
     return toLockedFiles(opening, (base, replay) => recoverReplica(opening, options, node, base, replay));
   } catch (error) {
     opening.abandon();
@@ -74,8 +75,10 @@ function* recoverReplica(
   const { directory, disk } = options;
   const index = new EntryIndex();
   const recovered = yield* opening.recover(base, (_segment, at, term, entry) => replay(at, term, entry), index);
+
   try {
     if (base !== undefined) index.linkToSnapshot(base);
+
     // The bootstrap node votes for itself, since no other node can have led the first term.
     const { uuid } = recovered;
     const vote = "identity" in node ? node : createVote(directory, disk, { ...node, uuid }, bootstrapTerm, node.id);
@@ -126,6 +129,7 @@ export class FileReplicaJournal implements ReplicaJournal {
     const { directory, disk, onFailed } = options;
     const { chain } = recovered;
     const deps = openJournalDeps(options, recovered, (cause) => this.#writer.fail(cause));
+
     this.#deps = deps;
     this.#recovered = recovered;
     this.#lock = lock;
@@ -215,6 +219,7 @@ export class FileReplicaJournal implements ReplicaJournal {
   async #close(): Promise<void> {
     await new Promise<void>((done) => this.#writer.stop(done));
     await this.#dropper.stop();
+
     try {
       await this.#deps.markerWriter.close(this.#writer.failure !== undefined);
     } finally {
@@ -233,6 +238,7 @@ function recoverHardState(vote: VoteState, chain: RecoveredJournal["chain"], bas
   const commit = Math.max(durableIndexOf(chain), base?.index ?? 0);
   const { state } = chain;
   if (state === undefined || vote.term > state.term) return { term: vote.term, vote: vote.vote, commit };
+
   // Within a term the two agree, unless one was written before the node voted.
   const votedFor = vote.term === state.term && state.vote === 0 ? vote.vote : state.vote;
   return { term: state.term, vote: votedFor, commit };

@@ -43,10 +43,12 @@ export function readVote(directory: string, disk: Disk): VoteState | undefined {
   const path = join(directory, voteName);
   const content = readSmallFile(disk, path);
   if (content === undefined) return undefined;
+
   const bytes = Buffer.concat([content], 2 * slotBytes);
   const copies = [unpackCopy(bytes, 0, path), unpackCopy(bytes, slotBytes, path)].filter((copy) => copy !== undefined);
   const newest = copies.sort((a, b) => b.serial - a.serial)[0];
   if (newest !== undefined) return newest;
+
   throw new KronError("KRON_DIR_UNUSABLE", `${path}, which stores this node's ID, is damaged`, {
     hint: "Remove the node from the cluster, then rejoin with an empty data directory",
   });
@@ -55,10 +57,12 @@ export function readVote(directory: string, disk: Disk): VoteState | undefined {
 function unpackCopy(bytes: Uint8Array, at: number, path: string): VoteState | undefined {
   const slot = readSlot(bytes, at, { kind: FRAME_KIND.hardState, name: "vote record", path });
   if (slot === undefined) return undefined;
+
   const { header, bodyAt, bodyEnd } = slot;
   const [uuid, id, incarnation, vote] = unpackValue(bytes, bodyAt, bodyEnd) as readonly unknown[];
   if (!isUuid(uuid) || !isUuid(incarnation) || !Number.isSafeInteger(id) || !Number.isSafeInteger(vote))
     return undefined;
+
   const identity = { uuid, id: id as number, incarnation };
   return { identity, term: header.term, vote: vote as number, serial: header.seq };
 }
@@ -121,6 +125,7 @@ function packVoteState({ identity, term, vote, serial }: VoteState): Buffer {
   header.stream = 1;
   header.seq = serial;
   header.term = term;
+
   const body = packCopy([uuid, id, incarnation, vote]);
   const copy = Buffer.alloc(frameBytes(body.length));
   writeFrame(copy, 0, header, body);
