@@ -84,10 +84,8 @@ export class RunLogSplitter {
         break;
       }
       const next = end === -1 ? bytes.length : end + 1;
-      const mark =
-        isMarker && end !== -1 && next - at <= maxMarkerBytes
-          ? decodeMarker(bytes.toString("utf8", at + 1, end))
-          : undefined;
+      const isWholeMarker = isMarker && end !== -1 && next - at <= maxMarkerBytes;
+      const mark = isWholeMarker ? decodeMarker(bytes.toString("utf8", at + 1, end)) : undefined;
       if (mark !== undefined) {
         if (at > outputFrom) pieces.push({ kind: "output", bytes: bytes.subarray(outputFrom, at) });
         pieces.push({ kind: "mark", mark });

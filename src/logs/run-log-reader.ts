@@ -117,7 +117,8 @@ export async function* followLog(path: string, options: FollowOptions): AsyncGen
       if (file !== undefined) yield* readToEnd(file, cursor);
       if (file !== undefined && wasReplaced) {
         closeSync(file);
-        [file, cursor.position] = [undefined, 0];
+        file = undefined;
+        cursor.position = 0;
         continue;
       }
       if (isLast) return;
