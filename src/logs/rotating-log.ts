@@ -44,6 +44,7 @@ export class RotatingLog {
   /** Appends text or bytes, which should end with a newline. Never throws. */
   write(output: string | Uint8Array): void {
     if (this.#isClosed || output.length === 0) return;
+
     const bytes = typeof output === "string" ? Buffer.from(output, "utf8") : output;
     try {
       if (this.#buffered === undefined && this.#isMissing()) this.#startBuffering();
@@ -86,11 +87,13 @@ export class RotatingLog {
     this.#cancelFlush?.();
     this.#buffered = undefined;
     this.#bufferedBytes = 0;
+
     for (const bytes of buffered) this.write(bytes);
   }
 
   #closeFile(): void {
     if (this.#file === undefined) return;
+
     const file = this.#file;
     this.#file = undefined;
     try {
@@ -107,6 +110,7 @@ export class RotatingLog {
       this.#rotate();
       file = this.#open();
     }
+
     for (let written = 0; written < bytes.length; ) {
       const count = writeSync(file, bytes, written);
       written += count;
@@ -125,6 +129,7 @@ export class RotatingLog {
   #rotate(): void {
     const { path, maxRotatedFiles } = this.#options;
     this.#closeFile();
+
     if (maxRotatedFiles === 0) rmSync(path, { force: true });
     for (let number = maxRotatedFiles; number > 0; number -= 1) {
       renameIfExists(number === 1 ? path : `${path}.${number - 1}`, `${path}.${number}`);

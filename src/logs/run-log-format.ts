@@ -35,6 +35,7 @@ export function encodeMarker(mark: RunLogMarker): Uint8Array {
 export function decodeMarker(text: string): RunLogMarker | undefined {
   const fields = parseJsonObject(text);
   if (fields === undefined) return undefined;
+
   const { attempt, at, truncated, lost } = fields;
   if (isNonNegativeInteger(attempt) && isNonNegativeInteger(at)) return { kind: "attempt", attempt, atMs: at };
   if (isNonNegativeInteger(truncated)) return { kind: "truncated", maxBytes: truncated };
@@ -73,6 +74,7 @@ export class RunLogSplitter {
   push(chunk: Uint8Array): RunLogPiece[] {
     const bytes = Buffer.concat([this.#pending, chunk]);
     this.#pending = Buffer.alloc(0);
+
     const pieces: RunLogPiece[] = [];
     let outputFrom = 0;
     let at = 0;
@@ -83,6 +85,7 @@ export class RunLogSplitter {
         this.#pending = bytes.subarray(at);
         break;
       }
+
       const next = end === -1 ? bytes.length : end + 1;
       const isWholeMarker = isMarker && end !== -1 && next - at <= maxMarkerBytes;
       const mark = isWholeMarker ? decodeMarker(bytes.toString("utf8", at + 1, end)) : undefined;
@@ -91,9 +94,11 @@ export class RunLogSplitter {
         pieces.push({ kind: "mark", mark });
         outputFrom = next;
       }
+
       this.#isAtLineStart = end !== -1;
       at = next;
     }
+
     if (at > outputFrom) pieces.push({ kind: "output", bytes: bytes.subarray(outputFrom, at) });
     return pieces;
   }

@@ -23,6 +23,7 @@ export function runLogsPath(dataDir: string): string {
 /** Returns the name of a timer's log directory. */
 export function timerDirectoryName(timerId: string): string {
   if (safePattern.test(timerId) && !devicePattern.test(timerId) && !timerId.endsWith(".")) return timerId;
+
   const prefix = timerId
     .toLowerCase()
     .replace(/[^a-z0-9_-]+/g, "_")

@@ -58,6 +58,7 @@ export function listRunLogs(dataDir: string, timerId: string): RunLogInfo[] {
 export function* readRunLog(path: string): Generator<Uint8Array> {
   const file = openLog(path);
   if (file === undefined) return;
+
   try {
     yield* readToEnd(file, { position: 0 });
   } finally {
@@ -73,6 +74,7 @@ export function readLogAt(
 ): { readonly bytes: Uint8Array; readonly nextPosition: number; readonly modifiedMs: number } | undefined {
   const file = openLog(path);
   if (file === undefined) return undefined;
+
   try {
     const { size, mtimeMs } = fstatSync(file);
     const from = size < position ? 0 : position;
@@ -88,12 +90,14 @@ export function readLogAt(
 export function readLastLines(path: string, lines: number): string[] {
   const file = openLog(path);
   if (file === undefined) return [];
+
   try {
     const [bytes = new Uint8Array()] = readToEnd(file, { position: Math.max(0, fstatSync(file).size - chunkBytes) });
     const splitter = new RunLogSplitter();
     const output = [...splitter.push(bytes), ...splitter.end()].flatMap((piece) =>
       piece.kind === "output" ? [piece.bytes] : [],
     );
+
     const text = stripVTControlCharacters(Buffer.concat(output).toString("utf8")).trimEnd();
     return text === "" ? [] : text.split(/\r?\n/).slice(-lines);
   } finally {
@@ -108,6 +112,7 @@ export function readLastLines(path: string, lines: number): string[] {
 export async function* followLog(path: string, options: FollowOptions): AsyncGenerator<Uint8Array> {
   const { clock, isComplete, lines, pollMs = defaultPollMs } = options;
   let file = openLog(path);
+
   try {
     const cursor = { position: file === undefined || lines === undefined ? 0 : findTailOffset(file, lines) };
     for (let isLast = false; ; ) {
@@ -121,6 +126,7 @@ export async function* followLog(path: string, options: FollowOptions): AsyncGen
         cursor.position = 0;
         continue;
       }
+
       if (isLast) return;
       isLast = await isComplete();
       if (!isLast) await waitForChange(file === undefined ? undefined : path, clock, pollMs);
@@ -133,6 +139,7 @@ export async function* followLog(path: string, options: FollowOptions): AsyncGen
 function* readToEnd(file: number, cursor: { position: number }): Generator<Uint8Array> {
   const chunk = Buffer.allocUnsafe(chunkBytes);
   if (fstatSync(file).size < cursor.position) cursor.position = 0;
+
   for (;;) {
     const bytes = readSync(file, chunk, 0, chunkBytes, cursor.position);
     if (bytes === 0) return;
@@ -145,6 +152,7 @@ function* readToEnd(file: number, cursor: { position: number }): Generator<Uint8
 function findTailOffset(file: number, lines: number): number {
   const chunk = Buffer.allocUnsafe(chunkBytes);
   const { size } = fstatSync(file);
+
   // The trailing newline doesn't start another line.
   let remaining = lines + 1;
   for (let end = size; end > 0; ) {
@@ -157,6 +165,7 @@ function findTailOffset(file: number, lines: number): number {
     }
     end = start;
   }
+
   return 0;
 }
 
@@ -192,8 +201,10 @@ export function waitForChange(path: string | undefined, clock: Clock, pollMs: nu
       watcher?.close();
       resolve();
     };
+
     const cancelWait = clock.wakeAfter(pollMs, finish);
     if (path === undefined) return;
+
     try {
       watcher = watch(path, finish);
       // Some file systems send no notifications, and watches are a limited resource. Polling covers both cases.

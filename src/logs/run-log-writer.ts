@@ -55,6 +55,7 @@ function createDirectory(path: string): void {
   // A timer can be named "logs" too.
   const isRoot = basename(path) === "logs" && !path.endsWith(join(sep, "logs", "runs", "logs"));
   if (!isRoot && !existsSync(dirname(path))) createDirectory(dirname(path));
+
   try {
     mkdirSync(path, { mode: 0o700 });
   } catch (error) {
@@ -89,16 +90,20 @@ export class RunLogWriter {
   /** Appends output, up to the file's size limit. Never throws. */
   write(bytes: Uint8Array): void {
     if (bytes.length === 0 || this.#isFull || this.#isClosed) return;
+
     let written = 0;
     try {
       const handle = this.#open();
       if (this.#isFull) return;
+
       if (this.#lostBytes > 0) this.#writeMarker(handle, { kind: "lost", bytes: this.#lostBytes });
       this.#lostBytes = 0;
+
       const remainingBytes = this.#file.maxBytes - this.#files.size(handle);
       const fitting = bytes.length <= remainingBytes ? bytes : bytes.subarray(0, Math.max(0, remainingBytes));
       while (written < fitting.length) written += this.#appendOutput(handle, fitting.subarray(written));
       if (fitting.length === bytes.length) return;
+
       this.#isFull = true;
       this.#writeMarker(handle, { kind: "truncated", maxBytes: this.#file.maxBytes });
     } catch (error) {
@@ -111,6 +116,7 @@ export class RunLogWriter {
   close(): void {
     this.#isClosed = true;
     if (this.#handle === undefined) return;
+
     try {
       this.#files.close(this.#handle);
     } catch (error) {
@@ -123,10 +129,12 @@ export class RunLogWriter {
     const handle = this.#handle ?? this.#files.open(this.#file.path);
     this.#handle = handle;
     if (this.#hasStarted) return handle;
+
     const size = this.#files.size(handle);
     // An earlier attempt's truncation marker takes the file past its limit. A file that's exactly at the limit has no marker yet.
     this.#isFull = size > this.#file.maxBytes;
     if (this.#isFull) return handle;
+
     // Earlier output may not end with a newline, so add one to be safe.
     this.#isAtLineStart = size === 0;
     const { attempt, startedAtMs } = this.#options;

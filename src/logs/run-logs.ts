@@ -60,6 +60,7 @@ export class RunLogs implements OutputFiles {
     if (this.#isListed && this.#sweepQueue.size < maxDirectories) this.#sweepQueue.add(directory);
     else this.#isListed = false;
     this.#wakeWithin(sweepDelayMs);
+
     // Faster than `join`. Every attempt needs a path, though few print anything.
     return { path: `${this.#path}${sep}${directory}${sep}${runLogFile(runId)}`, maxBytes: this.#limits.runBytes };
   }
@@ -78,6 +79,7 @@ export class RunLogs implements OutputFiles {
   #directoryOf(timerId: string): string {
     const cached = this.#directoryNames.get(timerId);
     if (cached !== undefined) return cached;
+
     if (this.#directoryNames.size >= maxDirectories) this.#directoryNames.clear();
     const directory = timerDirectoryName(timerId);
     this.#directoryNames.set(timerId, directory);
@@ -87,6 +89,7 @@ export class RunLogs implements OutputFiles {
   #wakeWithin(delayMs: number): void {
     const atMs = this.#clock.monotonicMs() + delayMs;
     if (this.#isClosed || atMs >= this.#wakeMs) return;
+
     this.#cancelWait?.();
     this.#wakeMs = atMs;
     this.#cancelWait = this.#clock.wakeAfter(delayMs, () => this.#step(), false);
@@ -100,6 +103,7 @@ export class RunLogs implements OutputFiles {
       for (const directory of this.#index.list()) this.#sweepQueue.add(directory);
       this.#isListed = true;
     }
+
     let files = 0;
     for (const directory of this.#sweepQueue) {
       if (files >= filesPerStep) break;
@@ -107,6 +111,7 @@ export class RunLogs implements OutputFiles {
       // An empty or missing directory counts as one file.
       files += 1 + this.#index.sweep(directory, nowMs);
     }
+
     // Trimming has its own budget, because under steady traffic, sweeps use up every step.
     if (this.#index.isOverLimit) this.#index.trim(filesPerStep);
     const isDone = this.#isListed && this.#sweepQueue.size === 0 && !this.#index.isOverLimit;
@@ -117,6 +122,7 @@ export class RunLogs implements OutputFiles {
   #queueExpired(nowMs: number): void {
     const monotonicMs = this.#clock.monotonicMs();
     if (monotonicMs < this.#nextExpiryCheckMs) return;
+
     this.#nextExpiryCheckMs = monotonicMs + expiryIntervalMs;
     // The index is missing whatever was printed after a directory's last sweep.
     this.#isListed = false;
@@ -183,11 +189,13 @@ class RunLogIndex {
       // Run IDs increase, so the names sort by age.
       .sort()
       .flatMap((name) => this.#entryOf(directory, name));
+
     const surplus = logs.length - this.#limits.runs;
     const retained = logs.filter((log, index) => {
       const shouldRemove = index < surplus || this.#isExpired(log, nowMs);
       return !shouldRemove || !this.#remove(directory, log.name);
     });
+
     this.#set(directory, retained);
     if (logs.length > 0 && retained.length === 0) this.#removeDirectory(directory);
     return logs.length;
@@ -196,10 +204,12 @@ class RunLogIndex {
   /** Deletes up to `maxFiles` logs, oldest first, to get under the total limit. Returns how many it tried to delete. */
   trim(maxFiles: number): number {
     if (this.#surplus.length === 0) this.#surplus = this.#findSurplus();
+
     let removed = 0;
     for (; removed < maxFiles; removed += 1) {
       const next = this.#surplus.pop();
       if (next === undefined) break;
+
       const { directory, entry } = next;
       const retained = (this.#directories.get(directory) ?? []).filter(({ name }) => name !== entry.name);
       // A failure is reported, and the deletion is retried after the directory's next sweep.
@@ -213,6 +223,7 @@ class RunLogIndex {
   #findSurplus(): { directory: string; entry: RunLogEntry }[] {
     const all = [...this.#directories].flatMap(([directory, logs]) => logs.map((entry) => ({ directory, entry })));
     all.sort((a, b) => a.entry.modifiedMs - b.entry.modifiedMs);
+
     let excess = this.#bytes - this.#limits.bytes * pruneTargetFraction;
     const count = all.findIndex(({ entry }) => {
       if (excess <= 0) return true;
