@@ -10,7 +10,7 @@ import { appendEntries, broadcastAppend } from "./replication.ts";
 export const TRANSFER_CONTEXT: Uint8Array = Uint8Array.from("CampaignTransfer", (letter) => letter.charCodeAt(0));
 
 /** Starts an election, if this node is eligible to lead. `isTransfer` means that the leader requested it. */
-export function campaign(raft: Raft, isTransfer: boolean): void {
+export function campaign(raft: Raft, { isTransfer = false } = {}): void {
   if (raft.state === "leader" || !isPromotable(raft) || hasUnappliedConfChange(raft)) return;
   if (raft.config.preVote && !isTransfer) becomePreCandidate(raft);
   else becomeCandidate(raft);

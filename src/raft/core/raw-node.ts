@@ -261,7 +261,7 @@ function applyConfChange(raft: Raft, change: ConfChange): ConfState {
   if (!group.isVoter(raft.transferee)) raft.transferee = 0;
   // The quorum may have shrunk.
   if (maybeCommit(raft)) broadcastAppend(raft);
-  else for (const id of group.ids) if (id !== raft.id) sendAppend(raft, id, false);
+  else for (const id of group.ids) if (id !== raft.id) sendAppend(raft, id, { sendIfEmpty: false });
   return members;
 }
 

@@ -8,12 +8,12 @@ import type { ReadRequest } from "./reads.ts";
 
 /** Sends every peer its next entries, or just the commit index if it's up to date. */
 export function broadcastAppend(raft: Raft): void {
-  for (const id of raft.group.ids) if (id !== raft.id && sendAppend(raft, id, true)) fillInflights(raft, id);
+  for (const id of raft.group.ids) if (id !== raft.id && sendAppend(raft, id)) fillInflights(raft, id);
 }
 
 /** Sends `to` as many entries as its inflight window allows. */
 function fillInflights(raft: Raft, to: number): void {
-  while (sendAppend(raft, to, false)) {
+  while (sendAppend(raft, to, { sendIfEmpty: false })) {
     // Each call sends one message, until the follower is up to date or the window is full.
   }
 }
@@ -22,7 +22,7 @@ function fillInflights(raft: Raft, to: number): void {
  * Sends `to` its next entries, or a snapshot if they've been compacted. If there are no entries to send and `sendIfEmpty` is set, sends
  * just the commit index. Returns whether it sent anything.
  */
-export function sendAppend(raft: Raft, to: number, sendIfEmpty: boolean): boolean {
+export function sendAppend(raft: Raft, to: number, { sendIfEmpty = true } = {}): boolean {
   const progress = raft.group.progressOf(to);
   if (progress === undefined || progress.isPaused) return false;
   const { log, config } = raft;
@@ -106,7 +106,7 @@ export function handleHeartbeatResponse(raft: Raft, progress: Progress, { from, 
   progress.recentActive = true;
   progress.round = Math.max(progress.round, index);
   progress.resume();
-  if (progress.match < raft.log.lastIndex || progress.state === "probe") sendAppend(raft, from, true);
+  if (progress.match < raft.log.lastIndex || progress.state === "probe") sendAppend(raft, from);
   respondToConfirmedReads(raft);
 }
 
@@ -138,7 +138,7 @@ function handleAppendRejected(raft: Raft, progress: Progress, { from, index, rej
   const hint = logTerm > 0 ? raft.log.findConflictByTerm(rejectHint, logTerm).index : rejectHint;
   if (!progress.maybeDecrTo(index, hint)) return;
   if (progress.state === "replicate") progress.becomeProbe();
-  sendAppend(raft, from, true);
+  sendAppend(raft, from);
 }
 
 function handleAppendAccepted(raft: Raft, progress: Progress, { from, index }: Message): void {
@@ -148,7 +148,7 @@ function handleAppendAccepted(raft: Raft, progress: Progress, { from, index }: M
   if (progress.state === "replicate") progress.inflights.freeTo(index);
   else if (progress.state === "probe" || progress.match + 1 >= raft.log.firstIndex) progress.becomeReplicate();
   if (maybeCommit(raft)) broadcastAppend(raft);
-  else if (from !== raft.id && isBehindOnCommit(raft, progress)) sendAppend(raft, from, true);
+  else if (from !== raft.id && isBehindOnCommit(raft, progress)) sendAppend(raft, from);
   if (from === raft.id) return;
   fillInflights(raft, from);
   if (from === raft.transferee && progress.match === raft.log.lastIndex) raft.send({ type: "MsgTimeoutNow", to: from });

@@ -38,7 +38,7 @@ export function step(raft: Raft, message: Message): boolean {
   }
   switch (message.type) {
     case "MsgHup":
-      campaign(raft, false);
+      campaign(raft);
       return false;
     case "MsgVote":
     case "MsgPreVote":
@@ -173,7 +173,7 @@ function beginTransfer(raft: Raft, to: number): void {
   raft.transferee = to;
   raft.electionElapsed = 0;
   if (progress.match === raft.log.lastIndex) raft.send({ type: "MsgTimeoutNow", to });
-  else sendAppend(raft, to, true);
+  else sendAppend(raft, to);
 }
 
 function propose(raft: Raft, message: Message): boolean {
@@ -242,7 +242,7 @@ function stepFollower(raft: Raft, message: Message): boolean {
       raft.lead = 0;
       return false;
     case "MsgTimeoutNow":
-      campaign(raft, true);
+      campaign(raft, { isTransfer: true });
       return false;
     default:
       handleLeaderMessage(raft, message);

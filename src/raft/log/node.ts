@@ -272,23 +272,23 @@ export class ClusterNode {
     if (this.#isStopped) return;
     const { clock, timing } = this.#options;
     const remainingMs = this.#lastTickMs + timing.heartbeatMs - clock.monotonicMs();
-    this.#cancelTick = clock.wakeAfter(Math.max(1, Math.ceil(remainingMs)), () => {
-      this.#runDueTicks();
-      this.#scheduleTick();
-      this.#reads.retry();
-      const hasComparedClocks = this.#compareClocks();
-      // Resume leading if a leadership transfer timed out.
-      this.#notifyLeadership();
-      if (this.#options.journal.isDiskFull && this.#hasNotifiedLeadership) this.#stepDown();
-      else if (
-        this.#softState.raftState === "leader" &&
-        (hasComparedClocks || this.#isRetiring) &&
-        this.#shouldYieldLeadership
-      ) {
-        this.#stepDown();
-      }
-      this.#processReady();
-    });
+    this.#cancelTick = clock.wakeAfter(Math.max(1, Math.ceil(remainingMs)), () => this.#onTick());
+  }
+
+  #onTick(): void {
+    this.#runDueTicks();
+    this.#scheduleTick();
+    this.#reads.retry();
+
+    const hasComparedClocks = this.#compareClocks();
+    // Resume leading if a leadership transfer timed out.
+    this.#notifyLeadership();
+
+    const isLeadingWithFullDisk = this.#options.journal.isDiskFull && this.#hasNotifiedLeadership;
+    const canYield = this.#softState.raftState === "leader" && (hasComparedClocks || this.#isRetiring);
+    if (isLeadingWithFullDisk || (canYield && this.#shouldYieldLeadership)) this.#stepDown();
+
+    this.#processReady();
   }
 
   /**

@@ -170,10 +170,8 @@ export class ReplicatedLog implements Log, NodeListener {
       this.node.propose(queue.map(({ data }) => data));
       this.#proposals.add(queue);
     } catch (cause) {
-      sink.rejected(
-        entriesOf(queue),
-        this.node.status().state === "leader" ? backlogFullError(cause) : this.notLeaderError(),
-      );
+      const isLeader = this.node.status().state === "leader";
+      sink.rejected(entriesOf(queue), isLeader ? backlogFullError(cause) : this.notLeaderError());
       return;
     }
     this.node.processReady();
@@ -203,16 +201,16 @@ export class ReplicatedLog implements Log, NodeListener {
 /** Creates the error for a leader-only operation, naming the leader if it's known. */
 export function notLeaderError({ members, leader: id }: ClusterNode): KronError {
   const leader = members.nodes.get(id);
-  const message =
-    leader === undefined
-      ? "The cluster has no known leader"
-      : `This node isn't the leader (node ${leader.name ?? leader.id} is)`;
-  return new KronError("KRON_NOT_LEADER", message, {
-    hint:
-      leader === undefined
-        ? "Try again in a moment"
-        : `Send the request to ${leader.http === "" ? leader.address : leader.http}`,
-    details: { leaderId: leader?.id ?? null, leaderHttp: leader?.http ?? null },
+  if (leader === undefined) {
+    return new KronError("KRON_NOT_LEADER", "The cluster has no known leader", {
+      hint: "Try again in a moment",
+      details: { leaderId: null, leaderHttp: null },
+    });
+  }
+
+  return new KronError("KRON_NOT_LEADER", `This node isn't the leader (node ${leader.name ?? leader.id} is)`, {
+    hint: `Send the request to ${leader.http === "" ? leader.address : leader.http}`,
+    details: { leaderId: leader.id, leaderHttp: leader.http },
   });
 }
 
