@@ -54,6 +54,7 @@ export function resolveConfig(config: Config): Required<Config> {
     "heartbeatTick is at least 1, and electionTick is greater",
   );
   assert(maxInflightMsgs >= 1 && maxInflightBytes >= maxSizePerMsg, "The inflight limits allow at least one message");
+
   return resolved;
 }
 

@@ -12,6 +12,7 @@ export const TRANSFER_CONTEXT: Uint8Array = Uint8Array.from("CampaignTransfer", 
 /** Starts an election, if this node is eligible to lead. `isTransfer` means that the leader requested it. */
 export function campaign(raft: Raft, { isTransfer = false } = {}): void {
   if (raft.state === "leader" || !isPromotable(raft) || hasUnappliedConfChange(raft)) return;
+
   if (raft.config.preVote && !isTransfer) becomePreCandidate(raft);
   else becomeCandidate(raft);
   requestVotes(raft, isTransfer ? TRANSFER_CONTEXT : NO_BYTES);
@@ -28,10 +29,12 @@ export function handleVoteRequest(raft: Raft, message: Message): void {
   const isPreVote = type === "MsgPreVote";
   const canVote = raft.vote === from || (raft.vote === 0 && raft.lead === 0) || (isPreVote && term > raft.term);
   const isGranted = canVote && raft.log.isUpToDate(index, logTerm);
+
   const response = isPreVote ? "MsgPreVoteResp" : "MsgVoteResp";
   // A grant echoes the requested term. A rejection carries our own term, which the candidate may not know about (bug 11).
   if (isGranted) raft.sendAfterAppend({ type: response, to: from, term });
   else raft.sendAfterAppend({ type: response, to: from, reject: true, ...commitPosition(raft) });
+
   if (isGranted && !isPreVote) {
     raft.vote = from;
     raft.electionElapsed = 0;
@@ -86,6 +89,7 @@ function requestVotes(raft: Raft, context: Uint8Array): void {
   const term = isPreVote ? raft.term + 1 : raft.term;
   const electorates = pendingMemberships(raft);
   raft.group.startElection(electorates);
+
   const logPosition = { index: raft.log.lastIndex, logTerm: raft.log.lastTerm, ...commitPosition(raft) };
   for (const id of votersOf(electorates)) {
     // Like any other vote, our own counts only once it's on disk (bug 2).
@@ -131,9 +135,11 @@ function becomeLeader(raft: Raft): void {
   raft.reset(raft.term);
   raft.state = "leader";
   raft.lead = raft.id;
+
   raft.group.progressOf(raft.id)?.becomeReplicate();
   const isAppended = appendEntries(raft, [{ type: "EntryNormal", data: new Uint8Array(0) }]);
   assert(isAppended, "An empty entry is never dropped");
+
   // An earlier leader's membership change may still be pending. Block new ones until this entry is applied.
   raft.pendingConfIndex = raft.log.lastIndex;
 }

@@ -63,6 +63,7 @@ export function bytesOf(entries: readonly Entry[]): number {
  */
 export function limitBytes(entries: readonly Entry[], maxBytes: number): readonly Entry[] {
   if (maxBytes === Number.POSITIVE_INFINITY) return entries;
+
   let bytes = 0;
   let count = 0;
   for (const entry of entries) {

@@ -40,6 +40,7 @@ export class Group {
   change(members: ConfState, next: number): void {
     this.#members = members;
     this.#ids = memberIds(members);
+
     for (const id of this.#progress.keys()) if (!this.#ids.includes(id)) this.#progress.delete(id);
     for (const id of this.#ids) {
       if (this.#progress.has(id)) continue;
@@ -65,6 +66,7 @@ export class Group {
   /** Records a vote, ignoring repeats, and returns the election's result so far. */
   vote(id: number, isGranted: boolean): VoteResult {
     if (!this.#votes.has(id)) this.#votes.set(id, isGranted);
+
     const results = this.#electorates.map(({ voters }) => voteResult(voters, this.#votes));
     if (results.includes("lost")) return "lost";
     return results.includes("pending") ? "pending" : "won";
@@ -99,6 +101,7 @@ export type VoteResult = "won" | "lost" | "pending";
 /** Returns the highest value that a quorum has reached, or Infinity if there are no voters. `valueFor` returns a voter's value. */
 export function quorumValue(voters: readonly number[], valueFor: (id: number) => number): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
+
   // Use insertion sort, since this runs on every follower response and there are only a few voters.
   const descending: number[] = [];
   for (const id of voters) {
@@ -109,6 +112,7 @@ export function quorumValue(voters: readonly number[], valueFor: (id: number) =>
     }
     descending[position] = reached;
   }
+
   // For example, with 4 or 5 voters, a majority has reached the third highest value.
   return descending[voters.length >> 1] ?? 0;
 }
@@ -121,6 +125,7 @@ export function isQuorum(voters: readonly number[], isActive: (id: number) => bo
 /** Tallies an election. Voters missing from `votes` haven't responded yet. With no voters, the election is won. */
 export function voteResult(voters: readonly number[], votes: ReadonlyMap<number, boolean>): VoteResult {
   if (voters.length === 0) return "won";
+
   const majority = (voters.length >> 1) + 1;
   let granted = 0;
   let missing = 0;
@@ -129,6 +134,7 @@ export function voteResult(voters: readonly number[], votes: ReadonlyMap<number,
     if (vote === undefined) missing += 1;
     else if (vote) granted += 1;
   }
+
   if (granted >= majority) return "won";
   return granted + missing >= majority ? "pending" : "lost";
 }

@@ -78,12 +78,14 @@ export class RaftLog {
    */
   maybeAppend(index: number, term: number, entries: readonly Entry[]): number | undefined {
     if (!this.matches(index, term)) return undefined;
+
     const position = entries.findIndex((entry) => !this.matches(entry.index, entry.term));
     if (position >= 0) {
       const from = index + 1 + position;
       assert(from > this.#committed, `Entry ${from} is committed and can't be replaced`);
       this.unstable.append(position === 0 ? entries : entries.slice(position));
     }
+
     return index + entries.length;
   }
 
@@ -95,12 +97,14 @@ export class RaftLog {
     let low = this.firstIndex - 1;
     const lowTerm = this.term(low);
     if (lowTerm === undefined || lowTerm > term) return { index: Math.max(0, low - 1), term: 0 };
+
     let high = Math.min(index, this.lastIndex);
     while (low < high) {
       const middle = Math.ceil((low + high) / 2);
       if ((this.term(middle) ?? Number.POSITIVE_INFINITY) <= term) low = middle;
       else high = middle - 1;
     }
+
     return { index: high, term: this.term(high) ?? 0 };
   }
 
@@ -122,6 +126,7 @@ export class RaftLog {
     assert(lo >= this.firstIndex && lo < hi && hi <= this.lastIndex + 1, `Entries ${lo} to ${hi} are out of bounds`);
     const { offset } = this.unstable;
     if (lo >= offset) return limitBytes(this.unstable.slice(lo, hi), maxBytes);
+
     const stable = this.#storage.entries(lo, Math.min(hi, offset), maxBytes);
     assert(stable.length > 0 && stable[0]?.index === lo, `Storage didn't return entry ${lo}`);
     // If storage returned fewer entries than requested, adding the unstable ones would leave a gap.
@@ -232,6 +237,7 @@ class Unstable {
   append(entries: readonly Entry[]): void {
     const from = entries[0]?.index;
     if (from === undefined) return;
+
     const end = this.#offset + this.#entries.length;
     assert(from <= end, `Entry ${from} leaves a gap after ${end - 1}`);
     if (from <= this.#offset) {
@@ -240,6 +246,7 @@ class Unstable {
     } else if (from < end) {
       this.#entries = this.#entries.slice(0, from - this.#offset);
     }
+
     this.#offsetInProgress = Math.min(this.#offsetInProgress, from);
     for (const entry of entries) this.#entries.push(entry);
   }
@@ -256,6 +263,7 @@ class Unstable {
   /** Marks the entries up to `index` as stable. Does nothing if the entry there no longer has this `term`. */
   stableTo(index: number, term: number): void {
     if (index < this.#offset || this.term(index) !== term) return;
+
     this.#entries.splice(0, index + 1 - this.#offset);
     this.#offset = index + 1;
     this.#offsetInProgress = Math.max(this.#offsetInProgress, this.#offset);

@@ -79,6 +79,7 @@ const lowIdRange = 2 ** 32;
 export function encodeConfChange({ type, nodeId, context = NO_BYTES }: ConfChange): Uint8Array {
   if (!Number.isSafeInteger(nodeId) || nodeId <= 0)
     throw invalidChangeError(`Expected a node ID to be a positive integer, got ${nodeId}`);
+
   const bytes = new Uint8Array(headerBytes + context.length);
   const view = new DataView(bytes.buffer);
   view.setUint8(1, 1);
@@ -95,6 +96,7 @@ export function decodeConfChange(data: Uint8Array): Required<ConfChange> {
   const hasValidHeader = data.length >= headerBytes && data[0] === 0 && data[1] === 1;
   const type = hasValidHeader ? changeTypes[view.getUint8(2)] : undefined;
   const nodeId = hasValidHeader ? (view.getUint32(2) % 2 ** 24) * lowIdRange + view.getUint32(6) : 0;
+
   if (type === undefined || nodeId === 0) throw invalidChangeError("Invalid membership change data");
   return { type, nodeId, context: data.subarray(headerBytes) };
 }

@@ -76,6 +76,7 @@ export class Progress {
       this.next += count;
       this.inflights.add(this.next - 1, bytes);
     }
+
     this.#isFlowPaused = this.state === "replicate" ? this.inflights.isFull : this.#isFlowPaused || count > 0;
     this.sentCommit = Math.max(this.sentCommit, commit);
   }
@@ -93,6 +94,7 @@ export class Progress {
   /** Records that the member has everything up to `index`. Returns whether `match` advanced. */
   maybeUpdate(index: number): boolean {
     if (index <= this.match) return false;
+
     this.match = index;
     this.next = Math.max(this.next, index + 1);
     this.#isFlowPaused = false;
@@ -109,6 +111,7 @@ export class Progress {
       this.#rewindTo(this.match + 1);
       return true;
     }
+
     if (this.next - 1 !== rejected) return false;
     this.#rewindTo(Math.max(Math.min(rejected, hint + 1), this.match + 1));
     this.#isFlowPaused = false;

@@ -53,11 +53,13 @@ export class Raft {
     this.config = resolveConfig(config);
     const { storage, applied, maxCommittedSizePerReady, maxInflightMsgs, maxInflightBytes } = this.config;
     const { hardState, confState } = storage.initialState();
+
     this.id = this.config.id;
     this.log = new RaftLog(storage, Math.max(hardState.commit, applied));
     this.applying = new ApplyQueue(this.log, applied > 0 ? applied : this.log.firstIndex - 1, maxCommittedSizePerReady);
     this.group = new Group(maxInflightMsgs, maxInflightBytes);
     this.group.change(normalizeConfState(confState), this.log.lastIndex + 1);
+
     this.term = hardState.term;
     this.vote = hardState.vote;
     // A crash may have preserved a term's entries but lost the hard state written with them. In that case we never sent a vote in that
@@ -66,6 +68,7 @@ export class Raft {
       this.term = this.log.lastTerm;
       this.vote = 0;
     }
+
     this.lastTermWithLeader = this.term;
     this.resetRandomizedElectionTimeout();
   }
@@ -98,12 +101,14 @@ export class Raft {
       this.term = term;
       this.vote = 0;
     }
+
     this.lead = 0;
     this.transferee = 0;
     this.pendingConfIndex = 0;
     this.uncommittedBytes = 0;
     this.electionElapsed = 0;
     this.heartbeatElapsed = 0;
+
     this.resetRandomizedElectionTimeout();
     this.group.reset(this.log.lastIndex + 1);
     this.reads.clear();
@@ -158,6 +163,7 @@ class ApplyQueue {
   acceptApplying(entries: readonly Entry[]): void {
     const last = entries.at(-1);
     if (last === undefined) return;
+
     assert(entries[0]?.index === this.#applyingIndex + 1, "Entries are applied in order, exactly once");
     this.#applyingIndex = last.index;
     this.#bytes += bytesOf(entries);
@@ -167,6 +173,7 @@ class ApplyQueue {
   markApplied(entries: readonly Entry[]): void {
     const last = entries.at(-1);
     if (last === undefined) return;
+
     this.#bytes = Math.max(0, this.#bytes - bytesOf(entries));
     // A newer snapshot may have been restored while the batch was being applied.
     this.#applied = Math.max(this.#applied, last.index);
@@ -210,6 +217,7 @@ export function pendingMemberships({ log, applying, membersIndex, group }: Raft)
   for (let from = Math.max(applying.applied, membersIndex) + 1; ; ) {
     const entry = nextConfChange(log, from, log.lastIndex);
     if (entry === undefined) return all;
+
     members = nextConfState(members, decodeConfChange(entry.data));
     all.push(members);
     from = entry.index + 1;

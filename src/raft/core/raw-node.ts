@@ -135,18 +135,22 @@ export class RawNode {
     const entries = log.unstable.next();
     const committed = applying.next();
     assert(snapshot === undefined || entries.length + committed.length === 0, "A Ready with a snapshot has no entries");
+
     if (hardState !== undefined || entries.length > 0 || snapshot !== undefined || msgsAfterAppend.length > 0) {
       messages.push(newStorageAppendMsg(raft, hardState, entries, snapshot));
     }
     if (committed.length > 0) messages.push(newStorageApplyMsg(raft, committed));
+
     log.unstable.acceptInProgress();
     applying.acceptApplying(committed);
     raft.reads.markRoundSent();
+
     if (softState !== undefined) this.#softState = softState;
     if (hardState !== undefined) this.#hardState = hardState;
     raft.messages = [];
     raft.msgsAfterAppend = [];
     raft.readStates = [];
+
     return { softState, hardState, readStates, entries, messages };
   }
 
@@ -190,6 +194,7 @@ export class RawNode {
   #propose(entries: readonly Entry[]): void {
     const raft = this.#raft;
     if (entries.length === 0 || !step(raft, createMessage({ type: "MsgProp", from: raft.id, entries }))) return;
+
     throw new KronError("KRON_PROPOSAL_DROPPED", `Node ${raft.id} can't accept proposals right now`, {
       hint: "Retry once there's a leader and the backlog of uncommitted entries has shrunk",
       details: { lead: raft.lead, state: raft.state, uncommittedBytes: raft.uncommittedBytes },
@@ -228,6 +233,7 @@ function newStorageAppendMsg(
     const confirmation = { type: "MsgStorageAppendResp", from: LOCAL_APPEND_THREAD, to: id, term, snapshot } as const;
     responses.push(createMessage({ ...confirmation, ...end }));
   }
+
   const written = { ...hardState, entries, snapshot };
   return createMessage({ type: "MsgStorageAppend", from: id, to: LOCAL_APPEND_THREAD, ...written, responses });
 }
@@ -245,19 +251,23 @@ function applyConfChange(raft: Raft, change: ConfChange): ConfState {
     const from = Math.max(applying.applied, membersIndex) + 1;
     raft.membersIndex = nextConfChange(log, from, log.committed)?.index ?? membersIndex;
   }
+
   const members = nextConfState(group.members, change);
   const wasMember = group.progressOf(raft.id) !== undefined;
   // Start probing a new member at the last entry.
   group.change(members, Math.max(1, log.lastIndex));
   if (raft.state !== "leader") return members;
+
   // A leader that has just become a member needs to count its own log toward the quorum.
   if (!wasMember && group.progressOf(raft.id) !== undefined) {
     raft.sendAfterAppend({ type: "MsgAppResp", to: raft.id, index: log.lastIndex });
   }
+
   if (!isPromotable(raft)) {
     becomeFollower(raft, raft.term, 0);
     return members;
   }
+
   if (!group.isVoter(raft.transferee)) raft.transferee = 0;
   // The quorum may have shrunk.
   if (maybeCommit(raft)) broadcastAppend(raft);
@@ -273,6 +283,7 @@ const maxTimeoutFactor = 4;
 function tick(raft: Raft): void {
   raft.electionElapsed += 1;
   if (raft.lead !== 0) raft.lastTermWithLeader = raft.term;
+
   if (raft.state === "leader") tickLeader(raft);
   else if (raft.electionElapsed >= raft.electionTimeout * timeoutFactor(raft)) {
     // Even a node that can't campaign must forget a leader that's gone, so that it can vote for another (bug 12).
@@ -300,6 +311,7 @@ function tickLeader(raft: Raft): void {
     // Abandon any leadership transfer, since it has timed out.
     raft.transferee = 0;
   }
+
   if (raft.state === "leader" && raft.heartbeatElapsed >= heartbeatTick) {
     raft.heartbeatElapsed = 0;
     stepLocal(raft, "MsgBeat");
@@ -349,6 +361,7 @@ function statusOf(raft: Raft): Status {
   for (const member of state === "leader" ? group.ids : []) {
     const memberProgress = group.progressOf(member);
     if (memberProgress === undefined) continue;
+
     const { match, next, pendingSnapshot, recentActive, inflights } = memberProgress;
     progress.set(member, {
       state: memberProgress.state,
@@ -359,6 +372,7 @@ function statusOf(raft: Raft): Status {
       inflights: inflights.count,
     });
   }
+
   return {
     id,
     term,

@@ -25,14 +25,17 @@ function fillInflights(raft: Raft, to: number): void {
 export function sendAppend(raft: Raft, to: number, { sendIfEmpty = true } = {}): boolean {
   const progress = raft.group.progressOf(to);
   if (progress === undefined || progress.isPaused) return false;
+
   const { log, config } = raft;
   const index = progress.next - 1;
   const logTerm = log.term(index);
   if (logTerm === undefined) return sendSnapshot(raft, to, progress);
+
   const canSendEntries = progress.state !== "replicate" || !progress.inflights.isFull;
   const entries = canSendEntries ? log.entriesFrom(progress.next, config.maxSizePerMsg) : [];
   if (entries === undefined) return sendSnapshot(raft, to, progress);
   if (entries.length === 0 && !sendIfEmpty) return false;
+
   raft.send({ type: "MsgApp", to, index, logTerm, entries, commit: log.committed });
   progress.recordSent(entries.length, bytesOf(entries), log.committed);
   return true;
@@ -44,6 +47,7 @@ export function broadcastHeartbeat(raft: Raft): void {
   for (const id of raft.group.ids) {
     const progress = raft.group.progressOf(id);
     if (id === raft.id || progress === undefined) continue;
+
     // Don't let a follower commit past `match`, since its later entries may differ from ours (bug 34).
     const commit = Math.min(progress.match, raft.log.committed);
     raft.send({ type: "MsgHeartbeat", to: id, index: round, commit });
@@ -54,8 +58,10 @@ export function broadcastHeartbeat(raft: Raft): void {
 function sendSnapshot(raft: Raft, to: number, progress: Progress): boolean {
   // Don't send a snapshot to an inactive member. It wouldn't arrive, and replication would be paused in the meantime.
   if (!progress.recentActive) return false;
+
   const snapshot = raft.log.snapshot();
   if (snapshot === undefined || snapshot.metadata.index === 0) return false;
+
   raft.send({ type: "MsgSnap", to, snapshot });
   progress.becomeSnapshot(snapshot.metadata.index);
   return true;
@@ -75,12 +81,14 @@ export function appendEntries(raft: Raft, proposals: readonly Proposal[]): boole
   const sum = raft.uncommittedBytes + bytes;
   if (raft.uncommittedBytes > 0 && bytes > 0 && sum > raft.config.maxUncommittedEntriesSize) return false;
   raft.uncommittedBytes = sum;
+
   let index = log.lastIndex;
   const entries = proposals.map(({ type, data }): Entry => {
     index += 1;
     return { term, index, type, data };
   });
   log.append(entries);
+
   // The leader counts toward the quorum only once the entries are on its own disk (dissertation, 10.2.1).
   raft.sendAfterAppend({ type: "MsgAppResp", to: id, index });
   return true;
@@ -118,8 +126,10 @@ export function maybeCommit(raft: Raft): boolean {
   const { log } = raft;
   const index = raft.group.committed();
   if (index <= log.committed || log.term(index) !== raft.term) return false;
+
   const allowed = capAtConfChange(raft, index);
   if (allowed <= log.committed) return false;
+
   log.commitTo(allowed);
   // With a membership change pending, the commit may have stopped short of this term, so earlier leaders may have committed more than we
   // know.
@@ -137,6 +147,7 @@ function handleAppendRejected(raft: Raft, progress: Progress, { from, index, rej
   // The follower reports where the logs might match, and its term at that index. We skip back over our entries from later terms.
   const hint = logTerm > 0 ? raft.log.findConflictByTerm(rejectHint, logTerm).index : rejectHint;
   if (!progress.maybeDecrTo(index, hint)) return;
+
   if (progress.state === "replicate") progress.becomeProbe();
   sendAppend(raft, from);
 }
@@ -145,10 +156,13 @@ function handleAppendAccepted(raft: Raft, progress: Progress, { from, index }: M
   const hasAdvanced = progress.maybeUpdate(index);
   // A successful probe ends probing, even if it didn't advance `match`.
   if (!hasAdvanced && !(progress.state === "probe" && progress.match === index)) return;
+
   if (progress.state === "replicate") progress.inflights.freeTo(index);
   else if (progress.state === "probe" || progress.match + 1 >= raft.log.firstIndex) progress.becomeReplicate();
+
   if (maybeCommit(raft)) broadcastAppend(raft);
   else if (from !== raft.id && isBehindOnCommit(raft, progress)) sendAppend(raft, from);
+
   if (from === raft.id) return;
   fillInflights(raft, from);
   if (from === raft.transferee && progress.match === raft.log.lastIndex) raft.send({ type: "MsgTimeoutNow", to: from });

@@ -36,6 +36,7 @@ export function step(raft: Raft, message: Message): boolean {
     handleStaleMessage(raft, message);
     return false;
   }
+
   switch (message.type) {
     case "MsgHup":
       campaign(raft);
@@ -64,6 +65,7 @@ function stepRole(raft: Raft, message: Message): boolean {
   if (type === "MsgApp" || type === "MsgHeartbeat" || type === "MsgSnap") {
     assert(raft.lead === 0 || raft.lead === from, `Nodes ${raft.lead} and ${from} are both leaders in term ${term}`);
   }
+
   if (raft.state === "leader") return stepLeader(raft, message);
   return raft.state === "follower" ? stepFollower(raft, message) : stepCandidate(raft, message);
 }
@@ -85,6 +87,7 @@ function handleHigherTerm(raft: Raft, message: Message): boolean {
     default:
       break;
   }
+
   const isFromLeader = type === "MsgApp" || type === "MsgHeartbeat" || type === "MsgSnap";
   becomeFollower(raft, term, isFromLeader ? from : 0);
   return true;
@@ -112,6 +115,7 @@ function handleStaleMessage(raft: Raft, message: Message): void {
  */
 function onSnapshotStable(raft: Raft, { snapshot }: Message): void {
   if (snapshot === undefined) return;
+
   const { index, confState } = snapshot.metadata;
   raft.log.unstable.snapshotStableTo(index);
   raft.applying.markRestored(index);
@@ -168,8 +172,10 @@ function stepLeader(raft: Raft, message: Message): boolean {
 function beginTransfer(raft: Raft, to: number): void {
   const progress = raft.group.progressOf(to);
   if (progress === undefined || !raft.group.isVoter(to) || raft.transferee === to) return;
+
   raft.transferee = 0;
   if (to === raft.id) return;
+
   raft.transferee = to;
   raft.electionElapsed = 0;
   if (progress.match === raft.log.lastIndex) raft.send({ type: "MsgTimeoutNow", to });
@@ -180,12 +186,14 @@ function propose(raft: Raft, message: Message): boolean {
   if (message.entries.length === 0) return false;
   // A leader that has been removed or is transferring leadership drops proposals (bug 36).
   if (raft.group.progressOf(raft.id) === undefined || raft.transferee !== 0) return false;
+
   const { pendingConfIndex } = raft;
   if (!appendEntries(raft, filterProposals(raft, message.entries))) {
     // The proposal was dropped, so any membership change in it isn't pending after all.
     raft.pendingConfIndex = pendingConfIndex;
     return false;
   }
+
   broadcastAppend(raft);
   return true;
 }
@@ -201,6 +209,7 @@ function filterProposals(raft: Raft, entries: readonly Entry[]): readonly Propos
   let areAllNormal = true;
   for (const { type } of entries) if (type !== "EntryNormal") areAllNormal = false;
   if (areAllNormal) return entries;
+
   return entries.map((entry, position) => {
     if (entry.type !== "EntryConfChange") return entry;
     if (!canChangeMembers(raft, entry.data)) return emptyProposal;
@@ -215,6 +224,7 @@ function filterProposals(raft: Raft, entries: readonly Entry[]): readonly Propos
  */
 function canChangeMembers(raft: Raft, data: Uint8Array): boolean {
   if (raft.applying.applied < raft.pendingConfIndex) return false;
+
   try {
     nextConfState(raft.group.members, decodeConfChange(data));
     return true;
@@ -267,9 +277,11 @@ function isVoteResponse({ state, term }: Raft, message: Message): boolean {
 function handleLeaderMessage(raft: Raft, message: Message): void {
   const { type, from } = message;
   if (type !== "MsgApp" && type !== "MsgHeartbeat" && type !== "MsgSnap") return;
+
   if (raft.state !== "follower") becomeFollower(raft, raft.term, from);
   raft.lead = from;
   raft.electionElapsed = 0;
+
   if (type === "MsgApp") handleAppendEntries(raft, message);
   else if (type === "MsgHeartbeat") handleHeartbeat(raft, message);
   else handleSnapshot(raft, message);
@@ -288,8 +300,10 @@ function handleAppendEntries(raft: Raft, message: Message): void {
     raft.sendAfterAppend({ type: "MsgAppResp", to: from, index: log.committed });
     return;
   }
+
   // A `Ready` never has both a snapshot and entries. We can drop the message, since the leader will resend it.
   if (log.unstable.nextSnapshot !== undefined) return;
+
   const last = log.maybeAppend(index, logTerm, entries);
   if (last === undefined) {
     const hint = log.findConflictByTerm(Math.min(index, log.lastIndex), logTerm);
@@ -303,6 +317,7 @@ function handleAppendEntries(raft: Raft, message: Message): void {
     });
     return;
   }
+
   // Entries after `last` may be from a different leader, so don't commit past it (bug 30).
   log.commitTo(Math.min(commit, last));
   raft.sendAfterAppend({ type: "MsgAppResp", to: from, index: last });
@@ -321,5 +336,6 @@ function handleSnapshot(raft: Raft, { from, snapshot }: Message): void {
     if (log.matches(index, term)) log.commitTo(index);
     else log.restore(snapshot);
   }
+
   raft.sendAfterAppend({ type: "MsgAppResp", to: from, index: log.committed });
 }

@@ -27,6 +27,7 @@ export class CommitIndexBatcher {
       this.#deferred.delete(message.to);
       return false;
     }
+
     this.#deferred.set(message.to, message);
     this.#cancelFlush ??= this.#clock.wakeAfter(commitIndexDelayMs, () => this.flush(), false);
     return true;
@@ -35,6 +36,7 @@ export class CommitIndexBatcher {
   flush(): void {
     this.#cancelFlush?.();
     this.#cancelFlush = undefined;
+
     const messages = [...this.#deferred.values()];
     this.#deferred.clear();
     if (messages.length > 0) this.#send(messages);

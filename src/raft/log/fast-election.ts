@@ -33,6 +33,7 @@ export class FastElection {
     const { raw, processReady } = this.#deps;
     const { lead, state } = raw.status();
     if (lead !== id || state !== "follower") return;
+
     raw.forgetLeader();
     processReady();
     this.#scheduleCampaign(0);
@@ -49,6 +50,7 @@ export class FastElection {
   #scheduleCampaign(retries: number): void {
     const { raw, clock, random, heartbeatMs, processReady, isVoting } = this.#deps;
     const delayMs = Math.round(heartbeatMs * (0.5 + 2 * random()) * 2 ** retries);
+
     this.#cancelCampaign?.();
     this.#cancelCampaign = clock.wakeAfter(delayMs, () => {
       if (raw.status().lead !== 0) return;
@@ -56,6 +58,7 @@ export class FastElection {
         this.#scheduleCampaign(retries);
         return;
       }
+
       raw.campaign();
       processReady();
       if (retries + 1 < maxCampaigns) this.#scheduleCampaign(retries + 1);

@@ -57,6 +57,7 @@ export function applyMemberChange(members: Members, change: Required<ConfChange>
   const confState = nextConfState(members.confState, change);
   const nodes = new Map(members.nodes);
   for (const member of unpackMembers(change.context)) nodes.set(member.id, member);
+
   const ids = memberIds(confState);
   for (const id of [...nodes.keys()]) if (!ids.includes(id)) nodes.delete(id);
   return { confState, nodes, lastId: Math.max(members.lastId, ...ids) };
@@ -96,9 +97,11 @@ export function encodeMembers({ confState, nodes, lastId }: Members): Uint8Array
 export function decodeMembers(bytes: Uint8Array): Members {
   const fields = unpackValue(bytes, 0, bytes.length);
   if (!Array.isArray(fields)) throw invalidMembersError();
+
   const confState = confStateFromFields(fields);
   const [list, lastId] = fields.slice(5) as unknown[];
   if (confState === undefined || !Array.isArray(list) || !Number.isSafeInteger(lastId)) throw invalidMembersError();
+
   const nodes = list.map(parseMember);
   return { confState, nodes: new Map(nodes.map((node) => [node.id, node])), lastId: lastId as number };
 }

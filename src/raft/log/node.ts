@@ -119,6 +119,7 @@ export class ClusterNode {
     this.#written = journal.state;
     this.#term = journal.state.term;
     this.#appliedIndex = journal.state.commit;
+
     this.#log = new StableLog(journal, members.confState, snapshot);
     this.#raw = new RawNode({
       id,
@@ -131,6 +132,7 @@ export class ClusterNode {
       maxSizePerMsg: maxMessageBytes,
       maxInflightBytes,
     });
+
     this.#reads = new PendingReads(clock, (context) => this.#raw.readIndex(context));
     this.#commitBatcher = new CommitIndexBatcher(clock, options.send);
     this.#fastElection = new FastElection({
@@ -187,10 +189,12 @@ export class ClusterNode {
   /** Handles messages from peers. */
   receive(messages: readonly Message[]): void {
     if (this.#isStopped) return;
+
     this.#runDueTicks();
     this.peers.onReceived(messages);
     for (const message of messages) this.#raw.step(message);
     this.#processReady();
+
     // A new leader may have been waiting for these clock readings.
     if (messages.some(({ type }) => type === "MsgHeartbeatResp")) this.#notifyLeadership();
   }
@@ -228,6 +232,7 @@ export class ClusterNode {
       this.#hasNotifiedLeadership = false;
       this.#options.listener.following(0);
     }
+
     this.#scheduleProcessReady();
   }
 
@@ -270,6 +275,7 @@ export class ClusterNode {
   /** Schedules ticks at a fixed rate, so that late wake-ups don't add up and delay elections. */
   #scheduleTick(): void {
     if (this.#isStopped) return;
+
     const { clock, timing } = this.#options;
     const remainingMs = this.#lastTickMs + timing.heartbeatMs - clock.monotonicMs();
     this.#cancelTick = clock.wakeAfter(Math.max(1, Math.ceil(remainingMs)), () => this.#onTick());
@@ -299,6 +305,7 @@ export class ClusterNode {
     const { clock, timing } = this.#options;
     const due = Math.floor((clock.monotonicMs() - this.#lastTickMs) / timing.heartbeatMs);
     if (due <= 0) return;
+
     this.#lastTickMs += due * timing.heartbeatMs;
     const maxTicks =
       this.#softState.raftState === "leader" ? Math.ceil((3 * timing.electionMs) / timing.heartbeatMs) : 1;
@@ -325,6 +332,7 @@ export class ClusterNode {
 
   #processReady(): void {
     if (this.#isProcessingReady) return;
+
     this.#isProcessingReady = true;
     try {
       while (!this.#isStopped && this.#raw.hasReady()) this.#handleReady();
@@ -338,6 +346,7 @@ export class ClusterNode {
     if (hardState !== undefined) this.#term = hardState.term;
     if (softState !== undefined) this.#changeRole(softState);
     if (entries.length > 0) this.#options.listener.appended(entries);
+
     const outgoing: Message[] = [];
     const applies: Message[] = [];
     for (const message of messages) {
@@ -345,12 +354,15 @@ export class ClusterNode {
       else if (message.to === LOCAL_APPLY_THREAD) applies.push(message);
       else if (!this.#commitBatcher.defer(message)) outgoing.push(message);
     }
+
     if (outgoing.length > 0) this.#options.send(this.peers.prepareOutgoing(outgoing));
     this.#write();
+
     for (const { entries: committed, responses } of applies) {
       this.#apply(committed);
       for (const response of responses) this.#raw.step(response);
     }
+
     this.#reads.advance(readStates, this.#appliedIndex);
   }
 
@@ -373,6 +385,7 @@ export class ClusterNode {
       logTimeMs(),
       unsetBeforeMs?.(),
     );
+
     const quorum = Math.floor(voters.length / 2) + 1;
     const hasWaited = clock.monotonicMs() - this.#electedAtMs >= timing.electionMs;
     return agreeingCount >= quorum || comparedCount > others.length || (hasWaited && comparedCount >= quorum);
@@ -393,6 +406,7 @@ export class ClusterNode {
       this.#raw.heartbeat();
       return;
     }
+
     if (!this.#hasNotifiedLeadership && before.lead === next.lead) return;
     this.#hasNotifiedLeadership = false;
     this.#options.listener.following(next.lead);
@@ -407,12 +421,14 @@ export class ClusterNode {
         this.#installSnapshot(write, write.snapshot);
         return;
       }
+
       if (!write.mustSync) {
         // The commit index can be relearned after a crash, so it can wait for the next real write.
         this.#written = write.state;
         this.#deliver(write.responses);
         continue;
       }
+
       this.#writing = write;
       this.#options.journal.write(write.state, write.entries, () => this.#onWritten(write));
     }
@@ -423,6 +439,7 @@ export class ClusterNode {
     this.#written = write.state;
     this.#log.onWritten(write.entries);
     if (this.#isStopped) return;
+
     this.#deliver(write.responses);
     this.#write();
     this.#processReady();
@@ -443,6 +460,7 @@ export class ClusterNode {
       if (response.to === this.#options.id) this.#raw.step(response);
       else outgoing.push(response);
     }
+
     if (outgoing.length > 0) this.#options.send(this.peers.prepareOutgoing(outgoing));
   }
 
@@ -453,6 +471,7 @@ export class ClusterNode {
       this.#members = applyMemberChange(this.#members, change);
       this.#raw.applyConfChange(change);
     }
+
     this.#appliedIndex = entries.at(-1)?.index ?? this.#appliedIndex;
     this.#options.listener.committed(entries);
     this.#appliedTerm = entries.at(-1)?.term ?? this.#appliedTerm;
@@ -467,6 +486,7 @@ export class ClusterNode {
     if (this.#hasNotifiedLeadership || this.#isStopped || this.#softState.raftState !== "leader") return;
     if (this.#appliedTerm !== this.#term || this.status().leadTransferee !== 0) return;
     if (!this.#compareClocks() || this.#shouldYieldLeadership) return;
+
     this.#hasNotifiedLeadership = true;
     this.#options.listener.leading();
   }
@@ -488,6 +508,7 @@ function mergeAppends(appends: readonly Message[], written: ReplicaState): Pendi
   let entries: Entry[] = [];
   let snapshot: Snapshot | undefined;
   const responses: Message[] = [];
+
   for (const append of appends) {
     // All three fields are 0 if the hard state didn't change.
     if (append.term !== 0) state = { term: append.term, vote: append.vote, commit: append.commit };
@@ -495,6 +516,7 @@ function mergeAppends(appends: readonly Message[], written: ReplicaState): Pendi
       snapshot = append.snapshot;
       entries = [];
     }
+
     const from = append.entries[0]?.index;
     if (from !== undefined) {
       const keepCount = entries.findIndex(({ index }) => index >= from);
@@ -502,8 +524,10 @@ function mergeAppends(appends: readonly Message[], written: ReplicaState): Pendi
       // A later append can start before an earlier one, in which case it has replaced all of those entries.
       for (const entry of append.entries) entries.push(entry);
     }
+
     for (const response of append.responses) responses.push(response);
   }
+
   const hasTermOrVoteChanged = state.term !== written.term || state.vote !== written.vote;
   return {
     state,

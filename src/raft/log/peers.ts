@@ -51,6 +51,7 @@ export class Peers {
   prepareOutgoing(messages: readonly Message[]): readonly Message[] {
     for (const { type, term, index } of messages) if (type === "MsgHeartbeat") this.#recordRound(term, index);
     if (!messages.some(({ type }) => type === "MsgHeartbeat" || type === "MsgHeartbeatResp")) return messages;
+
     const nowMs = Math.max(0, this.#clock.nowMs());
     return messages.map((message) => {
       if (message.type === "MsgHeartbeatResp") return { ...message, rejectHint: nowMs };
@@ -126,6 +127,7 @@ export class Peers {
       this.#rounds.clear();
       this.#offsets.clear();
     }
+
     if (this.#rounds.has(round)) return;
     this.#rounds.set(round, this.#clock.monotonicMs());
     const [oldest] = this.#rounds.keys();
@@ -136,6 +138,7 @@ export class Peers {
     const sentMs = this.#rounds.get(index);
     if (sentMs === undefined || term !== this.#term) return;
     this.#respondedMs.set(from, Math.max(sentMs, this.#respondedMs.get(from) ?? sentMs));
+
     const halfMs = (atMs - sentMs) / 2;
     // The extra 1 ms of error accounts for clock resolution.
     const next = {
@@ -143,6 +146,7 @@ export class Peers {
       errorMs: Math.ceil(halfMs) + 1,
       atMs,
     };
+
     const previous = this.#offsets.get(from);
     const hasStepped =
       previous !== undefined && Math.abs(next.offsetMs - previous.offsetMs) > next.errorMs + previous.errorMs;
@@ -172,11 +176,13 @@ export function findSkewedClocks(
 ): ReadonlySet<number> | undefined {
   const [earliest, second, third] = [...clocks].sort(([, a], [, b]) => a.offsetMs - b.offsetMs);
   if (earliest === undefined || second === undefined) return undefined;
+
   if (third === undefined) {
     if ([...clocks.values()].every(agreesWithOurs)) return new Set();
     const [earlierId, { offsetMs, errorMs }] = earliest;
     return new Set([offsetMs + errorMs + maxClockSkewMs < logOffsetMs ? earlierId : second[0]]);
   }
+
   const sorted = [...clocks.values()].map(({ offsetMs }) => offsetMs).sort((a, b) => a - b);
   const low = sorted[Math.floor((sorted.length - 1) / 2)] ?? 0;
   const high = sorted[Math.floor(sorted.length / 2)] ?? 0;

@@ -30,6 +30,7 @@ export class PendingReads {
     this.#lastId += 1;
     const id = this.#lastId;
     const context = encodeId(id);
+
     return new Promise((resolve, reject) => {
       const cancelDeadline = this.#clock.wakeAfter(timeoutMs, () => {
         this.#reads.delete(id);
@@ -37,6 +38,7 @@ export class PendingReads {
           "A majority of nodes must be reachable to confirm the latest state. Over HTTP, use ?consistency=stale to read this node's local state";
         reject(new KronError("KRON_DEADLINE", `No leader confirmed a read within ${timeoutMs} ms`, { hint }));
       });
+
       this.#reads.set(id, { context, resolve, reject, cancelDeadline, index: undefined });
       this.#requestIndex(context);
     });
@@ -53,6 +55,7 @@ export class PendingReads {
       const read = this.#reads.get(decodeId(requestCtx));
       if (read !== undefined) read.index ??= index;
     }
+
     if (this.#reads.size === 0) return;
     for (const [id, read] of this.#reads) {
       if (read.index === undefined || read.index > appliedIndex) continue;

@@ -72,6 +72,7 @@ export class ReplicatedLog implements Log, NodeListener {
   propose(entry: Entry): void {
     if (this.#isClosed) throw new KronError("KRON_STOPPED", "The log is closed");
     if (!this.node.isLeading) throw this.notLeaderError();
+
     const data = packCopy(entry);
     this.#queue.push({ entry, data });
     this.#queuedBytes += data.length;
@@ -96,6 +97,7 @@ export class ReplicatedLog implements Log, NodeListener {
       const isBlank = type === "EntryConfChange" || data.length === 0;
       sink.committed(index, term, proposed ?? (isBlank ? blank : decodeCommitted(committed, decodeEntry)));
     }
+
     this.#proposals.takeSuperseded(entries.at(-1)?.term ?? 0, lost);
     if (lost.length > 0) sink.rejected(lost, this.notLeaderError());
     sink.settled();
@@ -116,6 +118,7 @@ export class ReplicatedLog implements Log, NodeListener {
     const isCurrent =
       published?.address === self.address && published.http === self.http && published.name === self.name;
     if (!this.node.isLeading || isCurrent) return;
+
     // This change is ignored if another one is pending, so check again later.
     this.#cancelPublishAddress = clock.wakeAfter(timing.electionMs, () => this.#publishAddress(), false);
     const context = packMembers([self]);
@@ -129,8 +132,10 @@ export class ReplicatedLog implements Log, NodeListener {
   following(leader: number): void {
     const { roles, sink, clock } = this.#options;
     roles.following(this.node.members.nodes.get(leader));
+
     const rejected = [...this.#takeQueue().map(({ entry }) => entry), ...this.#proposals.takeUnappended()];
     if (rejected.length > 0) sink.rejected(rejected, this.notLeaderError());
+
     if (this.#proposals.count > 0)
       this.#cancelOutcomeTimeout ??= clock.wakeAfter(outcomeTimeoutMs, () => this.#failPending());
   }
@@ -143,11 +148,13 @@ export class ReplicatedLog implements Log, NodeListener {
   /** Stops accepting proposals, and waits up to `outcomeTimeoutMs` for pending ones while this node is still the leader. */
   async close(): Promise<void> {
     this.#isClosed = true;
+
     const { clock } = this.#options;
     const deadlineMs = clock.monotonicMs() + outcomeTimeoutMs;
     while (this.pendingCount > 0 && this.node.isLeading && clock.monotonicMs() < deadlineMs) {
       await new Promise<void>((resolve) => clock.wakeAfter(1, resolve));
     }
+
     this.node.stop();
     this.#cancelFlush?.();
     this.#cancelPublishAddress?.();
@@ -159,6 +166,7 @@ export class ReplicatedLog implements Log, NodeListener {
     const { sink, journal } = this.#options;
     const queue = this.#takeQueue();
     if (queue.length === 0) return;
+
     if (journal.isDiskFull) {
       const error = new KronError("KRON_DISK_FULL", "The leader can't write to its disk", {
         hint: "Free up disk space. In the meantime, another node will become the leader",
@@ -166,6 +174,7 @@ export class ReplicatedLog implements Log, NodeListener {
       sink.rejected(entriesOf(queue), error);
       return;
     }
+
     try {
       this.node.propose(queue.map(({ data }) => data));
       this.#proposals.add(queue);
@@ -174,6 +183,7 @@ export class ReplicatedLog implements Log, NodeListener {
       sink.rejected(entriesOf(queue), isLeader ? backlogFullError(cause) : this.notLeaderError());
       return;
     }
+
     this.node.processReady();
   }
 
@@ -187,8 +197,10 @@ export class ReplicatedLog implements Log, NodeListener {
   #failPending(): void {
     this.#cancelOutcomeTimeout?.();
     this.#cancelOutcomeTimeout = undefined;
+
     const entries = [...entriesOf(this.#takeQueue()), ...this.#proposals.takeAll()];
     if (entries.length === 0) return;
+
     const error = new KronError(
       "KRON_OUTCOME_UNKNOWN",
       "Leadership was lost before a majority of nodes confirmed the change",
@@ -270,6 +282,7 @@ class PendingProposals {
       this.#appended.set(index, { ...proposal, term });
       next += 1;
     }
+
     if (next > 0) this.#unappended = this.#unappended.slice(next);
   }
 
@@ -277,6 +290,7 @@ class PendingProposals {
   take(index: number, term: number, lost: Entry[]): Entry | undefined {
     const appended = this.#appended.get(index);
     if (appended === undefined) return undefined;
+
     this.#appended.delete(index);
     this.#bytes -= appended.data.length;
     if (appended.term === term) return appended.entry;

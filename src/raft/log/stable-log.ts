@@ -63,16 +63,19 @@ export class StableLog implements Storage {
   onWritten(entries: readonly Entry[]): void {
     const from = entries[0]?.index;
     if (from === undefined) return;
+
     const first = this.#tail[0]?.index ?? from;
     if (from < first) {
       this.#tail = [];
       this.#tailBytes = 0;
     }
     while ((this.#tail.at(-1)?.index ?? 0) >= from) this.#tailBytes -= memoryBytes(this.#tail.pop() as Entry);
+
     for (const entry of entries) {
       this.#tail.push(entry);
       this.#tailBytes += memoryBytes(entry);
     }
+
     if (this.#tailBytes > this.#maxTailBytes) this.#evictHalf();
   }
 

@@ -34,6 +34,7 @@ export class Acceptor {
     this.#context = context;
     this.#server = createTlsServer(pskServerOptions(context.credentials.key), (socket) => void this.#accept(socket));
     this.#server.maxConnections = maxConnections;
+
     this.#unauthenticated = new UnauthenticatedConnections(context.clock);
     this.#server.on("connection", (socket) => this.#unauthenticated.add(socket));
     this.#server.on("tlsClientError", (error, socket: Socket) => {
@@ -48,6 +49,7 @@ export class Acceptor {
     const { host: name, port } = parseAddress(address, "a node address");
     const host = await resolveListenHost(name);
     const acceptor = new Acceptor(context);
+
     await new Promise<void>((resolve, reject) => {
       // Stays attached, because a failed accept also emits "error", which would otherwise crash the process.
       acceptor.#server.on("error", (cause) => {
@@ -80,6 +82,7 @@ export class Acceptor {
     const link = new FrameSocket(socket);
     this.#links.add(link);
     socket.once("close", () => this.#links.delete(link));
+
     const { remoteAddress } = socket;
     try {
       const hello = await serverHandshake(link, this.#context, this.#context.authorize);
@@ -99,6 +102,7 @@ export class Acceptor {
     const { clock, logger } = this.#context;
     const nowMs = clock.monotonicMs();
     if (nowMs < this.#muteLogUntilMs) return;
+
     this.#muteLogUntilMs = nowMs + logEveryMs;
     logger.warn({ address, reason }, "Rejected a connection from another node");
   }

@@ -110,17 +110,21 @@ export class FrameSocket {
 
   #next(): NodeFrame | undefined {
     if (this.#bytes < frameHeaderBytes) return undefined;
+
     const first = this.#coalesce(frameHeaderBytes);
     const header = emptyHeader();
     const fault = readHeader(first, 0, header, 0);
     if (fault !== undefined) throw invalidFrameError(fault);
     if (header.bodyBytes > this.maxBodyBytes)
       throw invalidFrameError(`the body is ${header.bodyBytes} bytes, over the limit of ${this.maxBodyBytes}`);
+
     const total = frameBytes(header.bodyBytes);
     if (this.#bytes < total) return undefined;
+
     const buffer = this.#coalesce(total);
     if (bodyChecksum(buffer, frameHeaderBytes, header.bodyBytes) !== header.bodyCrc)
       throw invalidFrameError("body-checksum");
+
     const body = Buffer.alloc(header.bodyBytes);
     body.set(buffer.subarray(frameHeaderBytes, frameHeaderBytes + header.bodyBytes));
     this.#bytes -= total;

@@ -77,12 +77,14 @@ async function clientHandshake(link: FrameSocket, context: HandshakeContext, hel
   const nonce = context.random.bytes(nonceBytes);
   const helloMessage = packCopy([protocolVersion, purpose, cluster, from, incarnation, to, nonce, address, maxFormat]);
   link.send(FRAME_KIND.nodeHello, helloMessage);
+
   const challenge = await nextFrame(link, context.clock, FRAME_KIND.nodeChallenge);
   const [challengeBody, proof] = unpackFields(challenge);
   if (!(challengeBody instanceof Uint8Array) || !(proof instanceof Uint8Array))
     throw handshakeError("an invalid challenge");
   if (!isSameProof(proof, proofOf(key, "server", helloMessage, challengeBody, protocolName)))
     throw handshakeError("proof of a different cluster key");
+
   const [id, peerCluster, , peerIncarnation, format] = unpackFields({ kind: 0, body: challengeBody });
   if (
     typeof id !== "number" ||
@@ -91,6 +93,7 @@ async function clientHandshake(link: FrameSocket, context: HandshakeContext, hel
     !isNonNegativeInteger(format)
   )
     throw handshakeError("an invalid challenge");
+
   link.send(FRAME_KIND.nodeProof, packCopy([proofOf(key, "client", helloMessage, challengeBody, protocolName)]));
   await nextFrame(link, context.clock, FRAME_KIND.nodeWelcome);
   link.maxBodyBytes = maxAuthenticatedBodyBytes;
@@ -109,6 +112,7 @@ export async function serverHandshake(
   const { credentials, clock, random } = context;
   const helloMessage = await nextFrame(link, clock, FRAME_KIND.nodeHello);
   const { format, ...hello } = parseHello(helloMessage);
+
   const challengeBody = packCopy([
     credentials.id,
     credentials.cluster,
@@ -118,16 +122,19 @@ export async function serverHandshake(
   ]);
   const proof = proofOf(credentials.key, "server", helloMessage.body, challengeBody, protocolName);
   link.send(FRAME_KIND.nodeChallenge, packCopy([challengeBody, proof]));
+
   const [clientProof] = unpackFields(await nextFrame(link, clock, FRAME_KIND.nodeProof));
   const expected = proofOf(credentials.key, "client", helloMessage.body, challengeBody, protocolName);
   // We only send a rejection reason to a node that knows the key.
   if (!(clientProof instanceof Uint8Array) || !isSameProof(clientProof, expected))
     throw handshakeError("proof of a different cluster key");
+
   const rejection = authorize(hello, format);
   if (rejection !== undefined) {
     sendRejection(link, rejection);
     throw rejection;
   }
+
   link.maxBodyBytes = maxAuthenticatedBodyBytes;
   link.send(FRAME_KIND.nodeWelcome, packCopy([]));
   return hello;
@@ -187,9 +194,11 @@ export function nextFrame(
       link.onClose(() => undefined);
       settle();
     };
+
     cancel = clock.wakeAfter(timeoutMs, () => {
       finish(() => reject(new KronError("KRON_DEADLINE", `The other node didn't respond within ${timeoutMs} ms`)));
     });
+
     link.onFrame((frame) => {
       if (frame.kind === kind) finish(() => resolve(frame));
       else if (frame.kind === FRAME_KIND.nodeRejection) {
@@ -198,6 +207,7 @@ export function nextFrame(
         finish(() => reject(error));
       } else finish(() => reject(handshakeError(`an unexpected frame of kind ${frame.kind}`)));
     });
+
     const onClose = (error?: Error): void =>
       finish(() => reject(connectionClosedError(error, link.maxBodyBytes === maxAuthenticatedBodyBytes)));
     link.onClose(onClose);
@@ -208,6 +218,7 @@ export function nextFrame(
 function parseHello(frame: NodeFrame): NodeHello & { readonly format: number } {
   const [version, purpose, cluster, from, incarnation, to, nonce, address, format] = unpackFields(frame);
   if (version !== protocolVersion) throw handshakeError(`unsupported protocol version ${String(version)}`);
+
   const isValidPurpose = purpose === "raft" || purpose === "fetch" || purpose === "call" || purpose === "app";
   const strings = [cluster, incarnation, address];
   if (!isValidPurpose || !strings.every((text) => typeof text === "string")) throw handshakeError("an invalid hello");
@@ -220,6 +231,7 @@ function parseHello(frame: NodeFrame): NodeHello & { readonly format: number } {
   ) {
     throw handshakeError("an invalid hello");
   }
+
   return {
     purpose,
     from,
@@ -264,11 +276,13 @@ export interface DialedConnection extends DialedNode {
 export async function dial(address: string, context: HandshakeContext, hello: NodeHello): Promise<DialedConnection> {
   const { signal } = context;
   signal?.throwIfAborted();
+
   const socket = await connectSocket(address, context);
   const link = new FrameSocket(socket);
   const onAbort = (): void => link.destroy();
   signal?.addEventListener("abort", onAbort);
   socket.once("close", () => signal?.removeEventListener("abort", onAbort));
+
   try {
     return { link, ...(await clientHandshake(link, context, hello)) };
   } catch (error) {
@@ -283,6 +297,7 @@ function connectSocket(address: string, { credentials: { key }, clock, signal }:
   const { host, port } = parseAddress(address, "a node address");
   return new Promise((resolve, reject) => {
     const socket = connectTls({ host, port, ...pskClientOptions(key) });
+
     const onAbort = (): void => fail(unreachableError(address, new Error("the connection was cancelled")));
     signal?.addEventListener("abort", onAbort);
     const fail = (error: KronError): void => {
@@ -296,6 +311,7 @@ function connectSocket(address: string, { credentials: { key }, clock, signal }:
       () => fail(unreachableError(address, new Error("the connection timed out"))),
       false,
     );
+
     let createError = unreachableError;
     const onError = (cause: Error): void => fail(createError(address, cause));
     socket.once("error", onError);
@@ -327,6 +343,7 @@ function tlsError(address: string, cause: Error): KronError {
       hint: "Give every node the same cluster.secret or KRON_CLUSTER_TOKEN",
     });
   }
+
   const code = String(codeOf(cause));
   if (code === "ECONNRESET" || code === "EPIPE") return unreachableError(address, cause);
   if (/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(code)) return notANodeError(address);

@@ -34,6 +34,7 @@ export function encodedBytes({ context, entries, snapshot }: Message): number {
 export function encodeMessage(message: Message, bytes: Uint8Array, at: number): number {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const { type, reject, snapshot, context, entries } = message;
+
   bytes[at] = numbers.get(type) ?? 0xff;
   bytes[at + 1] = (reject ? rejectFlag : 0) | (snapshot === undefined ? 0 : snapshotFlag);
   view.setUint16(at + 2, 0, true);
@@ -45,6 +46,7 @@ export function encodeMessage(message: Message, bytes: Uint8Array, at: number): 
   view.setFloat64(at + 32, message.index, true);
   view.setFloat64(at + 40, message.commit, true);
   view.setFloat64(at + 48, message.rejectHint, true);
+
   let end = at + headerBytes;
   bytes.set(context, end);
   end += context.length;
@@ -54,6 +56,7 @@ export function encodeMessage(message: Message, bytes: Uint8Array, at: number): 
     bytes.set(data, end + entryHeaderBytes);
     end += entryHeaderBytes + data.length;
   }
+
   if (snapshot === undefined) return end;
   const packed = packSnapshot(snapshot);
   view.setUint32(end, packed.length, true);
@@ -90,14 +93,17 @@ class MessageReader {
     const at = this.#take(headerBytes);
     const type = types[this.#bytes[at] ?? 0xff];
     if (type === undefined) throw invalidMessageError(`unknown type ${this.#bytes[at]}`);
+
     const flags = this.#bytes[at + 1] ?? 0;
     const contextBytes = this.#view.getUint32(at + 4, true);
     const count = this.#view.getUint32(at + 8, true);
     const index = this.#number(at + 32);
+
     const context = contextBytes === 0 ? NO_BYTES : this.#slice(contextBytes);
     const entries: Entry[] = [];
     for (let position = 1; position <= count; position += 1) entries.push(this.#entry(index + position));
     const snapshot = (flags & snapshotFlag) === 0 ? undefined : unpackSnapshot(this.#slice(this.#length()));
+
     return createMessage({
       type,
       from,
@@ -154,6 +160,7 @@ function packSnapshot({ data, metadata }: Snapshot): Uint8Array {
 function unpackSnapshot(bytes: Uint8Array): Snapshot {
   const fields = unpackValue(bytes, 0, bytes.length);
   if (!Array.isArray(fields)) throw invalidMessageError("malformed snapshot");
+
   const [data, index, term] = fields as unknown[];
   const confState = confStateFromFields(fields.slice(3));
   const isValid = data instanceof Uint8Array && Number.isSafeInteger(index) && Number.isSafeInteger(term);

@@ -97,6 +97,7 @@ export class PeerLink {
       this.#reportUnreachable();
       return;
     }
+
     this.#isUnreachableReported = false;
     let bytes = 0;
     for (const message of messages) bytes += encodedBytes(message);
@@ -104,10 +105,12 @@ export class PeerLink {
       for (const message of messages) this.send([message]);
       return;
     }
+
     const body = Buffer.allocUnsafe(bytes);
     let at = 0;
     for (const message of messages) at = encodeMessage(message, body, at);
     link.send(FRAME_KIND.raft, body);
+
     if (this.#isUnresponsive()) link.destroy(new KronError("KRON_DEADLINE", "The node isn't responding"));
   }
 
@@ -128,6 +131,7 @@ export class PeerLink {
   #isUnresponsive(): boolean {
     const nowMs = this.#context.clock.monotonicMs();
     if (nowMs < this.#receiptAtMs + receiptIntervalMs) return false;
+
     const { sinceMs, lastMs } = this.#unacknowledged ?? { sinceMs: nowMs, lastMs: nowMs };
     // After a gap in sending, restart the timer. We may have been suspended, with receipts still unread.
     const fromMs = nowMs - lastMs > receiptTimeoutMs ? nowMs : sinceMs;
@@ -153,6 +157,7 @@ export class PeerLink {
       const { cluster, id: from, incarnation } = credentials;
       const hello = { purpose: "raft", cluster, from, incarnation, to, address: ownAddress } as const;
       const { link, incarnation: peerIncarnation, format } = await dial(address, this.#context, hello);
+
       const expectedIncarnation = this.#context.incarnation();
       if (expectedIncarnation !== undefined && peerIncarnation !== expectedIncarnation) {
         const error = replacedError(to, "has a different data directory than the one it joined with");
@@ -163,17 +168,21 @@ export class PeerLink {
         sendRejection(link, outdatedError(this.#context.format()));
         throw new KronError("KRON_CONFLICT", "The node's version of Kron is too old to read the cluster's log");
       }
+
       if (this.#isClosed) {
         link.destroy();
         return;
       }
+
       this.#failures = 0;
       this.#graceUntilMs = 0;
       this.#unacknowledged = undefined;
       this.#link = link;
       this.#format = format;
+
       if (this.#loggedErrors.size > 0) this.#context.logger.info({ node: to, address }, "Reconnected to another node");
       this.#loggedErrors.clear();
+
       link.onFrame((frame) => {
         if (frame.kind === FRAME_KIND.nodeReceipt) this.#recordReceipt();
         else link.destroy(frame.kind === FRAME_KIND.nodeRejection ? decodeRejection(frame) : undefined);
@@ -188,11 +197,13 @@ export class PeerLink {
   #onLost(error: Error | undefined): void {
     this.#link = undefined;
     if (this.#isClosed) return;
+
     this.#log(error);
     if (error instanceof KronError && (error.cause as NodeJS.ErrnoException)?.code === "ECONNREFUSED")
       this.#context.onGone();
     const isRejected = error instanceof KronError && isFatalRejection(error);
     if (isRejected && error.details?.id !== this.#context.to) this.#context.onRejected(error);
+
     const delayMs = doubledMs(minReconnectDelayMs, this.#failures, maxReconnectDelayMs);
     this.#failures += 1;
     this.#cancelRetry = this.#context.clock.wakeAfter(delayMs, () => this.#retry(), false);
@@ -208,6 +219,7 @@ export class PeerLink {
     if (error === undefined || this.#loggedErrors.has(error.message)) return;
     const { to, address, logger, clock } = this.#context;
     if (isKronError(error, "KRON_UNREACHABLE") && clock.monotonicMs() < this.#graceUntilMs) return;
+
     this.#loggedErrors.add(error.message);
     logger.warn({ node: to, address, reason: error.message }, "Cannot reach another node");
   }

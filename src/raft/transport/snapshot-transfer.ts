@@ -24,6 +24,7 @@ export async function hashFile(disk: Disk, file: FileHandle, bytes: number): Pro
     position += count;
     await yieldToEventLoop();
   }
+
   return new Uint8Array(hash.digest());
 }
 
@@ -49,6 +50,7 @@ export function serveSnapshot(link: FrameSocket, source: SnapshotSource): void {
     file = undefined;
   };
   link.onClose(close);
+
   link.onFrame(({ kind, body }) => {
     const [name, offset] = unpackValue(body, 0, body.length) as readonly unknown[];
     close();
@@ -56,6 +58,7 @@ export function serveSnapshot(link: FrameSocket, source: SnapshotSource): void {
       link.destroy();
       return;
     }
+
     file = source.open(name);
     if (file === undefined) link.end();
     else sendFrom(link, file, offset as number, () => file === undefined);
@@ -65,6 +68,7 @@ export function serveSnapshot(link: FrameSocket, source: SnapshotSource): void {
 function sendFrom(link: FrameSocket, file: SnapshotFile, offset: number, isCancelled: () => boolean): void {
   let position = offset;
   const bytes = new Uint8Array(chunkBytes);
+
   const sendMore = (): void => {
     for (;;) {
       if (isCancelled()) return;
@@ -74,6 +78,7 @@ function sendFrom(link: FrameSocket, file: SnapshotFile, offset: number, isCance
       if (count === 0) return;
       if (!canSendMore) break;
     }
+
     link.socket.once("drain", () => {
       try {
         sendMore();
@@ -83,6 +88,7 @@ function sendFrom(link: FrameSocket, file: SnapshotFile, offset: number, isCance
       }
     });
   };
+
   sendMore();
 }
 
@@ -128,6 +134,7 @@ export async function fetchSnapshot(
       await fetchWithRetries(from, context, offer, resumedAt, (chunk, at) => writeFully(disk, file, chunk, at));
     disk.truncate(file, offer.bytes);
     disk.syncDataNow(file);
+
     const hash = await hashFile(disk, file, offer.bytes);
     if (hash === undefined || Buffer.compare(hash, offer.sha256) !== 0) {
       disk.truncate(file, 0);
@@ -198,6 +205,7 @@ async function fetchFrom(
 ): Promise<void> {
   const { cluster, id: from, incarnation } = context.credentials;
   const { link } = await dial(address, context, { purpose: "fetch", cluster, from, incarnation, to, address: "" });
+
   try {
     // The peer streams every chunk in response to a single request, so we keep one listener throughout.
     await new Promise<void>((resolve, reject) => {
@@ -209,12 +217,14 @@ async function fetchFrom(
         cancel();
         reject(error ?? new KronError("KRON_DISCONNECTED", `Node ${to} closed the connection while sending ${name}`));
       });
+
       // Throwing closes the link immediately, so a chunk that has already arrived can't be written in place of the failed one.
       link.onFrame(({ kind, body }) => {
         cancel();
         if (kind !== FRAME_KIND.chunk || body.length > Math.min(remainingBytes, chunkBytes)) {
           throw new KronError("KRON_FRAME_INVALID", `Received an invalid chunk of ${name}`);
         }
+
         onChunk(body);
         remainingBytes -= body.length;
         if (remainingBytes === 0 || (body.length === 0 && !Number.isFinite(bytes))) resolve();
@@ -222,6 +232,7 @@ async function fetchFrom(
           reject(new KronError("KRON_SNAPSHOT_CORRUPT", `${name} is shorter than its advertised size`));
         else cancel = context.clock.wakeAfter(chunkTimeoutMs, onTimeout);
       });
+
       link.send(FRAME_KIND.fetch, packCopy([name, offset]));
     });
   } finally {

@@ -128,6 +128,7 @@ export class Transport {
       if (list === undefined) byNode.set(message.to, [message]);
       else list.push(message);
     }
+
     for (const [id, list] of byNode) this.#getOrCreateLink(id)?.send(list);
   }
 
@@ -148,6 +149,7 @@ export class Transport {
       this.#incoming.delete(link);
       this.#options.clock.wakeAfter(removalNoticeMs, () => sendRejection(link, removedError(id)), false);
     }
+
     for (const id of this.#reportedAddresses.keys()) if (isRemoved(members, id)) this.#reportedAddresses.delete(id);
     for (const [id, link] of this.#links) {
       if (this.addressOf(id) === link.address) continue;
@@ -165,8 +167,10 @@ export class Transport {
   #getOrCreateLink(to: number): PeerLink | undefined {
     const existing = this.#links.get(to);
     if (existing !== undefined) return existing;
+
     const address = this.addressOf(to);
     if (address === undefined) return undefined;
+
     const { onUnreachable, onGone, onFatalRejection, members } = this.#options;
     const link = new PeerLink({
       ...this.#options,
@@ -187,17 +191,20 @@ export class Transport {
     const { credentials, members, format } = this.#options;
     const outdated = peerFormat < format() ? outdatedError(format()) : undefined;
     if (purpose === "call" && from === 0) return outdated;
+
     if (cluster !== credentials.cluster)
       return new KronError("KRON_UNAUTHORIZED", "This node belongs to a different cluster");
     if (purpose === "app") {
       const isAccepted = this.#options.appListener?.() !== undefined;
       return isAccepted ? outdated : new KronError("KRON_NOT_LEADER", "This node isn't the leader");
     }
+
     // This comes first, because a node that's been gone for a while may expect another node at this address.
     if (isRemoved(members(), from)) return removedError(from);
     if (to !== 0 && to !== credentials.id) {
       return new KronError("KRON_UNAUTHORIZED", `This is node ${credentials.id}, not ${to}`);
     }
+
     const member = members().nodes.get(from);
     if (member === undefined || member.incarnation === incarnation) return outdated;
     return replacedError(from, "has a different data directory than the one it joined with");
@@ -217,6 +224,7 @@ export class Transport {
       link.socket.once("close", () => this.#incoming.delete(link));
       this.refresh();
       this.#links.get(from)?.dialNow();
+
       const acknowledge = createReceiptSender(link, this.#options.clock);
       link.onFrame((frame) => {
         const { kind, body } = frame;
@@ -226,6 +234,7 @@ export class Transport {
           if (isFatalRejection(error)) onFatalRejection(error);
           return;
         }
+
         if (kind !== FRAME_KIND.raft)
           throw new KronError("KRON_FRAME_INVALID", `Expected a Raft frame, got frame kind ${kind}`);
         acknowledge();
@@ -246,6 +255,7 @@ export async function serveCall(
     if (frame.kind !== FRAME_KIND.nodeCall || typeof method !== "string") {
       throw new KronError("KRON_FRAME_INVALID", "Expected an RPC request frame");
     }
+
     const disconnect = new AbortController();
     link.socket.once("close", () => disconnect.abort());
     link.send(FRAME_KIND.nodeResponse, packCopy([await onCall(method, params, disconnect.signal)], true));
@@ -287,6 +297,7 @@ export async function callNode(
   const { cluster, id: from, incarnation } = context.credentials;
   const hello = { purpose: "call", cluster, from, incarnation, to: 0, address: "" } as const;
   const { link } = await connect(address, context, hello);
+
   try {
     link.send(FRAME_KIND.nodeCall, packCopy([method, params], true));
     return unpackFields(await nextFrame(link, context.clock, FRAME_KIND.nodeResponse, rpcTimeoutMs))[0];
