@@ -320,9 +320,8 @@ function toAttemptResult(target: CommandTarget, exit: CommandExit): AttemptResul
   const details = { exitCode, signal, ...tail("stderr", stderr) };
   const error = exitError(target, exit, details);
   if (exit.wasKilled) return { kind: "failed", error, termination: "process-killed" };
-  return exit.abortReason === undefined
-    ? { kind: "failed", error }
-    : { kind: "failed", error, termination: "process-terminated" };
+  if (exit.abortReason !== undefined) return { kind: "failed", error, termination: "process-terminated" };
+  return { kind: "failed", error };
 }
 
 /** The error for a command that failed to start. `isDirectoryAccessible` is whether its working directory is accessible. */

@@ -39,9 +39,8 @@ export class HookRunner implements TargetRunner {
     assert(target.kind === "http" && notification !== undefined, "HookRunner only runs notifications");
     const message = decodeValue(payload) as Notification;
     const url = hookUrl(target.url, "notify.http");
-    const body = Buffer.from(
-      JSON.stringify(createBody(notification === "auto" ? detectFormat(url) : notification, message)),
-    );
+    const format = notification === "auto" ? detectFormat(url) : notification;
+    const body = Buffer.from(JSON.stringify(createBody(format, message)));
     const headers = {
       "content-type": "application/json",
       "idempotency-key": idempotencyKey,

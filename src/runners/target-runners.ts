@@ -346,10 +346,9 @@ export class RunnerSet implements Runner {
   start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const { target } = spec;
     if (isHandlerTarget(target)) return this.#functions.start(spec, done);
-    return this.#targets[target.kind === "http" && spec.notification !== undefined ? "hook" : target.kind].start(
-      spec,
-      done,
-    );
+
+    const kind = target.kind === "http" && spec.notification !== undefined ? "hook" : target.kind;
+    return this.#targets[kind].start(spec, done);
   }
 
   free(timerIndex: number, reference: number): void {

@@ -155,7 +155,9 @@ class Host implements ExecutionPool {
     this.exited = new Promise((resolve) => {
       this.#resolveExited = resolve;
     });
-    this.#wait(crashCount < 2 ? 0 : doubledMs(minBackoffMs, crashCount - 2, maxBackoffMs), () => this.#spawn());
+
+    const backoffMs = crashCount < 2 ? 0 : doubledMs(minBackoffMs, crashCount - 2, maxBackoffMs);
+    this.#wait(backoffMs, () => this.#spawn());
   }
 
   view(): Omit<HostView, "key"> {
@@ -193,7 +195,7 @@ class Host implements ExecutionPool {
     return this.exited;
   }
 
-  #wait(ms: number, wake: () => void, keepsAlive = true): void {
+  #wait(ms: number, wake: () => void, { keepsAlive = true } = {}): void {
     this.#cancelWait?.();
     this.#cancelWait = this.#deps.clock.wakeAfter(ms, wake, keepsAlive);
   }
@@ -272,7 +274,7 @@ class Host implements ExecutionPool {
     if (!this.isAccepting) void this.runner.close();
     else if (this.isReady) {
       this.#child?.unref();
-      this.#wait(idleTimeoutMs, () => this.runner.activeCount === 0 && this.retire(), false);
+      this.#wait(idleTimeoutMs, () => this.runner.activeCount === 0 && this.retire(), { keepsAlive: false });
     }
   }
 
@@ -315,7 +317,8 @@ class Host implements ExecutionPool {
     const wasStable = this.#deps.clock.monotonicMs() - this.#readyAtMs >= stableMs;
     // An attempt that crashes its own host gets a retry backoff, and shouldn't delay the next one.
     const isBlameless = this.#isClosed || (this.#deps.isExclusive && this.isReady);
-    this.crashCount = isBlameless ? 0 : (wasStable ? 0 : this.crashCount) + 1;
+    const recentCrashCount = wasStable ? 0 : this.crashCount;
+    this.crashCount = isBlameless ? 0 : recentCrashCount + 1;
     this.#hasExited = true;
     this.isAccepting = false;
     this.#responseTimeout?.stop();

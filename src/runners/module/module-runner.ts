@@ -249,9 +249,8 @@ export class ModuleRunner implements TargetRunner {
   }
 
   #executingMs({ execution }: Attempt): number | undefined {
-    return execution?.startedAtMs === undefined
-      ? undefined
-      : Math.max(0, this.#deps.clock.monotonicMs() - execution.startedAtMs);
+    if (execution?.startedAtMs === undefined) return undefined;
+    return Math.max(0, this.#deps.clock.monotonicMs() - execution.startedAtMs);
   }
 
   #onStarted(execution: PendingExecution, atMs: number): void {
@@ -306,10 +305,8 @@ export class ModuleRunner implements TargetRunner {
   }
 
   #interrupt(attempt: Attempt, error: Error, termination: Termination): void {
-    this.#finish(
-      attempt,
-      attempt.isTerminated ? { kind: "failed", error: attempt.abortReason, termination } : { kind: "lost", error },
-    );
+    if (attempt.isTerminated) this.#finish(attempt, { kind: "failed", error: attempt.abortReason, termination });
+    else this.#finish(attempt, { kind: "lost", error });
   }
 
   /** Reports an attempt's result. Later calls have no effect. */

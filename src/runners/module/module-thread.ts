@@ -86,11 +86,11 @@ export async function run(next: Assignment): Promise<void> {
   const result = await loadAndExecute(next);
   const isReusable = canRun(execution);
   // The pool terminates a thread that isn't reusable. If the thread exited on its own, Deno could lose the message.
-  finish(result, isReusable);
+  finish(result, { isReusable });
   if (!isReusable) await new Promise(() => undefined);
 }
 
-function finish(result: ExecutionResult, isReusable: boolean): void {
+function finish(result: ExecutionResult, { isReusable = false } = {}): void {
   post({ kind: "result", result, isReusable });
   assignment = undefined;
   current = undefined;
@@ -171,7 +171,8 @@ class ThreadAttempt implements OutputSink {
   }
 
   line({ runId }: ContextSpec, level: LogLevel, message: string, rawFields: object | undefined, atMs: number): void {
-    const [text, fields] = [String(message), rawFields === undefined ? undefined : clonableFields(rawFields)];
+    const text = String(message);
+    const fields = rawFields === undefined ? undefined : clonableFields(rawFields);
     if (this === current) postOutput({ kind: "line", id: this.#id, level, text, fields, atMs });
     else postOutput({ kind: "stray-output", runId, text });
   }
@@ -227,8 +228,8 @@ function onExit(code: number): void {
   const error = toLoggedError(
     new KronError("KRON_RUNNER_LOST", `The attempt called ${call}, which stopped its thread`),
   );
-  if (current === undefined) finish(loadFailure(assignment.execution, `stopped its thread by calling ${call}`), false);
-  else finish(current.result ?? { kind: "lost", error }, false);
+  if (current === undefined) finish(loadFailure(assignment.execution, `stopped its thread by calling ${call}`));
+  else finish(current.result ?? { kind: "lost", error });
 }
 
 /**
@@ -241,8 +242,11 @@ function onUncaughtError(thrown: unknown, finalResult: ExecutionResult | undefin
   isHealthy = false;
   if (assignment === undefined || source !== current || finalResult !== undefined) {
     postOutput({ kind: "uncaught-error", runId: source?.context.runId, error });
-  } else if (source === undefined) finish(loadFailure(assignment.execution, `caused an error: ${error[1]}`), false);
-  else finish({ kind: "failed", error }, false);
+  } else if (source === undefined) {
+    finish(loadFailure(assignment.execution, `caused an error: ${error[1]}`));
+  } else {
+    finish({ kind: "failed", error });
+  }
   // An attempt that isn't to blame gets to finish.
   if (assignment === undefined) process.exit(1);
 }
@@ -367,10 +371,9 @@ function exportOf(namespace: Readonly<Record<string, unknown>>, exportName: stri
   const direct = Object.hasOwn(namespace, exportName) ? namespace[exportName] : undefined;
   if (typeof direct === "function") return direct;
   const { default: commonJsExports } = namespace;
-  const nested =
-    typeof commonJsExports === "object" && commonJsExports !== null
-      ? (commonJsExports as Readonly<Record<string, unknown>>)[exportName]
-      : undefined;
+  if (typeof commonJsExports !== "object" || commonJsExports === null) return direct;
+
+  const nested = (commonJsExports as Readonly<Record<string, unknown>>)[exportName];
   return typeof nested === "function" ? nested : direct;
 }
 
