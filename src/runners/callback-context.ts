@@ -449,6 +449,7 @@ function checkUnknownProperty(name: string, context: CallbackContext): void {
     const message = `${describe(name)} is a property of the payload, not of the handler's context`;
     throw optionError(name, message, `Use async ({ payload }) => { … payload.${name} … }`);
   }
+
   const camelCaseName = name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase());
   if (!(camelCaseName in context)) return;
   throw optionError(name, `The handler's context has no property ${describe(name)}`, `Did you mean ${camelCaseName}?`);

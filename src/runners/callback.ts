@@ -146,6 +146,7 @@ function call(callback: Callback | undefined, context: CallbackContext): Attempt
     if (callback === undefined) {
       throw new KronError("KRON_NOT_STARTED", `Timer "${context.timerId}" has no callback in this process`);
     }
+
     const result = runInRootContext(callAsCurrent, callback, context);
     // A foreign thenable may throw or settle twice. Wrapping it in a native promise guarantees a single result.
     return isThenable(result) ? Promise.resolve(result) : { kind: "succeeded", ...encodeResult(result) };
@@ -160,6 +161,7 @@ function call(callback: Callback | undefined, context: CallbackContext): Attempt
  */
 export function withSchema(schema: StandardSchema | undefined, task: string, callback: Callback): Callback {
   if (schema === undefined) return callback;
+
   return (context) => {
     const call = (payload: unknown): unknown => callback(Object.assign(context, { payload }));
     let parsed: unknown;
@@ -168,6 +170,7 @@ export function withSchema(schema: StandardSchema | undefined, task: string, cal
     } catch (error) {
       throw asNonRetriable(error);
     }
+
     if (!isThenable(parsed)) return call(parsed);
     return Promise.resolve(parsed).then(call, (error: unknown) => {
       throw asNonRetriable(error);

@@ -48,11 +48,13 @@ export class CommandRunner implements TargetRunner {
   start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const { target } = spec;
     assert(target.kind === "command", "CommandRunner only runs command targets");
+
     const attempt = new CommandAttempt(this.#deps, spec, target, (result) => {
       this.#attempts.delete(attempt);
       done(result);
       this.#conditions.check();
     });
+
     this.#attempts.add(attempt);
     attempt.start();
     return attempt;
@@ -140,10 +142,12 @@ class CommandAttempt implements AttemptHandle {
       const { environment, reaper } = this.#deps;
       const variables = commandEnvironment(this.#target, this.#spec, environment());
       this.#envValues = Object.keys(this.#target.env).map((name) => variables[name] as string);
+
       pending = reaper.prepareSpawn();
       const [name, value] = pending.variable;
       const child = this.#spawn({ ...variables, [name]: value });
       this.#child = child;
+
       if (child.pid === undefined) pending.drop();
       else this.#release = pending.watch(child.pid);
       this.#listen(child);
@@ -170,6 +174,7 @@ class CommandAttempt implements AttemptHandle {
     const { command: argv, shell } = this.#target;
     const [program = "", ...args] = argv;
     const input = serializePayload(decodeValue(this.#spec.payload));
+
     const child = spawn(program, args, {
       cwd: this.#directory,
       env,
@@ -177,6 +182,7 @@ class CommandAttempt implements AttemptHandle {
       ...ownProcessGroup,
       stdio: [input.kind === "none" ? "ignore" : "pipe", "pipe", "pipe"],
     });
+
     // The program may exit without reading all of its input.
     child.stdin?.on("error", () => undefined);
     if (input.kind === "json") child.stdin?.write(input.bytes);
@@ -191,8 +197,10 @@ class CommandAttempt implements AttemptHandle {
       else
         this.#deps.logger.warn({ err: error, ...this.#logFields() }, "Failed to communicate with a command's process");
     });
+
     this.#read(child.stdout, this.#stdout);
     this.#read(child.stderr, this.#stderr, this.#longStderr);
+
     child.once("exit", (exitCode, signal) => {
       this.#exit = { exitCode, signal };
       this.#cancelDrain = this.#deps.clock.wakeAfter(drainMs, () => this.#onClosed());
@@ -212,6 +220,7 @@ class CommandAttempt implements AttemptHandle {
 
   #onClosed(): void {
     if (this.#exit === undefined || this.#isFinished) return;
+
     this.#signal("SIGKILL");
     const result = toAttemptResult(this.#target, {
       ...this.#exit,
@@ -228,10 +237,12 @@ class CommandAttempt implements AttemptHandle {
   #finish(result: AttemptResult): void {
     if (this.#isFinished) return;
     this.#isFinished = true;
+
     this.#cancelDrain?.();
     this.#child?.stdin?.destroy();
     this.#child?.stdout?.destroy();
     this.#child?.stderr?.destroy();
+
     this.#release?.();
     this.#log.close();
     this.#done(result);
@@ -239,6 +250,7 @@ class CommandAttempt implements AttemptHandle {
 
   #signal(name: "SIGTERM" | "SIGKILL"): void {
     if (this.#child === undefined || this.#isFinished) return;
+
     try {
       signalTree(this.#child, name);
     } catch (error) {
@@ -334,6 +346,7 @@ function startError(
   const name = quoteCommand(target.command[0]);
   const { code } = cause as NodeJS.ErrnoException;
   const details = { exitCode: null, signal: null, directory, cause: code ?? null };
+
   if (!isDirectoryAccessible) {
     const message = `Cannot start ${name}: its working directory ${quote(directory)} is missing or inaccessible`;
     return new KronError("KRON_COMMAND_FAILED", message, {
@@ -342,6 +355,7 @@ function startError(
       hint: "Create the directory, give Kron's user access to it, or change the cwd option",
     });
   }
+
   const hint = hintFor(code, target);
   return new KronError("KRON_COMMAND_FAILED", `Cannot start ${name}: ${code ?? "unknown error"}`, {
     cause,
@@ -372,11 +386,13 @@ function exitError(target: CommandTarget, exit: CommandExit, details: Readonly<R
     const { code, message, hint } = abortReason;
     return new KronError(code, message, { hint, details });
   }
+
   const status = signal === null ? `exit code ${exitCode}` : signal;
   // A process that was killed had no chance to explain itself, so its stdout is just progress.
   const printed = signal === null ? redactOutput(stdout.text(), envValues) : "";
   const reason = findFailureReason(redactOutput(longStderr.text(), envValues), printed);
   const suffix = reason === "" ? "" : `: ${quote(reason, maxReasonChars)}`;
+
   const { command: argv } = target;
   // For `sh -c`, the script is more informative than the shell's name.
   const isShellScript = argv.at(-2) === "-c" && /^(?:.*\/)?(?:ba|da|z|k|a)?sh$/.test(argv[0] ?? "");

@@ -41,6 +41,7 @@ export function missingVariables(text: string, environment: Environment): string
 export function resolveReferences(text: string, environment: Environment, optionName: string): string {
   return text.replace(referencePattern, (reference, name: string) => {
     if (reference.startsWith("$$")) return reference.slice(1);
+
     const details = { variable: name, option: optionName };
     if (privatePattern.test(name)) {
       throw new KronError("KRON_OPTION_INVALID", `Environment variable ${name} is private to Kron`, {
@@ -48,6 +49,7 @@ export function resolveReferences(text: string, environment: Environment, option
         details,
       });
     }
+
     const value = environment[name];
     if (value !== undefined) return value;
     throw new KronError("KRON_OPTION_INVALID", `Environment variable ${name} is not set`, {

@@ -37,6 +37,7 @@ export class HookRunner implements TargetRunner {
 
   async #send({ target, payload, notification, idempotencyKey }: AttemptSpec, signal: AbortSignal): Promise<number> {
     assert(target.kind === "http" && notification !== undefined, "HookRunner only runs notifications");
+
     const message = decodeValue(payload) as Notification;
     const url = hookUrl(target.url, "notify.http");
     const format = notification === "auto" ? detectFormat(url) : notification;
@@ -48,6 +49,7 @@ export class HookRunner implements TargetRunner {
         target.headers.map(([name, text]) => [name, resolveReferences(text, process.env, "notify.headers")]),
       ),
     };
+
     return sendRequest(this.#connections, { method: "POST", url, headers, body }, signal);
   }
 }
@@ -77,6 +79,7 @@ export function createBody(format: Format, notification: Notification): object {
   const { text, event, url } = notification;
   // The link is the last line. Some services need it kept whole and unescaped.
   const message = url === undefined ? text : text.slice(0, -url.length - 1);
+
   switch (format) {
     case "json":
       return notification;
@@ -99,6 +102,7 @@ export function createBody(format: Format, notification: Notification): object {
       const body = message.split("\n").map((line, at) => {
         return { type: "RichTextBlock", inlines: [{ type: "TextRun", text: line, ...(at === 0 && headline) }] };
       });
+
       const $schema = "http://adaptivecards.io/schemas/adaptive-card.json";
       const link = url && { actions: [{ type: "Action.OpenUrl", title: "Open in Kron", url }] };
       const content = { $schema, type: "AdaptiveCard", version: "1.4", body, ...link };
@@ -116,6 +120,7 @@ export function createBody(format: Format, notification: Notification): object {
 function fitLines(text: string, maxChars: number, link?: string): string {
   if (link !== undefined && link.length < maxChars / 2) return `${fitLines(text, maxChars - link.length - 1)}\n${link}`;
   if (text.length <= maxChars) return text;
+
   const lines = text.split("\n").filter((line) => line !== "");
   const maxLineChars = Math.max(1, Math.floor((maxChars + 1) / lines.length) - 1);
   return lines.map((line) => truncateWithEllipsis(line, maxLineChars)).join("\n");
@@ -154,6 +159,7 @@ export class Heartbeats {
   send(heartbeat: Heartbeat): void {
     const { url } = heartbeat;
     if (this.#pendingCount >= maxPendingHeartbeats) return;
+
     this.#pendingCount += 1;
     const staleAtMs = this.#clock.monotonicMs() + staleMs;
     const tail = (this.#queues.get(url) ?? Promise.resolve()).then(async () => {
@@ -176,6 +182,7 @@ export class Heartbeats {
       const controller = new AbortController();
       const onTimeout = (): void => controller.abort(webhookError(`timed out after ${heartbeatTimeoutMs / 1_000} s`));
       const cancel = this.#clock.wakeAfter(heartbeatTimeoutMs, onTimeout, false);
+
       try {
         const request = heartbeatRequest(heartbeat);
         if (request !== undefined) await sendRequest(this.#connections, request, controller.signal);
@@ -185,6 +192,7 @@ export class Heartbeats {
       } finally {
         cancel();
       }
+
       const waitMs = retryDelaysMs[tries];
       if (waitMs === undefined) return;
       await new Promise<void>((resolve) => this.#clock.wakeAfter(waitMs, resolve, false));
@@ -194,6 +202,7 @@ export class Heartbeats {
   #warn({ timerId, step }: Heartbeat, error: unknown): void {
     const nowMs = this.#clock.monotonicMs();
     if (this.#isClosed || nowMs < this.#warnedAtMs + staleMs) return;
+
     this.#warnedAtMs = nowMs;
     this.#logger.warn({ timerId, step }, `Heartbeat for ${timerId} failed: ${messageOf(error)}`);
   }
@@ -215,15 +224,19 @@ function heartbeatRequest({ url: template, step, runKey }: Heartbeat): OutboundR
     for (const [name, value] of Object.entries(query)) url.searchParams.set(name, value);
     return { method: "GET", url, headers: {} };
   };
+
   // https://docs.sentry.io/product/crons/getting-started/http/
   if (/\/api\/\d+\/cron\//.test(url.pathname)) return get({ check_in_id: uuid, status: sentryStatus[step] });
+
   // https://cronitor.io/docs/telemetry-api
   if (/^\/p\/[^/]+\/[^/]+\/?$/.test(url.pathname)) return get({ series: uuid, state: cronitorState[step] });
+
   // Uptime Kuma would count a start as a success.
   if (/\/api\/push\/[^/]+\/?$/.test(url.pathname)) {
     if (step === "start") return undefined;
     return get(step === "success" ? { status: "up", msg: "OK" } : { status: "down", msg: "Failed" });
   }
+
   // https://healthchecks.io/docs/http_api/
   url.pathname = url.pathname.replace(/\/$/, "") + healthchecksPath[step];
   url.searchParams.set("rid", uuid);
@@ -247,6 +260,7 @@ async function sendRequest(connections: OutboundHttp, request: OutboundRequest, 
       if (isKronError(error)) throw error;
       throw webhookError(`failed: ${error.cause?.code ?? error.code ?? "no response"}`);
     });
+
   if (status >= 200 && status <= 299) return status;
   const retryAfter = parseRetryAfter(responseHeaders);
   throw webhookError(`failed with status ${status}`, { status, ...(retryAfter !== undefined && { retryAfter }) });

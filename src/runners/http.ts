@@ -73,6 +73,7 @@ export class HttpRunner implements TargetRunner {
   async #send(target: HttpTarget, request: HttpRequest, signal: AbortSignal, redirects = 0): Promise<AttemptResult> {
     const { method, url, headers, body } = request;
     const message = { url, method, headers, body, timeout: this.#idleMs };
+
     try {
       const response = await this.#connections.send(message, signal);
       const { statusCode: status = 0, headers } = response;
@@ -81,6 +82,7 @@ export class HttpRunner implements TargetRunner {
       if (location === undefined || !redirectStatuses.has(status) || isAccepted(target, status)) {
         return responseResult(target, request, await readResponse(response, maxBodyReadBytes));
       }
+
       // Drain the body so that the connection can be reused.
       readResponse(response, maxBodyReadBytes).catch(() => undefined);
       const next = followRedirect(request, status, location);
@@ -90,6 +92,7 @@ export class HttpRunner implements TargetRunner {
       return await this.#send(target, next, signal, redirects + 1);
     } catch (error) {
       if (signal.aborted || isKronError(error)) throw error;
+
       const isExchangeError = error instanceof ExchangeError;
       if (isExchangeError && error.isStale && idempotentMethods.has(method)) {
         return this.#send(target, request, signal, redirects);
@@ -126,6 +129,7 @@ function responseResult(target: HttpTarget, request: HttpRequest, response: Http
   if (isAccepted(target, status)) {
     return { kind: "succeeded", ...encodeResult({ status, headers, ...storedBody(response) }) };
   }
+
   const expected = target.success.map(([from, to]) => (from === to ? `${from}` : `${from}-${to}`)).join(", ");
   const message = `${request.method} ${publicUrl(request.url)} returned status ${status} (expected ${expected})`;
   const retryAfter = parseRetryAfter(response.headers);
@@ -187,6 +191,7 @@ function pickStoredHeaders(headers: IncomingHttpHeaders): Readonly<Record<string
 /** Returns the body as parsed JSON if it has a JSON content type and fits in a result, and as truncated text otherwise. */
 function storedBody(response: HttpResponse): Readonly<Record<string, unknown>> {
   if (response.body.length === 0) return {};
+
   const isJson = /^application\/([\w.+-]+\+)?json\b/i.test(response.headers["content-type"] ?? "");
   const value = isJson && !response.isTruncated ? tryParseJson(response.body.toString("utf8")) : undefined;
   return value === undefined ? truncatedBody(response, maxResultBodyBytes) : { body: value };
@@ -208,6 +213,7 @@ function truncatedBody({ body, isTruncated }: HttpResponse, maxBytes: number): R
   let end = Math.min(body.length, maxBytes);
   // Back up over continuation bytes (10xxxxxx) to avoid splitting a character.
   while (end < body.length && end > 0 && ((body[end] ?? 0) & 0xc0) === 0x80) end -= 1;
+
   // Invalid UTF-8 becomes U+FFFD, which takes three bytes.
   const text = body.toString("utf8", 0, end).slice(0, maxBytes);
   const fits = Buffer.byteLength(text) <= maxBytes ? text : text.slice(0, Math.floor(maxBytes / 3));
@@ -240,6 +246,7 @@ function createRequest(target: HttpTarget, spec: AttemptSpec, environment: Envir
   const customHeaders = target.headers.map(
     ([name, value]) => [name, resolveReferences(value, environment, `http.headers.${name}`)] as const,
   );
+
   return {
     method: target.method,
     url: parseUrl(target.url),
@@ -268,12 +275,14 @@ function createRequest(target: HttpTarget, spec: AttemptSpec, environment: Envir
 function followRedirect(request: HttpRequest, status: number, location: string): HttpRequest | undefined {
   const url = URL.canParse(location, request.url.href) ? new URL(location, request.url) : undefined;
   if (url === undefined || !/^https?:$/.test(url.protocol)) return undefined;
+
   const { method } = request;
   const becomesGet = (status === 303 && method !== "HEAD") || ((status === 301 || status === 302) && method === "POST");
   const isCrossOrigin = url.origin !== request.url.origin;
   const remainingHeaders = Object.entries(request.headers).filter(
     ([name]) => !(becomesGet && bodyHeaders.includes(name)) && !(isCrossOrigin && request.secretHeaders.has(name)),
   );
+
   return {
     ...request,
     url,

@@ -46,6 +46,7 @@ export class OutboundHttp {
     const message = { ...urlToHttpOptions(url), ...request, isSecure };
     const proxy = proxyFor(url);
     if (proxy === undefined) return this.#direct.send(message, signal);
+
     const ProxyAgent = isSecure ? (await loadHttpsAgent()).HttpsProxyAgent : (await loadHttpAgent()).HttpProxyAgent;
     const key = `${url.protocol} ${proxy.href}`;
     let agent = this.#agents.get(key);
@@ -57,6 +58,7 @@ export class OutboundHttp {
       Object.assign(Reflect.get(agent, "options"), { timeout: agentOptions.timeout });
       this.#agents.set(key, agent);
     }
+
     // Given a relative path, the agent takes the destination from the Host header, which a timer can override.
     const route = isSecure ? identityCheckFor(message.hostname ?? "") : { path: `${url.origin}${message.path}` };
     return this.#direct.send({ ...message, ...route, agent }, signal);
@@ -77,6 +79,7 @@ export class OutboundHttp {
       const cancelTimeout = systemClock().wakeAfter(connectTimeoutMs, () => controller.abort(), false);
       this.#connecting.add(controller);
       agent.connectOpts = { ...agent.connectOpts, signal: controller.signal };
+
       try {
         return await connect(...args);
       } finally {
@@ -96,12 +99,14 @@ interface ProxyAgent extends Agent {
 function proxyFor(url: URL): URL | undefined {
   const configured = getProxyForUrl(url.href);
   if (configured === "") return undefined;
+
   // The library completes a bare `host:port` with the target's scheme. For curl, Go and Python it means plain HTTP.
   const isVerbatim = ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"].some(
     (name) => process.env[name] === configured,
   );
   const proxy = isVerbatim || url.protocol === "http:" ? configured : configured.replace(/^https:/, "http:");
   if (/^https?:/i.test(proxy) && URL.canParse(proxy)) return new URL(proxy);
+
   // The value may contain a password, so the error doesn't show it.
   throw new KronError("KRON_OPTION_INVALID", "The configured proxy isn't an http:// or https:// URL", {
     hint: "Check HTTP_PROXY, HTTPS_PROXY and ALL_PROXY, or add the host to NO_PROXY",

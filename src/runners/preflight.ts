@@ -36,6 +36,7 @@ export function createPreflightCheck(
   const cache = new Map<TargetSpec, string | undefined>();
   return (timerIndex) => {
     if (!state.timers.has(timerIndex) || isFinishedStatus(state.timers.status.get(timerIndex))) return undefined;
+
     const { target } = state.definitionOf(timerIndex);
     if (!cache.has(target)) cache.set(target, findMissingDependency(target, options));
     return cache.get(target);
@@ -47,15 +48,18 @@ function missingForCommand(
   { searchPath }: PreflightOptions,
 ): string | undefined {
   if (cwd !== undefined && isAbsolute(cwd) && !existsSync(cwd)) return `directory ${cwd} not found`;
+
   const [program = ""] = command;
   const isCommandLine = command.length === 1 && program.includes(" ");
   const hint = isCommandLine ? "; to run a command line, set the shell option (--shell)" : "";
   // Windows has different rules for finding programs.
   if (shell || process.platform === "win32") return undefined;
+
   if (program.includes("/")) {
     const path = cwd !== undefined && isAbsolute(cwd) ? resolve(cwd, program) : program;
     return !isAbsolute(path) || existsSync(path) ? undefined : `program ${path} not found${hint}`;
   }
+
   const directories = (env.PATH ?? searchPath ?? "").split(delimiter);
   if (searchPath === undefined || hasReference(env.PATH ?? "") || !directories.every(isAbsolute)) return undefined;
   if (directories.some((directory) => existsSync(join(directory, program)))) return undefined;

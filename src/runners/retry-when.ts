@@ -21,6 +21,7 @@ export function extractRetryWhen<Options extends object, Handler extends Callbac
   const { retry } = options as { readonly retry?: unknown };
   // Without a handler, option validation rejects `retry.when` later.
   if (!isPlainObject(retry) || retry.when === undefined || typeof callback !== "function") return { options, callback };
+
   const { when, ...policy } = retry;
   if (typeof when !== "function") throw optionError("retry.when", "Expected retry.when to be a function");
   return { options: { ...options, retry: policy }, callback: withRetryWhen(when as RetryWhen, callback) as Handler };
@@ -41,9 +42,11 @@ async function applyRetryWhen(error: unknown, when: RetryWhen, context: RunConte
   // An aborted attempt hasn't failed, unless it timed out.
   if (signal.aborted && !isKronError(signal.reason, "KRON_RUN_TIMEOUT")) return error;
   if (snoozeMsOf(toLoggedError(error)) !== undefined) return error;
+
   try {
     const decision = (await when(error, attempt, context)) ?? true;
     if (decision === true) return error;
+
     // The null overrides a `RetryAfterError`'s own delay if the decision is a date.
     const instruction =
       decision === false

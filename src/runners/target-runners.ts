@@ -83,6 +83,7 @@ export async function loadThreads(deps: RunnerDeps): Promise<TargetRunner> {
     import("./module/module-pool.ts"),
     import("./module/module-runner.ts"),
   ]);
+
   const pool = new ModulePool(deps, (message, acknowledge) => {
     acknowledge?.();
     runner.receive(message);
@@ -153,6 +154,7 @@ export class TargetResources {
       this.#reaper?.catch(() => undefined),
       this.#heartbeats?.catch(() => undefined),
     ]);
+
     logs?.close();
     reaper?.close();
     await heartbeats?.close();
@@ -193,6 +195,7 @@ export class ModuleTargets implements TargetRunner {
   start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const { target } = spec;
     assert(target.kind === "module", "ModuleTargets only runs module targets");
+
     // A process memory limit requires a separate process.
     const { alwaysUseHosts, isVirtual } = this.#options;
     const isHosted = alwaysUseHosts || target.isolate === "process" || target.maxMemoryBytes > 0;
@@ -231,6 +234,7 @@ export class LazyRunner implements TargetRunner {
 
   start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     if (this.#runner !== undefined) return this.#runner.start(spec, done);
+
     const waiting = new WaitingAttempt(spec, done, this.#clock);
     this.#loading ??= this.#loadOnce();
     this.#loading.then(

@@ -45,6 +45,7 @@ export class ModuleFile {
   /** Returns a string that changes whenever the file does. Checks the file at most once a second. */
   version(nowMs: number): string {
     if (nowMs - this.#versionReadAtMs < versionCheckIntervalMs) return this.#version;
+
     this.#versionReadAtMs = nowMs;
     try {
       const { mtimeMs, size, ino } = statSync(fileURLToPath(this.url));
@@ -60,6 +61,7 @@ export class ModuleFile {
   missingError(): Error {
     if (codeOf(this.#statError) !== "ENOENT")
       return unusableModuleError(`Cannot load ${this.path}: ${messageOf(this.#statError)}`);
+
     const hint = `Relative paths are resolved from ${this.#baseDir}. If the app has moved, start it from its new directory or set baseDir`;
     return unusableModuleError(`Module not found: ${this.path}`, hint);
   }
@@ -85,6 +87,7 @@ export class ModuleFile {
   /** Returns the last load error until its backoff expires or the file changes, so that attempts can fail without using a thread. */
   cachedError(clock: Pick<Clock, "monotonicMs">): Error | undefined {
     if (this.#failure === undefined) return undefined;
+
     const { error, version, untilMs } = this.#failure;
     const nowMs = clock.monotonicMs();
     return nowMs < untilMs && this.version(nowMs) === version ? error : undefined;
@@ -107,6 +110,7 @@ function urlOf(path: string, baseDir: string): string {
   const release = base.findIndex((name, at) => name !== segments[at]);
   const isSiblingRelease = release > 0 && base.every((name, at) => at === release || name === segments[at]);
   if (!isSiblingRelease || existsSync(segments.slice(0, release + 1).join(sep))) return url;
+
   const currentPath = [...base, ...segments.slice(base.length)].join(sep);
   return existsSync(currentPath) ? pathToFileURL(currentPath).href : url;
 }

@@ -57,11 +57,13 @@ function reportMemory(): void {
 /** Batches this event loop iteration's messages, and sends them once the previous report has been written. */
 function sendSoon(): void {
   if (isSendScheduled) return;
+
   isSendScheduled = true;
   sending = sending.then(yieldToEventLoop).then(async () => {
     isSendScheduled = false;
     const kronReport: HostReport = { messages: unsent.splice(0), rssBytes };
     const callbacks = sentCallbacks.splice(0);
+
     // An error only means that the channel has closed.
     await new Promise((resolve) => process.send?.({ kronReport }, resolve));
     for (const acknowledge of callbacks) acknowledge();
@@ -71,6 +73,7 @@ function sendSoon(): void {
 async function shutDown(): Promise<void> {
   pool.abortAll(new KronError("KRON_STOPPED", "The Kron process that started this attempt has exited"));
   await pollUntil(clock, () => pool.isIdle, graceMs);
+
   clock.wakeAfter(closeTimeoutMs, () => process.kill(process.pid, "SIGKILL"));
   await pool.close();
   process.exit(0);

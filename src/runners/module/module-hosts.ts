@@ -72,6 +72,7 @@ export class ModuleHosts implements TargetRunner {
     const key = this.#keyFor(target);
     const latest = this.#latest.get(key);
     if (latest?.isAccepting === true) return latest.runner.start(spec, done);
+
     if (this.#latest.size >= maxHosts)
       for (const [old, { isAccepting }] of this.#latest) if (!isAccepting) this.#latest.delete(old);
     if (this.#latest.size >= maxHosts && !this.#deps.isExclusive) {
@@ -80,6 +81,7 @@ export class ModuleHosts implements TargetRunner {
       done({ kind: "failed", error: new KronError("KRON_RUNNER_LOST", message, { hint }) });
       return { abort: () => undefined };
     }
+
     const host = new Host(this.#deps, target.maxMemoryBytes, latest?.crashCount ?? 0);
     this.#latest.set(key, host);
     this.#alive.add(host);
@@ -169,6 +171,7 @@ class Host implements ExecutionPool {
     // Ignore send errors. The process is about to exit, and we handle that instead.
     this.#child?.send(request, () => undefined);
     if (request.kind === "task") this.#child?.ref();
+
     if (request.kind !== "terminate") return;
     this.#terminations.set(
       request.id,
@@ -184,9 +187,11 @@ class Host implements ExecutionPool {
 
   close(): Promise<void> {
     if (this.#isClosed || this.#hasExited) return this.exited;
+
     this.#isClosed = true;
     this.isAccepting = false;
     this.#responseTimeout?.stop();
+
     this.#wait(exitTimeoutMs, () => this.#signal("SIGKILL"));
     if (this.#child === undefined) this.#onExit(0, null);
     else if (this.#child.connected) this.#child.disconnect();
@@ -204,6 +209,7 @@ class Host implements ExecutionPool {
     const { baseDir, threads, reaper } = this.#deps;
     const pending = reaper.prepareSpawn();
     const [name, value] = pending.variable;
+
     try {
       this.#child = spawn(
         process.execPath,
@@ -221,15 +227,18 @@ class Host implements ExecutionPool {
       this.#onExit(null, null, error);
       return;
     }
+
     const child = this.#child;
     if (child.pid === undefined) pending.drop();
     else void this.exited.then(pending.watch(child.pid));
+
     child.on("error", (error) => this.#onExit(null, null, error));
     child.on("exit", (code, signal) => this.#onExit(code, signal));
     // Preloaded code, such as Node's `--watch` mode, may send messages too.
     child.on("message", (message: { readonly kronReport?: HostReport } | null) => {
       if (message?.kronReport !== undefined) this.#onReport(message.kronReport);
     });
+
     // Only the child process handle should keep us alive, and only while it has attempts. Bun's channel has no `unref`.
     child.channel?.unref?.();
     for (const stream of [child.stdout, child.stderr] as (Socket | null | undefined)[]) {
@@ -238,13 +247,16 @@ class Host implements ExecutionPool {
         .on("data", (text: string) => this.#logOutput(text))
         .unref();
     }
+
     this.#wait(readyTimeoutMs, () => this.#killUnresponsive());
   }
 
   #onReport({ messages, rssBytes }: HostReport): void {
     if (this.#isClosed || this.#hasExited) return;
+
     if (!this.isReady) this.#becomeReady();
     this.#responseTimeout?.reset();
+
     for (const message of messages) {
       if (message.kind === "result") {
         this.#terminations.get(message.id)?.();
@@ -252,9 +264,11 @@ class Host implements ExecutionPool {
       }
       this.runner.receive(message);
     }
+
     const { clock, logger } = this.#deps;
     const isTooLarge = this.#maxMemoryBytes > 0 && rssBytes > this.#maxMemoryBytes;
     if (!isTooLarge || !this.isAccepting || clock.monotonicMs() - this.#readyAtMs < memoryCheckDelayMs) return;
+
     logger.warn({ host: this.#child?.pid, bytes: rssBytes }, "Replacing a module host that exceeded its memory limit");
     this.retire();
   }
@@ -265,6 +279,7 @@ class Host implements ExecutionPool {
     this.#readyAtMs = clock.monotonicMs();
     this.#cancelWait?.();
     this.#responseTimeout = new IdleTimeout(clock, unresponsiveTimeoutMs, () => this.#killUnresponsive());
+
     if (this.runner.activeCount === 0) this.#onIdle();
     else this.runner.sendWaiting();
   }
@@ -290,6 +305,7 @@ class Host implements ExecutionPool {
   #signal(signal: NodeJS.Signals): void {
     const child = this.#child;
     if (child?.pid === undefined || this.#hasExited) return;
+
     try {
       signalTree(child, signal);
     } catch {
@@ -300,9 +316,11 @@ class Host implements ExecutionPool {
 
   #onExit(exitCode: number | null, signal: string | null, cause?: unknown): void {
     if (this.#hasExited) return;
+
     const pid = this.#child?.pid ?? null;
     const details = { pid, exitCode, signal };
     if (!this.#isClosed) this.#deps.logger.warn({ host: pid, exitCode, signal, err: cause }, "A module host exited");
+
     const exitReason = signal === null ? `exited with code ${exitCode}` : `was killed by ${signal}`;
     const how = cause === undefined ? `${exitReason} (pid ${pid})` : "failed to start";
     const message = this.isReady
@@ -319,10 +337,12 @@ class Host implements ExecutionPool {
     const isBlameless = this.#isClosed || (this.#deps.isExclusive && this.isReady);
     const recentCrashCount = wasStable ? 0 : this.crashCount;
     this.crashCount = isBlameless ? 0 : recentCrashCount + 1;
+
     this.#hasExited = true;
     this.isAccepting = false;
     this.#responseTimeout?.stop();
     for (const cancel of [this.#cancelWait, ...this.#terminations.values()]) cancel?.();
+
     this.runner.onPoolLost(error, "process-killed");
     this.#resolveExited();
   }
@@ -330,6 +350,7 @@ class Host implements ExecutionPool {
   /** Logs the host's own output, which comes from native code or from Node when it crashes. */
   #logOutput(text: string): void {
     if (this.#loggedChunkCount >= maxLoggedChunks) return;
+
     this.#loggedChunkCount += 1;
     const more = this.#loggedChunkCount === maxLoggedChunks ? { note: "Further output is suppressed" } : {};
     this.#deps.logger.info(

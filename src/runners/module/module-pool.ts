@@ -103,6 +103,7 @@ export class ModulePool implements ExecutionPool {
       this.#drain(submission);
       if (submission.result !== undefined) this.#listener({ kind: "result", id, result: submission.result });
     }
+
     for (const key of this.#piscinas.keys()) this.#destroy(key);
     await Promise.all(this.#pendingExits);
   }
@@ -111,11 +112,13 @@ export class ModulePool implements ExecutionPool {
     const { clock, loadTimeoutMs = defaultLoadTimeoutMs } = this.#deps;
     const piscina = this.#piscinaFor(execution);
     const { port1: port, port2: threadPort } = new MessageChannel();
+
     // A new thread needs the main thread in order to start, so time that the main thread spends blocked must not count.
     const loadTimeout = new IdleTimeout(clock, loadTimeoutMs, () => this.#onLoadTimeout(submission, loadTimeoutMs));
     const submission: Submission = { execution, piscina, port, signal: new EventEmitter(), state: "sent" };
     this.#submissions.set(execution.id, submission);
     port.on("message", (message: ThreadMessage) => this.#onMessage(message, submission)).unref();
+
     let failure: ExecutionResult | undefined;
     try {
       await piscina.run({ execution, port: threadPort }, { signal: submission.signal, transferList: [threadPort] });
@@ -124,6 +127,7 @@ export class ModulePool implements ExecutionPool {
       const crash = loadFailure(execution, `crashed its thread: ${toLoggedError(error)[1]}`);
       failure = await (submission.termination ?? (submission.state === "loading" ? crash : threadLost(error)));
     }
+
     // piscina has its own channel, so it can settle before the execution's messages are emitted.
     this.#drain(submission);
     port.close();
@@ -138,6 +142,7 @@ export class ModulePool implements ExecutionPool {
     const piscina = this.#piscinas.get(key) ?? this.#createPiscina(maxHeapMb, maxRuns === 1 ? 0 : 1);
     this.#piscinas.set(key, piscina);
     if (this.#piscinas.size === 1) return piscina;
+
     // Destroy idle pools while there are too many threads.
     const busy = [piscina, ...Array.from(this.#submissions.values(), (submission) => submission.piscina)];
     for (const [otherKey, other] of this.#piscinas) {
@@ -158,9 +163,11 @@ export class ModulePool implements ExecutionPool {
       recordTiming: false,
       ...(maxHeapMb > 0 && { resourceLimits: { maxOldGenerationSizeMb: maxHeapMb } }),
     });
+
     piscina.on("message", (message: { readonly kronMessage?: ThreadOutput } | null | undefined) => {
       if (message?.kronMessage !== undefined) this.#forwardOutput(message.kronMessage);
     });
+
     // An idle thread died. If it was still starting, piscina won't start another for the execution that was waiting on it.
     piscina.on("error", (error: unknown) => {
       for (const submission of this.#submissions.values()) {
@@ -169,6 +176,7 @@ export class ModulePool implements ExecutionPool {
           this.#terminate(submission, threadLost(error));
       }
     });
+
     return piscina;
   }
 
@@ -198,10 +206,12 @@ export class ModulePool implements ExecutionPool {
   /** Kills an execution's thread, which can be replaced immediately. The result waits up to `waitMs` for the thread to exit. */
   #terminate(submission: Submission, result: ExecutionResult, waitMs?: number): void {
     if (submission.termination !== undefined) return;
+
     const { piscina, signal } = submission;
     const before = piscina.threads;
     signal.emit("abort");
     const thread = before.find((candidate) => !piscina.threads.includes(candidate));
+
     const exited = new Promise((resolve) => (thread === undefined ? resolve(undefined) : thread.once("exit", resolve)));
     submission.termination =
       waitMs === undefined

@@ -97,12 +97,14 @@ export class ModuleRunner implements TargetRunner {
     const file = this.#fileOf(spec.target as ModuleTarget);
     const attempt: Attempt = { spec, file, done, execution: undefined, lostThreadCount: 0 };
     this.activeCount += 1;
+
     const earlyError = this.#isClosed ? attemptStopped() : file.cachedError(this.#deps.clock);
     if (earlyError !== undefined) this.#finish(attempt, { kind: "failed", error: earlyError });
     else {
       this.#waiting.set(file, (this.#waiting.get(file) ?? new Set<Attempt>()).add(attempt));
       this.#sendSoon();
     }
+
     return {
       abort: (reason) => this.#abort(attempt, reason),
       terminate: () => this.#terminate(attempt),
@@ -131,6 +133,7 @@ export class ModuleRunner implements TargetRunner {
     for (const [file, waiting] of this.#waiting) {
       if (this.#isClosed || !this.#pool.isReady || this.#running.size >= this.#deps.threads) return;
       if (this.#isFirstLoadInProgress(file)) continue;
+
       const [attempt] = waiting;
       if (attempt !== undefined) waiting.delete(attempt);
       // Move the module behind the others, where this loop finds it again.
@@ -153,6 +156,7 @@ export class ModuleRunner implements TargetRunner {
   #onExecutionMessage(message: Extract<PoolMessage, { id: number }>): void {
     const execution = this.#executions.get(message.id);
     if (execution === undefined) return;
+
     const { output } = this.#deps;
     const { spec } = execution.attempt;
     if (message.kind === "started") this.#onStarted(execution, message.atMs);
@@ -182,6 +186,7 @@ export class ModuleRunner implements TargetRunner {
   #fileOf(target: ModuleTarget): ModuleFile {
     const cached = this.#fileByTarget.get(target);
     if (cached !== undefined) return cached;
+
     if (this.#files.size >= maxCachedFiles) this.#files.clear();
     const { path, export: exportName, isolate, maxHeapMb, maxRunsPerThread } = target;
     const key = JSON.stringify([path, exportName, isolate, maxHeapMb, maxRunsPerThread]);
@@ -207,11 +212,13 @@ export class ModuleRunner implements TargetRunner {
       this.#rejectModule(attempt, version, file.missingError());
       return;
     }
+
     this.#lastId += 1;
     const id = this.#lastId;
     attempt.execution = { id, attempt, version, startedAtMs: undefined };
     this.#executions.set(id, attempt.execution);
     this.#running.add(attempt.execution);
+
     const { url, maxRuns, target } = file;
     this.#pool.send({
       kind: "task",
@@ -230,11 +237,13 @@ export class ModuleRunner implements TargetRunner {
   #abort(attempt: Attempt, reason: Error): void {
     const { execution, file } = attempt;
     if (attempt.done === undefined || attempt.abortReason !== undefined) return;
+
     attempt.abortReason = reason;
     if (execution !== undefined) {
       this.#pool.send({ kind: "abort", id: execution.id, reason: toLoggedError(reason) });
       return;
     }
+
     this.#waiting.get(file)?.delete(attempt);
     this.#finish(attempt, { kind: "failed", error: reason });
   }
@@ -243,6 +252,7 @@ export class ModuleRunner implements TargetRunner {
     this.#abort(attempt, attemptStopped());
     const { execution } = attempt;
     if (execution === undefined || !this.#running.delete(execution)) return;
+
     attempt.isTerminated = true;
     this.#pool.send({ kind: "terminate", id: execution.id });
     this.#sendSoon();
@@ -264,11 +274,13 @@ export class ModuleRunner implements TargetRunner {
     this.#executions.delete(execution.id);
     this.#running.delete(execution);
     attempt.execution = undefined;
+
     if (result.kind === "succeeded") this.#finish(attempt, result);
     else if (result.kind === "failed") this.#finish(attempt, { kind: "failed", error: fromLoggedError(result.error) });
     else if (result.kind === "unusable") this.#rejectModule(attempt, execution.version, fromLoggedError(result.error));
     else if (result.kind === "declined") this.#requeue(attempt);
     else this.#onThreadLost(execution, fromLoggedError(result.error));
+
     this.#sendSoon();
   }
 
@@ -294,6 +306,7 @@ export class ModuleRunner implements TargetRunner {
     const { file } = attempt;
     const waitMs = file.recordFailure(error, version, clock.monotonicMs());
     logger.warn({ module: file.path, waitMs, reason: error.message }, "Cannot load a module");
+
     const waiting = this.#waiting.get(file) ?? [];
     this.#waiting.delete(file);
     for (const failed of [attempt, ...waiting]) this.#finish(failed, { kind: "failed", error });
@@ -313,6 +326,7 @@ export class ModuleRunner implements TargetRunner {
   #finish(attempt: Attempt, result: AttemptResult): void {
     const { done } = attempt;
     if (done === undefined) return;
+
     attempt.done = undefined;
     this.activeCount -= 1;
     done(result);
@@ -326,6 +340,7 @@ function toPlainSpec(spec: AttemptSpec): ContextSpec {
   const { jobId, task, queue, scheduledAtMs, dueAtMs, startedAtMs, priority, group, snoozeCount } = spec;
   // Cloning a view would copy the whole buffer behind it.
   const payload = spec.payload && (new Uint8Array(spec.payload) as EncodedValue);
+
   const identity = { timerId, runId, attempt, maxAttempts, isManual, missedCount, fencingToken, idempotencyKey };
   return {
     ...identity,

@@ -83,6 +83,7 @@ export async function run(next: Assignment): Promise<void> {
   port.on("message", (message: Abort | Reply) =>
     message.kind === "abort" ? onAbort(message) : current?.onReply(message),
   );
+
   const result = await loadAndExecute(next);
   const isReusable = canRun(execution);
   // The pool terminates a thread that isn't reusable. If the thread exited on its own, Deno could lose the message.
@@ -102,6 +103,7 @@ function canRun({ url, version, maxRuns }: Execution): boolean {
 
 async function loadAndExecute({ execution, port }: Assignment): Promise<ExecutionResult> {
   if (!canRun(execution)) return { kind: "declined" };
+
   let handler: Callback;
   try {
     handler = await load(execution);
@@ -109,6 +111,7 @@ async function loadAndExecute({ execution, port }: Assignment): Promise<Executio
     isHealthy = false;
     return { kind: "unusable", error: toLoggedError(error) };
   }
+
   // Read the port directly, because an abort that arrived during a synchronous load hasn't been emitted yet.
   if (isAborted || receiveMessageOnPort(port) !== undefined || !canRun(execution)) return { kind: "declined" };
   return execute(execution, handler);
@@ -130,6 +133,7 @@ async function execute(execution: Execution, handler: Callback): Promise<Executi
   const attempt = new ThreadAttempt(execution);
   current = attempt;
   runCount += 1;
+
   try {
     const value = runInRootContext(() => storage.run(attempt, handler, asRunContext(attempt.context)));
     attempt.result = { kind: "succeeded", ...encodeResult(isThenable(value) ? await value : value) };
@@ -139,6 +143,7 @@ async function execute(execution: Execution, handler: Callback): Promise<Executi
   } catch (error) {
     attempt.result = { kind: "failed", error: toLoggedError(error) };
   }
+
   // Node.js reports an unhandled rejection at the end of this event loop iteration, and that still fails the attempt.
   await yieldToEventLoop();
   attempt.writer?.close();
@@ -214,6 +219,7 @@ class ThreadAttempt implements OutputSink {
    */
   write(bytes: Uint8Array): boolean {
     if (this.#file === undefined || this !== current) return false;
+
     const { attempt, startedAtMs, log } = this.context;
     const onError = (error: Error): void => log.warn("Failed to write the run's output", { error: error.message });
     this.writer ??= new RunLogWriter(this.#file, { attempt, startedAtMs, onError });
@@ -224,6 +230,7 @@ class ThreadAttempt implements OutputSink {
 
 function onExit(code: number): void {
   if (assignment === undefined) return;
+
   const call = `process.exit(${code})`;
   const error = toLoggedError(
     new KronError("KRON_RUNNER_LOST", `The attempt called ${call}, which stopped its thread`),
@@ -240,6 +247,7 @@ function onUncaughtError(thrown: unknown, finalResult: ExecutionResult | undefin
   const source = storage.getStore() ?? current;
   const error = toLoggedError(thrown);
   isHealthy = false;
+
   if (assignment === undefined || source !== current || finalResult !== undefined) {
     postOutput({ kind: "uncaught-error", runId: source?.context.runId, error });
   } else if (source === undefined) {
@@ -247,6 +255,7 @@ function onUncaughtError(thrown: unknown, finalResult: ExecutionResult | undefin
   } else {
     finish({ kind: "failed", error });
   }
+
   // An attempt that isn't to blame gets to finish.
   if (assignment === undefined) process.exit(1);
 }
@@ -255,6 +264,7 @@ function onUncaughtError(thrown: unknown, finalResult: ExecutionResult | undefin
 function routeOutput(bytes: Uint8Array): void {
   const source = storage.getStore() ?? current;
   if (source?.write(bytes) === true) return;
+
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, Math.min(bytes.length, maxStrayOutputChars)).toString(
     "utf8",
   );
@@ -268,9 +278,11 @@ function postOutput(output: Output): void {
     droppedCount += 1;
     return;
   }
+
   Atomics.add(unread, 0, 1);
   post({ kind: "output", output, unread });
   if (droppedCount === 0) return;
+
   const text = `Dropped ${droppedCount} ${droppedCount === 1 ? "line" : "lines"} of output that arrived too fast`;
   droppedCount = 0;
   Atomics.add(unread, 0, 1);
@@ -299,6 +311,7 @@ function captureOutput(onOutput: (bytes: Uint8Array) => void): void {
     };
     stream.write = write;
   }
+
   // In Bun and Deno, the console doesn't use these streams.
   if ("bun" in process.versions || "deno" in process.versions) {
     const { Console } = process.getBuiltinModule("node:console");
@@ -327,8 +340,10 @@ async function loadExport(url: string, exportName: string): Promise<Callback> {
       hintFor(cause, path),
     );
   }
+
   const exported = exportOf(namespace, exportName);
   if (typeof exported === "function") return exported as Callback;
+
   const names = Object.keys(namespace).map((name) => quote(name));
   throw unusableModuleError(
     `Expected ${path} to export a function as ${quote(exportName)}, got ${describe(exported)}`,
@@ -358,6 +373,7 @@ async function installTsx(execArgv: readonly string[]): Promise<void> {
     .map((argument) => argument.replace(/^--import=/, ""))
     .find((argument) => argument === "tsx" || /^(tsx\/|file:.*\/tsx\/)/.test(argument));
   if (loader === undefined) return;
+
   const requireFromApp = createRequire(loader.startsWith("file:") ? loader : join(process.cwd(), "from-here.js"));
   // `require.resolve()` would return the CommonJS entry point.
   const manifest = requireFromApp.resolve("tsx/package.json");
@@ -370,6 +386,7 @@ async function installTsx(execArgv: readonly string[]): Promise<void> {
 function exportOf(namespace: Readonly<Record<string, unknown>>, exportName: string): unknown {
   const direct = Object.hasOwn(namespace, exportName) ? namespace[exportName] : undefined;
   if (typeof direct === "function") return direct;
+
   const { default: commonJsExports } = namespace;
   if (typeof commonJsExports !== "object" || commonJsExports === null) return direct;
 
@@ -383,6 +400,7 @@ function exportOf(namespace: Readonly<Record<string, unknown>>, exportName: stri
  */
 function syntaxErrorLocation(cause: unknown, path: string): string {
   if (!(cause instanceof SyntaxError) || !/\.[cm]?js$/.test(path)) return "";
+
   const { stderr } = spawnSync(process.execPath, ["--check", path], {
     encoding: "utf8",
     timeout: syntaxCheckTimeoutMs,
@@ -400,6 +418,7 @@ function hintFor(cause: unknown, path: string): string | undefined {
   if (isTypeScript && (code === "ERR_UNKNOWN_FILE_EXTENSION" || isParsedAsJavaScript)) {
     return `Node ${process.version} can't run TypeScript directly. Compile it to JavaScript, use Node 22.18 or later, or start with node --import tsx`;
   }
+
   if (code === "ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX")
     return "Node only strips types. Avoid enums, namespaces and parameter properties, or compile the file to JavaScript";
   if (code === "ERR_MODULE_NOT_FOUND")

@@ -105,6 +105,7 @@ export class TaskModules {
         saveCursor: async (spec, cursor) => this.#contexts.get(spec)?.saveCursor(decodeValue(cursor)),
       },
     };
+
     this.#runner = new ModuleTargets(
       new LazyRunner(() => loadThreads(deps), clock),
       new LazyRunner(() => this.#loadHosts(deps), clock),
@@ -118,6 +119,7 @@ export class TaskModules {
       import("./module-hosts.ts"),
       import("../../system/process/reaper.ts"),
     ]);
+
     this.#reaper = new Reaper({ clock: deps.clock, logger: deps.logger, random: systemRandom() });
     return new ModuleHosts({ ...deps, threads: 1, reaper: this.#reaper, isExclusive: true });
   }
