@@ -143,7 +143,7 @@ export class Checkpointer {
     if (this.#isClosed || this.#running !== undefined || (state.appliedIndex === this.#lastIndex && !isCompactionDue))
       return;
     if (isCompactionDue || this.#isDue()) {
-      if (clock.monotonicMs() >= this.#notBeforeMs) void this.#checkpointInBackground(false);
+      if (clock.monotonicMs() >= this.#notBeforeMs) void this.#checkpointInBackground();
     } else {
       this.#cancelWake ??= clock.wakeAfter(Math.min(triggers.everyMs, maxWaitMs), () => this.#onWake(), false);
     }
@@ -154,7 +154,7 @@ export class Checkpointer {
     const targetIndex = this.#context.state.appliedIndex;
     // A checkpoint that's already running may have started before the latest change.
     await this.#whenIdle(async () => {
-      if (this.#lastIndex < targetIndex) await this.#write(false);
+      if (this.#lastIndex < targetIndex) await this.#write();
     });
   }
 
@@ -164,7 +164,7 @@ export class Checkpointer {
    */
   async compact({ acceptMissingRows = false } = {}): Promise<void> {
     await this.#whenIdle(async () => {
-      await this.#write(true);
+      await this.#write({ isCompacting: true });
       if (acceptMissingRows) await this.#context.history?.acceptMissingRows();
     });
   }
@@ -196,7 +196,7 @@ export class Checkpointer {
 
   async #reclaimSpace(): Promise<void> {
     while (this.#running !== undefined) await this.#running.catch(() => undefined);
-    if (!this.#isClosed) await this.#checkpointInBackground(true);
+    if (!this.#isClosed) await this.#checkpointInBackground({ isCompacting: true });
     this.#isReclaimingSpace = false;
     if (this.#isClosed || this.#failures === 0) return;
     const { clock } = this.#context;
@@ -209,7 +209,7 @@ export class Checkpointer {
     this.#stop();
     await this.#running?.catch(() => undefined);
     if (this.#context.state.appliedIndex > this.#lastIndex && this.#isWorthwhile())
-      await this.#checkpointInBackground(false);
+      await this.#checkpointInBackground();
     await this.#context.history?.close();
   }
 
@@ -269,13 +269,13 @@ export class Checkpointer {
     this.#cancelWake = undefined;
     if (this.#running !== undefined || this.#context.clock.monotonicMs() < this.#notBeforeMs) return;
 
-    if (this.#isWorthwhile()) void this.#checkpointInBackground(false);
+    if (this.#isWorthwhile()) void this.#checkpointInBackground();
     else this.onApplied();
   }
 
-  async #checkpointInBackground(isCompacting: boolean): Promise<void> {
+  async #checkpointInBackground({ isCompacting = false } = {}): Promise<void> {
     try {
-      await this.#run(() => this.#write(isCompacting));
+      await this.#run(() => this.#write({ isCompacting }));
     } catch (cause) {
       if (isKronError(cause, "KRON_STOPPED")) return;
       const { clock, report } = this.#context;
@@ -300,7 +300,7 @@ export class Checkpointer {
     return running;
   }
 
-  async #write(isCompacting: boolean): Promise<void> {
+  async #write({ isCompacting = false } = {}): Promise<void> {
     this.#cancelWake?.();
     this.#cancelWake = undefined;
     const { state, backend, journal, clock, history, triggers, progress, logger } = this.#context;

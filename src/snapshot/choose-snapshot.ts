@@ -184,7 +184,9 @@ function newestMissingError(): KronError {
 /** Runs before loading, so a snapshot from another journal is reported as foreign even if it's also damaged. */
 function checkJournalId(meta: SnapshotMeta, { uuid }: JournalSummary): void {
   if (uuid === undefined || Buffer.compare(uuid, meta.uuid) === 0) return;
-  const [expected, actual] = [uuid, meta.uuid].map((bytes) => Buffer.from(bytes).toString("hex"));
+
+  const expected = Buffer.from(uuid).toString("hex");
+  const actual = Buffer.from(meta.uuid).toString("hex");
   throw new KronError(
     "KRON_SNAPSHOT_FOREIGN",
     `The snapshot belongs to journal ${actual}, not to this directory's journal ${expected}`,

@@ -68,9 +68,10 @@ export async function openSnapshot(context: SnapshotContext, journal: JournalSum
   const choice = await chooseGeneration(generations, journal);
   // Startup is going to fail anyway, so leave every file where it is.
   if (choice.damage !== undefined) throw corruptError(directory, choice.damage);
+  if (choice.kind === "newest") return choice.opened;
+
   if (choice.kind === "journal") quarantineNewest(context, choice.cause, choice.kind);
-  else if (choice.kind === "older-snapshot") await restoreOlder(context, choice.opened, choice.cause);
-  else return choice.opened;
+  else await restoreOlder(context, choice.opened, choice.cause);
   return await open(context, journal);
 }
 

@@ -50,7 +50,8 @@ function writeAll(lmdb: Lmdb): LmdbResult {
     // LMDB errors have a numeric `code`. Node's have `errno` instead.
     const { code, errno } = error as { readonly code?: unknown; readonly errno?: number };
     const message = messageOf(error);
-    return { kind: "failed", message, code: typeof code === "number" ? code : errno === undefined ? errno : -errno };
+    if (typeof code === "number") return { kind: "failed", message, code };
+    return { kind: "failed", message, code: errno === undefined ? undefined : -errno };
   }
 }
 

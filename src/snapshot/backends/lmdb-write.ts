@@ -161,9 +161,8 @@ async function spawnProbe(path: string): Promise<LmdbResult> {
   const script = packageFile("./lmdb-probe-process.js", () => import.meta.url);
   if (script === undefined) return bundledResult;
   const { report, exit } = await runChild<LmdbResult>(script, path, maxProbeMs);
-  return report !== undefined && exit === 0
-    ? report
-    : { kind: "unavailable", reason: `the probe process exited with ${exit || "no result"}` };
+  if (report !== undefined && exit === 0) return report;
+  return { kind: "unavailable", reason: `the probe process exited with ${exit || "no result"}` };
 }
 
 interface ChildResult<Report> {

@@ -231,7 +231,7 @@ export class PageDecoder {
 
   #decodeExtras(timerIndex: number, reader: ByteReader): void {
     const { timers } = this.#state;
-    const extras = asArray(reader.packed(), 2, reader, 7);
+    const extras = asArray(reader.packed(), reader, 2, 7);
     const [inline, retries, error = null, traceparent, runCount, dependent = null, cursor] = extras;
     if (isStoredDependent(dependent)) this.#state.dependencies.set(timerIndex, dependent);
     else if (dependent !== null) throw reader.corrupt("has malformed fields");
@@ -240,12 +240,12 @@ export class PageDecoder {
     if (cursor instanceof Uint8Array) timers.setReopenCursor(timerIndex, cursor);
     if (typeof runCount === "number") timers.runCounts.set(timerIndex, runCount);
     if (typeof traceparent === "string") timers.setTraceparent(timerIndex, traceparent);
-    if (error !== null) timers.lastErrors.set(timerIndex, asArray(error, 4, reader, 5) as unknown as LoggedError);
+    if (error !== null) timers.lastErrors.set(timerIndex, asArray(error, reader, 4, 5) as unknown as LoggedError);
     if (payload !== null) restorePayload(this.#state, timerIndex, payload, false);
-    if (retries !== null) timers.restoreRetries(timerIndex, asArray(retries, undefined, reader) as number[]);
+    if (retries !== null) timers.restoreRetries(timerIndex, asArray(retries, reader) as number[]);
 
     for (let remaining = reader.number(); remaining > 0; remaining--) {
-      const fields = asArray(reader.packed(), minRunFields, reader, maxRunFields);
+      const fields = asArray(reader.packed(), reader, minRunFields, maxRunFields);
       this.#sink.run(decodeRun(timerIndex, timers.reference(timerIndex), fields, reader, this.#version));
     }
   }
@@ -353,7 +353,7 @@ function encodeFailures(failures: Failures, format: number): unknown[] {
 
 /** The inverse of `encodeFailures`. Throws `KRON_SNAPSHOT_CORRUPT`. */
 function decodeFailures(value: unknown, reader: ByteReader): Failures | null {
-  const fields = asArray(value, undefined, reader);
+  const fields = asArray(value, reader);
   const [text, ...attachments] = fields;
   if (typeof text === "string") return new Failures(text, attachments as Attachment[]);
 
@@ -369,7 +369,7 @@ function decodeFailures(value: unknown, reader: ByteReader): Failures | null {
 function decodeFormat1Failures(failures: readonly unknown[], reader: ByteReader): AttemptRecord[] {
   return failures.map((failure) => {
     const [attempt, code, endedAtMs, durationUs, error, termination = null, worker = null, token = 0, process] =
-      asArray(failure, 5, reader, 9);
+      asArray(failure, reader, 5, 9);
     const outcome = attemptOutcomeOf(code as number);
     if (outcome === undefined) throw reader.corrupt("has an attempt with an unknown outcome");
     if (termination !== null && !isTermination(termination))
@@ -379,7 +379,7 @@ function decodeFormat1Failures(failures: readonly unknown[], reader: ByteReader)
       outcome,
       endedAtMs: endedAtMs as number,
       durationUs: durationUs as number,
-      error: asArray(error, 4, reader, 5) as unknown as LoggedError,
+      error: asArray(error, reader, 4, 5) as unknown as LoggedError,
       worker: worker as string | null,
       termination,
       token: token as number,
@@ -388,15 +388,14 @@ function decodeFormat1Failures(failures: readonly unknown[], reader: ByteReader)
   });
 }
 
-/** Returns `value` if it's an array, with `length` to `maxLength` elements if given. Otherwise throws `KRON_SNAPSHOT_CORRUPT`. */
+/** Returns `value` if it's an array of `minLength` to `maxLength` elements. Otherwise throws `KRON_SNAPSHOT_CORRUPT`. */
 function asArray(
   value: unknown,
-  length: number | undefined,
   reader: ByteReader,
-  maxLength: number | undefined = length,
+  minLength = 0,
+  maxLength = Number.POSITIVE_INFINITY,
 ): readonly unknown[] {
-  if (!Array.isArray(value)) throw reader.corrupt("has malformed fields");
-  const count = value.length;
-  if (count < (length ?? count) || count > (maxLength ?? count)) throw reader.corrupt("has malformed fields");
+  if (!Array.isArray(value) || value.length < minLength || value.length > maxLength)
+    throw reader.corrupt("has malformed fields");
   return value;
 }
