@@ -82,15 +82,18 @@ export async function writeCheckpoint(context: CheckpointContext, serial: number
   const { state, backend, clock } = context;
   const slice = new TimeSlice(clock);
   let frozen: FrozenState | undefined;
+
   try {
     await backend.write(async (batch) => {
       const pages = new PageWriter(state, batch, new RunBacklogs(context.maxInlineRuns));
       frozen = freeze(context, serial, pages);
+
       writeAuxiliaryState(batch, frozen.auxiliary);
       await writeDefinitions(batch, frozen.definitions, slice);
       await writePages(context, frozen.changes, pages, slice);
       await pages.backlogs.write(batch, slice);
       await writeTombstones(batch, frozen.tombstones, slice);
+
       await context.history?.flush(frozen.meta.historyCount);
       await context.synced(frozen.meta.appliedIndex);
       pages.throwIfFailed();
@@ -100,6 +103,7 @@ export async function writeCheckpoint(context: CheckpointContext, serial: number
     if (frozen !== undefined) unfreeze(state, frozen);
     throw error;
   }
+
   // `write` resolves only after its callback has completed, so `frozen` is set.
   const { changes, meta } = frozen as unknown as FrozenState;
   state.changes.thaw(changes, true);
@@ -114,6 +118,7 @@ function freeze(context: CheckpointContext, serial: number, pages: PageWriter): 
   const auxiliary = freezeAuxiliaryState(state);
   const changes = state.changes.freeze(pages);
   context.history?.closeBlocks();
+
   const meta: SnapshotMeta = {
     format: state.format,
     uuid,
@@ -137,6 +142,7 @@ function freeze(context: CheckpointContext, serial: number, pages: PageWriter): 
     requestCount: auxiliary.requests.length,
     ...(context.members !== undefined && { members: context.members() }),
   };
+
   const tombstones = { head: state.tombstones.head, ...state.tombstones.takeChanges() };
   return { meta, changes, definitions: definitions.takeChanges(), auxiliary, tombstones };
 }
@@ -162,6 +168,7 @@ async function writeDefinitions(
     batch.put(definitionKeyOf(number), packCopy(encodeDefinition(definition)));
     if (slice.spend(definitionBytes)) await slice.next();
   }
+
   for (const number of removed) {
     batch.remove(definitionKeyOf(number));
     if (slice.spend(keyBytes)) await slice.next();
@@ -291,6 +298,7 @@ class RunBacklogs implements BacklogSink {
   /** Holds back the page that was just encoded if it has deferred runs, and returns whether it did. */
   deferPage(page: number, bytes: Uint8Array): boolean {
     if (this.#currentBacklogs.length === 0) return false;
+
     this.#pages.push({ page, bytes: Uint8Array.from(bytes), backlogs: this.#currentBacklogs });
     this.#currentBacklogs = [];
     return true;
@@ -300,6 +308,7 @@ class RunBacklogs implements BacklogSink {
   capture(run: Run): void {
     const backlog = this.#byTimerIndex.get(run.timerIndex);
     if (backlog === undefined || backlog.captured.has(run)) return;
+
     const { runs, next } = backlog;
     const isUnwritten = next < runs.length && run.id >= (runs[next] as Run).id && run.id <= (runs.at(-1) as Run).id;
     if (isUnwritten) backlog.captured.set(run, Uint8Array.from(packRun(run, backlog.format)));
@@ -319,9 +328,11 @@ class RunBacklogs implements BacklogSink {
           if (slice.spend(runBytes)) await slice.next();
         }
       }
+
       writer.raw(bytes, from);
       batch.put(pageKeyOf(page), writer.bytes());
     }
+
     assert(this.#currentBacklogs.length === 0, "every deferred run belongs to a deferred page");
   }
 }

@@ -142,6 +142,7 @@ export class Checkpointer {
     const isCompactionDue = journal.isCompactionDue?.() === true;
     if (this.#isClosed || this.#running !== undefined || (state.appliedIndex === this.#lastIndex && !isCompactionDue))
       return;
+
     if (isCompactionDue || this.#isDue()) {
       if (clock.monotonicMs() >= this.#notBeforeMs) void this.#checkpointInBackground();
     } else {
@@ -173,10 +174,12 @@ export class Checkpointer {
   pruneHistory(): void {
     if (this.#isPrunePending) return;
     this.#isPrunePending = true;
+
     const prune = async (): Promise<void> => {
       this.#isPrunePending = false;
       await this.#pruneHistory();
     };
+
     // `onApplied` does nothing while we're busy, so a checkpoint may be due once pruning finishes. This only rejects after shutdown.
     this.#whenIdle(prune).then(
       () => this.onApplied(),
@@ -199,6 +202,7 @@ export class Checkpointer {
     if (!this.#isClosed) await this.#checkpointInBackground({ isCompacting: true });
     this.#isReclaimingSpace = false;
     if (this.#isClosed || this.#failures === 0) return;
+
     const { clock } = this.#context;
     const waitMs = Math.max(0, this.#notBeforeMs - clock.monotonicMs());
     this.#cancelRetry = clock.wakeAfter(waitMs, () => this.reclaimSpace(), false);
@@ -278,11 +282,13 @@ export class Checkpointer {
       await this.#run(() => this.#write({ isCompacting }));
     } catch (cause) {
       if (isKronError(cause, "KRON_STOPPED")) return;
+
       const { clock, report } = this.#context;
       const delayMs = doubledMs(minRetryDelayMs, this.#failures, maxRetryDelayMs);
       this.#notBeforeMs = clock.monotonicMs() + delayMs;
       this.#failures += 1;
       if (this.#failures === 1) report({ kind: "checkpoint-failed", cause });
+
       if (this.#mustReplaceOlderSnapshot && !this.#isClosed) {
         // There's no usable fallback snapshot, so don't wait for another change. The extra 1 ms allows for a timer that fires early.
         this.#cancelWake?.();
@@ -303,6 +309,7 @@ export class Checkpointer {
   async #write({ isCompacting = false } = {}): Promise<void> {
     this.#cancelWake?.();
     this.#cancelWake = undefined;
+
     const { state, backend, journal, clock, history, triggers, progress, logger } = this.#context;
     const startedAtMs = clock.monotonicMs();
     const bytes = journal.writtenBytes;
@@ -317,16 +324,19 @@ export class Checkpointer {
       members: this.#context.members,
       progress,
     };
+
     // Loaded lazily to keep it off the startup path.
     const { writeCheckpoint } = await loadCheckpointWriter();
     // Prune the history even if the checkpoint fails, since the cause may be a full disk.
     const meta = await writeCheckpoint(context, this.#serial).finally(() => this.#pruneHistory());
+
     const durationMs = Math.round(clock.monotonicMs() - startedAtMs);
     const entries = meta.appliedIndex - this.#lastIndex;
     logger?.debug(
       { snapshotIndex: meta.appliedIndex, entries, bytes: backend.bytes, durationMs },
       "Wrote a checkpoint",
     );
+
     this.#serial = meta.serial;
     this.#lastIndex = meta.appliedIndex;
     this.#lastRecords = meta.recordCount;
@@ -335,9 +345,11 @@ export class Checkpointer {
     this.#lastWrittenAtMs = meta.writtenAtMs;
     if (!isCompacting && !this.#mustReplaceOlderSnapshot) this.#resetBackoff();
     for (const listener of this.#listeners) listener();
+
     const isCopyRequired = isCompacting || this.#mustReplaceOlderSnapshot || journal.isCompactionDue?.() === true;
     // Unless a copy is required, only make one if it frees at least as much space as it uses.
     if (!isCopyRequired && journal.sealedBytes < Math.max(triggers.bytes, backend.bytes)) return;
+
     progress?.begin("copying the snapshot", "bytes");
     await backend.copyTo(this.#context.olderPath(backend.kind));
     this.#mustReplaceOlderSnapshot = false;
@@ -346,6 +358,7 @@ export class Checkpointer {
       { snapshotIndex: meta.appliedIndex },
       "Copied the snapshot so that older journal entries can be dropped",
     );
+
     await journal.dropBefore(meta.appliedIndex + 1, bytes);
   }
 
@@ -358,6 +371,7 @@ export class Checkpointer {
   async #pruneHistory(): Promise<void> {
     const { state, history, journal, clock, report } = this.#context;
     if (history === undefined) return;
+
     const nowMs = this.#trustedNowMs();
     let delayMs = 0;
     try {
@@ -365,8 +379,10 @@ export class Checkpointer {
     } catch (cause) {
       if (!isKronError(cause, "KRON_STOPPED")) report({ kind: "history-not-dropped", cause });
     }
+
     this.#cancelPrune?.();
     if (this.#isClosed || delayMs === Number.POSITIVE_INFINITY) return;
+
     // An idle scheduler writes no checkpoints, but its history still expires.
     const waitMs = Math.min(Math.max(delayMs + 1, minPruneDelayMs), maxWaitMs);
     this.#cancelPrune = clock.wakeAfter(waitMs, () => this.pruneHistory(), false);
@@ -382,6 +398,7 @@ export class Checkpointer {
     const last = this.#lastPrune;
     const measuredMs = last === undefined ? 0 : Math.min(clock.nowMs(), last.nowMs + monotonicMs - last.monotonicMs);
     const nowMs = Math.max(state.clockHistory.trustedNowMs(state.atMs, clock.nowMs()), measuredMs);
+
     this.#lastPrune = { nowMs, monotonicMs };
     return nowMs;
   }

@@ -72,23 +72,28 @@ export async function chooseGeneration<Newest, Older>(
   let damage: Damage | undefined;
   let facts: Partial<SourceFacts> = { newest: fact };
   let chosen: Generation<unknown> | undefined;
+
   const isUndecided = (): boolean => decide(sourceTable, facts) === undefined;
   const coverage = (base: Base | undefined): "all" | "part" => {
     damage = damageAfter(generations, base);
     return damage === undefined ? "all" : "part";
   };
+
   try {
     if (isUndecided() && fact !== "foreign") {
       older = await openOlder(generations);
       facts = { ...facts, older: older === undefined ? "none" : coverage(older.base) };
     }
+
     const startsAtFirstEntry = journal.firstIndex === 1 && journal.hasSegments;
     if (isUndecided()) facts = { ...facts, journal: startsAtFirstEntry ? coverage(undefined) : "none" };
+
     const decision = decide(sourceTable, facts);
     if (decision === "older" && older !== undefined) {
       chosen = older;
       return { kind: "older-snapshot", opened: older.opened, cause: cause ?? newestMissingError(), damage };
     }
+
     // If there's no file, "newest" is the empty state before entry 1.
     if (decision === "journal" && fact !== "missing") return { kind: "journal", cause, damage };
     if (newest === undefined) throw cause;

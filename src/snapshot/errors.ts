@@ -92,6 +92,7 @@ export function lmdbWriteError(path: string, result: Exclude<LmdbResult, { kind:
       hint: 'Install lmdb, or use `snapshot: "file"`',
     });
   }
+
   const { code, message } = result;
   const cause = Object.assign(new Error(message), { code });
   const isFull = code === ENOSPC || code === EDQUOT || code === mapFull;

@@ -94,11 +94,13 @@ async function inspectFile(
   let meta: SnapshotMeta | undefined;
   let state: State | undefined;
   let backend: SnapshotBackend | undefined;
+
   try {
     backend = await openForReading(path, kind, context);
     meta = readMeta(backend);
     ({ state } = await loadState(backend, context.limits, journal));
     if (meta === undefined) return { ...file, error: undefined, meta, digest: undefined };
+
     const verified = { values: 0, bytes: 0 };
     backend.visit(allKeys, (key, value) => {
       verified.values += 1;

@@ -46,22 +46,27 @@ export async function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta,
     evictable: (timerIndex, evictableSince) => evictable.push([timerIndex, evictableSince]),
     run: (run) => runs.push(run),
   });
+
   let page = 0;
   await visitInSlices(backend, definitionsAndPages, slice, (key, value) => {
     if (isDefinitionKey(key)) {
       state.definitions.restore(numberOfKey(key), decodeDefinition(unpackValue(value, 0, value.length)));
       return;
     }
+
     if (numberOfKey(key) !== page || state.timers.indexCount !== page * timersPerPage)
       throw incompleteSnapshotError(`page ${page}`);
     pages.decode(page, new ByteReader(value, `page ${page}`));
     page += 1;
   });
+
   if (!state.timers.linkRestored()) throw incompleteSnapshotError("a unique ID for every timer");
   if (state.definitions.size !== meta.definitionCount) throw incompleteSnapshotError("a definition");
+
   await loadPayloads(backend, state, largePayloadIndexes, slice);
   for (const [timerIndex, evictableSince] of evictable.sort(([, a], [, b]) => a - b))
     state.evictable.add(timerIndex, evictableSince);
+
   restoreAuxiliaryState(state, meta, backend.get(auxiliaryStateKey));
   for (const run of runs.sort((a, b) => a.id - b.id)) addRun(state, run);
   restoreDefinitionRefCounts(state);
@@ -72,8 +77,10 @@ export async function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta,
 function addRun(state: State, run: Run): void {
   state.runs.add(run);
   if (run.state !== "running") return;
+
   state.runningCount += 1;
   if (run.worker === 0) return;
+
   state.leasedCount += 1;
   const worker = state.workers.get(run.worker);
   if (worker === undefined) throw incompleteSnapshotError(`the worker for run ${run.id}`);
@@ -115,6 +122,7 @@ function applyMeta(state: State, meta: SnapshotMeta): void {
   if (runs.size !== meta.runCount) throw incompleteSnapshotError("a run");
   // Any free list position that no page filled in is still undefined.
   if (timers.freeIndexes.includes(undefined as unknown as number)) throw incompleteSnapshotError("a free list entry");
+
   definitions.restoreLastNumber(meta.lastDefinitionNumber);
   state.appliedIndex = meta.appliedIndex;
   state.appliedTerm = meta.appliedTerm;

@@ -65,6 +65,7 @@ export async function openSnapshot(context: SnapshotContext, journal: JournalSum
       return older && { opened: kind, base: baseOf(older), close: () => undefined };
     },
   };
+
   const choice = await chooseGeneration(generations, journal);
   // Startup is going to fail anyway, so leave every file where it is.
   if (choice.damage !== undefined) throw corruptError(directory, choice.damage);
@@ -98,6 +99,7 @@ async function open(context: SnapshotContext, journal: JournalSummary): Promise<
     recency: (candidate) => readMeta(candidate)?.appliedIndex ?? 0,
     onPlainFile: (reason) => report({ kind: "snapshot-in-plain-file", reason }),
   });
+
   try {
     return toOpenedSnapshot(backend, await loadState(backend, limits, journal, context));
   } catch (error) {

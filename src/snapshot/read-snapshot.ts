@@ -53,6 +53,7 @@ export async function readSnapshot(context: ReadSnapshotOptions, journal: Journa
     });
     return await load(backend, "newest", context, journal);
   };
+
   const choice = await chooseGeneration(
     {
       directory: context.directory,
@@ -65,6 +66,7 @@ export async function readSnapshot(context: ReadSnapshotOptions, journal: Journa
     },
     journal,
   );
+
   const opened = choice.kind === "journal" ? await load(undefined, "newest", context, journal) : choice.opened;
   return { ...opened, cause: choice.cause };
 }
@@ -107,8 +109,10 @@ export async function readOlder(
 ): Promise<LoadedSnapshot | undefined> {
   const path = olderSnapshotPath(context.directory, kind);
   if (!context.disk.exists(path)) return undefined;
+
   const older = await load(await openForReading(path, kind, context), "older", context, journal);
   if (isContinuedBy(older.file?.meta, journal)) return older;
+
   await closeSnapshot(older);
   return undefined;
 }
@@ -125,6 +129,7 @@ async function load(
     if (backend !== undefined && meta !== undefined) {
       return { state, file: { backend, generation, meta }, cause: undefined };
     }
+
     await backend?.close();
     return { state, file: undefined, cause: undefined };
   } catch (error) {

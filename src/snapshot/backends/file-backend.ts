@@ -86,6 +86,7 @@ class FileBackend implements SnapshotBackend {
       const file = this.#file;
       const next = nextPath(path);
       let copy: FileHandle | undefined;
+
       try {
         if (file === undefined) throw new Error("There is nothing to copy yet");
         removeIfExists(this.#disk, next);
@@ -112,6 +113,7 @@ class FileBackend implements SnapshotBackend {
   async #copyUnchanged(writer: PagesWriter, slice: TimeSlice): Promise<void> {
     const file = this.#file;
     if (file === undefined) return;
+
     const read = file.reader();
     const hasChanged = writer.changesSoFar();
     for (let entry = 0; entry < file.index.size; entry++) {
@@ -131,6 +133,7 @@ class FileBackend implements SnapshotBackend {
     const rename = (): void => this.#disk.rename(nextPath(this.#path), this.#path);
     // Windows can't replace a file that's open.
     let mustClose = old !== undefined && process.platform === "win32";
+
     try {
       try {
         if (!mustClose) rename();
@@ -139,6 +142,7 @@ class FileBackend implements SnapshotBackend {
         if (old === undefined || !isInUse(error)) throw error;
         mustClose = true;
       }
+
       if (mustClose) {
         old?.whileClosed(rename);
         this.#file = written;
@@ -147,6 +151,7 @@ class FileBackend implements SnapshotBackend {
     } catch (error) {
       throw writeError(this.#path, error);
     }
+
     this.#file = written;
     if (old !== undefined && !mustClose) ignoreErrors(() => old.close());
   }
@@ -157,6 +162,7 @@ class FileBackend implements SnapshotBackend {
     const tail = new Uint8Array(hashBytes);
     const hashAt = file.bytes - hashBytes;
     let at = 0;
+
     await file.stream(new TimeSlice(this.#clock), (bytes) => {
       this.#guard.throwIfClosed();
       writeFully(this.#disk, copy, bytes, at);
@@ -165,6 +171,7 @@ class FileBackend implements SnapshotBackend {
       if (hashedBytes < bytes.length) tail.set(bytes.subarray(hashedBytes), at + hashedBytes - hashAt);
       at += bytes.length;
     });
+
     if (!hash.digest().equals(tail)) throw corruptError(this.#path, "SHA-256 mismatch");
   }
 }

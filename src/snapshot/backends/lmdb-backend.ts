@@ -45,6 +45,7 @@ export interface LmdbBackendOptions {
 export async function openLmdbBackend(path: string, options: LmdbBackendOptions): Promise<SnapshotBackend> {
   const { disk, readOnly = false, isVerified = false } = options;
   if (!disk.exists(path)) return new LmdbBackend(path, options, "missing");
+
   if (!readOnly) {
     try {
       if (!isVerified) await verifyLmdb(disk, path);
@@ -54,6 +55,7 @@ export async function openLmdbBackend(path: string, options: LmdbBackendOptions)
       if (!isKronError(error, "KRON_DISK_FULL")) throw error;
     }
   }
+
   return new LmdbBackend(path, options, "verified", await mapPrivateCopy(disk, path));
 }
 
@@ -158,6 +160,7 @@ class LmdbBackend implements SnapshotBackend {
     this.#guard.throwIfClosed();
     if (this.#state === "missing") return undefined;
     if (this.#isCommitting) throw new KronError("KRON_SNAPSHOT_FAILED", `Cannot read ${this.#path} during a commit`);
+
     if (this.#mapping === undefined) {
       const database = openVerified(this.#disk, this.#path);
       this.#mappedBytes = 0;
@@ -176,6 +179,7 @@ class LmdbBackend implements SnapshotBackend {
       };
       this.#mapping = { database, close };
     }
+
     return this.#mapping.database;
   }
 
@@ -200,6 +204,7 @@ class LmdbBackend implements SnapshotBackend {
   /** Writes the current entries and the changes under a temporary name, so that the file at our path is always complete. */
   async #replace(changes: LmdbChanges): Promise<void> {
     if (this.#state === "suspect") await verifyLmdb(this.#disk, this.#path);
+
     const next = nextPath(this.#path);
     try {
       createEmptyFile(this.#disk, next);
@@ -229,6 +234,7 @@ class LmdbBackend implements SnapshotBackend {
   #truncate(before: Header): void {
     const { pages, fileBytes } = readHeader(this.#disk, this.#path);
     if (!pages.equals(before.pages) || fileBytes <= before.fileBytes) return;
+
     const handle = this.#disk.openWrite(this.#path, { create: false });
     try {
       this.#disk.truncate(handle, before.fileBytes);
@@ -245,6 +251,7 @@ class LmdbBackend implements SnapshotBackend {
     } finally {
       this.#disk.close(handle);
     }
+
     commitFile(this.#disk, path);
   }
 

@@ -30,11 +30,13 @@ const maxCopyAttempts = 20;
 export async function mapPrivateCopy(disk: Disk, path: string): Promise<Mapping> {
   let directory: string | undefined;
   const removeCopy = (): void => ignoreErrors(() => directory && rmSync(directory, { recursive: true, force: true }));
+
   try {
     directory = mkdtempSync(join(scratchDirectory(), "kron-read-"));
     const copy = join(directory, "kron.snapshot");
     await copyBetweenCommits(disk, path, copy);
     await verifyLmdb(nodeDisk, copy, path);
+
     const database = openVerified(nodeDisk, copy);
     const close = (): void => {
       void database.close();
@@ -62,6 +64,7 @@ async function copyBetweenCommits(disk: Disk, path: string, copy: string): Promi
     await copyFile(path, copy, constants.COPYFILE_FICLONE);
     if (pages.equals(readHeader(disk, path).pages)) return;
   }
+
   throw new KronError("KRON_SNAPSHOT_FAILED", `${path} kept changing while it was being read`, {
     hint: "Try again",
     details: { path, keptChanging: true },

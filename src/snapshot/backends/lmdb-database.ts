@@ -61,5 +61,6 @@ export function openDatabase(
   } finally {
     for (const descriptor of descriptors) closeSync(descriptor);
   }
+
   return open({ ...openOptions, path, readOnly, noSync });
 }

@@ -61,10 +61,12 @@ export function validateHeader(path: string, { pages, fileBytes }: Header): void
   const isValid = (page: number): boolean =>
     constantFields.every(([at, size, value]) => pages.readUIntLE(page + at, size) === value) &&
     Number(pages.readBigUInt64LE(page + offset.lastPage)) * lmdbPageBytes < fileBytes + maxUnwrittenBytes;
+
   // Transaction N writes meta page N mod 2.
   const even = pages.readBigUInt64LE(offset.txn);
   const odd = pages.readBigUInt64LE(lmdbPageBytes + offset.txn);
   const isPair = even % 2n === 0n && (odd === even + 1n || odd === even - 1n || even + odd === 0n);
+
   if (fileBytes < pages.length || !isValid(0) || !isValid(lmdbPageBytes) || !isPair) {
     throw corruptError(path, "Invalid LMDB header");
   }

@@ -106,6 +106,7 @@ function appendHeader(chunk: BatchChunk, key: Uint8Array, size: number): number 
 function chunkWithRoom(chunks: BatchChunk[], bytes: number): BatchChunk {
   const last = chunks.at(-1);
   if (last !== undefined && last.bytes.length - last.used >= bytes) return last;
+
   const chunk = { bytes: new Uint8Array(Math.max(minChunkBytes, bytes)), used: 0 };
   chunks.push(chunk);
   return chunk;

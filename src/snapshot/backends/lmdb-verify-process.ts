@@ -30,13 +30,16 @@ function verifyEntries(database: Database): void {
   for (const { key, value } of database.getRange()) {
     if (unsealValue(key, value) === undefined) throw new Error("checksum mismatch");
     if (Buffer.compare(previous, key) >= 0) throw new Error("keys are out of order");
+
     // Unlike a scan, a lookup depends on the keys in branch pages.
     const lookedUp = database.getBinaryFast(key);
     if (lookedUp === undefined || Buffer.compare(lookedUp.subarray(0, lookedUp.length), value) !== 0)
       throw new Error("a key can't be looked up");
+
     previous = key;
     count += 1;
   }
+
   const { entryCount } = database.getStats() as { readonly entryCount: number };
   if (count !== entryCount) throw new Error(`found ${count} of ${entryCount} entries`);
 }

@@ -33,6 +33,7 @@ export async function verifyLmdb(disk: Disk, path: string, originalPath = path):
   const { report, exit } = await withLockFile(disk, path, () =>
     runChild<VerifierReport>(script, path, verifyTimeoutMs),
   );
+
   if (report?.kind === "intact") return;
   if (report?.kind === "damaged") throw corruptError(originalPath, `Damaged data (${report.reason})`);
   if (report?.kind === "unavailable") throw unavailableError(originalPath, report.reason);
@@ -46,6 +47,7 @@ export async function verifyLmdb(disk: Disk, path: string, originalPath = path):
 export function openVerified(disk: Disk, path: string): Database {
   const lmdb = loadLmdb(verifierPath(path));
   if (typeof lmdb === "string") throw unavailableError(path, lmdb);
+
   const removeLockFile = createLockFile(disk, path);
   try {
     return openDatabase(lmdb, path, { readOnly: true });

@@ -55,6 +55,7 @@ export async function withLockFile<T>(disk: Disk, path: string, work: () => Prom
 export function createLockFile(disk: Disk, path: string): () => void {
   const lock = lmdbLockPath(path);
   const remove = (): void => ignoreErrors(() => removeIfExists(disk, lock));
+
   try {
     writeFile(disk, lock, new Uint8Array(lockBytes));
   } catch (error) {
@@ -83,6 +84,7 @@ async function runLmdb(write: LmdbWrite): Promise<LmdbResult> {
     Atomics.compareExchange(gate, 0, gateBusy, gateExiting);
     Atomics.wait(gate, 0, gateExiting, maxExitWaitMs);
   };
+
   process.on("exit", onExit);
   try {
     return await runInWorker(job);
@@ -98,6 +100,7 @@ const bundledResult: LmdbResult = { kind: "unavailable", reason: bundledReason }
 async function runInWorker(job: LmdbJob): Promise<LmdbResult> {
   const entry = packageFile("./lmdb-thread.js", () => import.meta.url);
   if (entry === undefined) return bundledResult;
+
   leaveDeletedDirectory();
   return new Promise((resolve) => {
     let result: LmdbResult = { kind: "failed", message: "The writer thread exited without a result", code: undefined };
@@ -108,6 +111,7 @@ async function runInWorker(job: LmdbJob): Promise<LmdbResult> {
       // Don't inherit the application's `--import` and `--require` flags.
       execArgv: [],
     });
+
     worker.on("message", (message: LmdbResult) => {
       result = message;
     });
@@ -135,6 +139,7 @@ const maxProbeMs = 60_000;
 export async function probeLmdb(directory: string, disk: Disk): Promise<string | undefined> {
   const target = snapshotPath(directory, "lmdb");
   const path = nextPath(target);
+
   try {
     createEmptyFile(disk, path);
     const result = await withLockFile(disk, path, () => (disk.exists(target) ? runProbe(path) : spawnProbe(path)));
@@ -160,6 +165,7 @@ export function runProbe(path: string): Promise<LmdbResult> {
 async function spawnProbe(path: string): Promise<LmdbResult> {
   const script = packageFile("./lmdb-probe-process.js", () => import.meta.url);
   if (script === undefined) return bundledResult;
+
   const { report, exit } = await runChild<LmdbResult>(script, path, maxProbeMs);
   if (report !== undefined && exit === 0) return report;
   return { kind: "unavailable", reason: `the probe process exited with ${exit || "no result"}` };

@@ -85,8 +85,10 @@ export async function openNewest(
       const path = snapshotPath(directory, kind);
       if (disk.exists(path)) backends.push(await open(path, kind));
     }
+
     const [first, second] = backends;
     if (first === undefined || second === undefined) return first;
+
     const isSecondNewer = recency(second) > recency(first);
     await (isSecondNewer ? first : second).close();
     return isSecondNewer ? second : first;
@@ -144,10 +146,12 @@ class SwitchingBackend implements SnapshotBackend {
       const { preference, maxPlainBytes: threshold = maxPlainBytes } = this.#options;
       const isSmall = preference === "auto" && old?.kind !== "lmdb" && this.bytes < threshold;
       const kind = isSmall ? "file" : await this.chooseBackend();
+
       this.#guard.throwIfClosed();
       if (old?.kind === kind) await old.write(fill);
       else await this.#switchBackend(old, kind, fill);
       if (this.#lastWrittenKind === kind) return;
+
       // Any file from the other backend is now stale.
       const stalePath = snapshotPath(this.#directory, kind === "lmdb" ? "file" : "lmdb");
       ignoreErrors(() => removeIfExists(this.#options.disk, stalePath));
@@ -173,6 +177,7 @@ class SwitchingBackend implements SnapshotBackend {
   /** Probes LMDB on the first call, and resolves to the backend for large snapshots. */
   async chooseBackend(): Promise<SnapshotBackend["kind"]> {
     if (this.#largeSnapshotKind !== undefined) return this.#largeSnapshotKind;
+
     const { preference, disk, probe = (await loadLmdbProbe()).probeLmdb } = this.#options;
     const unavailableReason = await probe(this.#directory, disk);
     if (unavailableReason !== undefined && preference === "lmdb") {
@@ -180,6 +185,7 @@ class SwitchingBackend implements SnapshotBackend {
         hint: 'Use `snapshot: "auto"` or `snapshot: "file"`, or install lmdb for this platform',
       });
     }
+
     this.#largeSnapshotKind = unavailableReason === undefined ? "lmdb" : "file";
     if (unavailableReason !== undefined) this.#options.onPlainFile?.(unavailableReason);
     return this.#largeSnapshotKind;
@@ -196,6 +202,7 @@ class SwitchingBackend implements SnapshotBackend {
     const target = await openBackend(path, kind, { disk, clock }).catch((error: unknown) => {
       throw writeError(path, error);
     });
+
     this.#target = target;
     try {
       await target.write(async (batch) => {
@@ -209,6 +216,7 @@ class SwitchingBackend implements SnapshotBackend {
     } finally {
       this.#target = undefined;
     }
+
     this.#backend = target;
     await old?.close();
   }
@@ -227,5 +235,6 @@ async function copyAll(
     batch.remove(key);
     return true;
   });
+
   await visitInSlices(from, fullRange, slice, (key, value) => batch.put(key, value));
 }

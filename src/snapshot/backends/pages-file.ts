@@ -84,6 +84,7 @@ export class PagesFile {
   get(key: Uint8Array): Uint8Array | undefined {
     const entry = this.index.find(key);
     if (entry === undefined) return undefined;
+
     const value = unsealValue(key, this.reader()(entry));
     if (value === undefined) throw this.#checksumError();
     return value;
@@ -174,6 +175,7 @@ function readIndex(disk: Disk, path: string, file: FileHandle, bytes: number): P
   const { indexAt, entries } = unpackFooter(footer);
   const indexBytes = bytes - footerBytes - indexAt;
   if (!(indexAt >= headerBytes && indexBytes >= 0)) throw corruptError(path, "Invalid index position");
+
   const packed = Buffer.alloc(indexBytes);
   readExactly(disk, path, file, packed, indexAt);
   const index = PagesIndex.parse(packed, entries, { from: headerBytes, to: indexAt });
@@ -248,6 +250,7 @@ export class PagesWriter {
       sealValue(sealed, 0, key, value);
       this.#append(sealed);
     }
+
     this.#entries.add(key, { position: this.#position - bytes, bytes });
   }
 
@@ -272,6 +275,7 @@ export class PagesWriter {
   /** Writes the index and footer, syncs the file, and returns it open for reading. It still has its temporary name. */
   async finish(slice: TimeSlice): Promise<PagesFile> {
     if (this.#failure !== undefined) throw this.#failure;
+
     try {
       const entries = this.#entries;
       entries.sort();
@@ -331,12 +335,14 @@ export class PagesWriter {
 
   #write(bytes: Uint8Array): void {
     if (bytes.length === 0) return;
+
     try {
       writeFully(this.#disk, this.#file, bytes, this.#written);
     } catch (error) {
       this.#failure = writeError(this.#path, error);
       throw this.#failure;
     }
+
     this.#hash.update(bytes);
     this.#written += bytes.length;
   }

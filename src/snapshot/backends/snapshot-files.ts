@@ -108,6 +108,7 @@ export class ReadWindow {
     if (!this.#contains(position, count)) this.#fill(position, count);
     this.#end = position + count;
     if (!this.#contains(position, count)) return undefined;
+
     const at = position - this.#from;
     return this.#filled.subarray(at, at + count);
   }
@@ -122,6 +123,7 @@ export class ReadWindow {
         // The bad sector may be in the read-ahead, so retry with just the requested range.
       }
     }
+
     this.#load(position, count);
   }
 
@@ -191,6 +193,7 @@ export class WriteGuard {
     if (this.#running !== undefined) {
       throw new KronError("KRON_SNAPSHOT_FAILED", `Cannot write ${this.#path}: another write is in progress`);
     }
+
     // Start asynchronously, so that a reentrant call from `work` sees `#running` set.
     const running = Promise.resolve().then(work);
     this.#running = running;

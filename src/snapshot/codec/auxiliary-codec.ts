@@ -116,6 +116,7 @@ export function encodeAuxiliaryState({
     restarts,
     ...optional.slice(0, optionalCount).map((list) => list ?? null),
   ];
+
   // Each list has its own limit, but with long IDs they add up to more than a frame. Snapshot values aren't framed.
   return packCopy(lists, false, Number.POSITIVE_INFINITY);
 }
@@ -166,6 +167,7 @@ export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: U
   ];
   if (workers.length !== meta.workerCount || requests.length !== meta.requestCount)
     throw incompleteSnapshotError("some workers or requests");
+
   state.workers.restore(
     workers.map(([number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, queues, process, tags]) => {
       return {
@@ -183,6 +185,7 @@ export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: U
       };
     }),
   );
+
   for (const [id, atMs, runs] of requests) state.requests.add(id, { atMs, runs });
   for (const [queueKey, withinMs, timesMs] of starts) state.queueStarts.restore(queueKey, { withinMs, timesMs });
   for (const fields of pauses) state.pauses.set(pauseOf(...fields));
@@ -193,6 +196,7 @@ export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: U
   if (queueLists) state.queues.restore(queueLists);
   if (sessions) state.sessions.restore(sessions);
   for (const [key, streak] of streaks ?? []) state.streaks.set(key, streak);
+
   if (!untrustedClock) return;
   const [untilMs, shiftMs, timers, runs] = untrustedClock;
   state.untrustedClock = { untilMs, shiftMs, timers: new Set(timers), runs: new Set(runs) };
@@ -212,9 +216,11 @@ export async function writeTombstones(
   slice: TimeSlice,
 ): Promise<void> {
   if (tombstones.head.some((value) => value !== 0)) batch.put(tombstoneHeaderKey, packCopy(tombstones.head));
+
   const builder = buildGroups(tombstones);
   let step = builder.next();
   for (; step.done !== true; step = builder.next()) if (slice.spend(step.value)) await slice.next();
+
   for (const [number, bytes] of step.value) {
     if (bytes.length === 0) batch.remove(tombstoneGroupKeyOf(number));
     else batch.put(tombstoneGroupKeyOf(number), bytes);
@@ -233,6 +239,7 @@ export function loadTombstones(backend: SnapshotBackend, tombstones: Tombstones)
       return true;
     }),
   );
+
   const { 4: size } = head;
   if (tombstones.size !== size) throw incompleteSnapshotError("a tombstone");
 }

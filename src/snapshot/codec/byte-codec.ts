@@ -39,6 +39,7 @@ export class ByteWriter {
     const buffer = this.#buffer;
     let at = this.#length;
     let rest = value;
+
     // Bitwise operators are fast, but only work on 32 bits.
     if (value >= two28) {
       rest = Math.floor(value / two28);
@@ -49,6 +50,7 @@ export class ByteWriter {
       buffer[at + 3] = (low >>> 21) | 0x80;
       at += 4;
     }
+
     while (rest >= 0x80) {
       buffer[at] = (rest & 0x7f) | 0x80;
       rest >>>= 7;
@@ -103,6 +105,7 @@ export class ByteWriter {
 
   #reserve(count: number): void {
     if (this.#length + count <= this.#buffer.length) return;
+
     const grown = Buffer.alloc(Math.max(this.#buffer.length * 2, this.#length + count));
     grown.set(this.#buffer.subarray(0, this.#length));
     this.#buffer = grown;
@@ -155,15 +158,18 @@ export class ByteReader {
       this.#at += 1;
       return first;
     }
+
     const isNearEnd = this.#at + maxNumberBytes > this.bytes.length;
     const view = isNearEnd ? this.#paddedTail() : this.view;
     const at = isNearEnd ? 0 : this.#at;
+
     const low = view.getInt32(at, true);
     const lowEnd = lastByteOf(low);
     if (lowEnd !== 0) {
       this.#advance(bytesTo(lowEnd));
       return sevenBits(low, lowEnd);
     }
+
     const high = view.getInt32(at + 4, true);
     const highEnd = lastByteOf(high);
     const value = sevenBits(high, highEnd);

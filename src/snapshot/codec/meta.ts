@@ -73,13 +73,16 @@ export function decodeMeta(bytes: Uint8Array): SnapshotMeta {
   const fields = unpackValue(bytes, 0, bytes.length);
   rejectPrerelease(fields);
   if (!Array.isArray(fields)) throw corruptMetaError();
+
   const { 1: formatVersion } = fields as unknown[];
   if (!isNonNegativeInteger(formatVersion) || formatVersion === 0) throw corruptMetaError();
   requireFormat(formatVersion, "a snapshot");
+
   const [members = null, isUnsynced, ...extraFields] = fields.slice(names.length) as unknown[];
   if (extraFields.length > 0 || (members !== null && !(members instanceof Uint8Array))) throw corruptMetaError();
   if (isUnsynced !== undefined && isUnsynced !== true) throw corruptMetaError();
   if (!names.every((name, index) => isValidField(name, fields[index]))) throw corruptMetaError();
+
   const meta = Object.fromEntries(names.map((name, index) => [name, fields[index]])) as unknown as SnapshotMeta;
   return { ...meta, ...(members !== null && { members }), ...(isUnsynced && { isUnsynced }) };
 }

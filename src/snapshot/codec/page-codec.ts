@@ -72,6 +72,7 @@ export class PageEncoder {
   encode(page: number): void {
     const { timers } = this.#state;
     this.#writer.byte(Math.min(this.#state.format, maxPageVersion));
+
     const end = Math.min((page + 1) * timersPerPage, timers.indexCount);
     for (let timerIndex = page * timersPerPage; timerIndex < end; timerIndex++) {
       if (timers.has(timerIndex)) this.#encodeTimer(timerIndex);
@@ -91,10 +92,12 @@ export class PageEncoder {
     const writer = this.#writer;
     const numbers = this.#numbers;
     timers.copyNumbers(timerIndex, numbers);
+
     const isLarge = timers.payloads.hasLarge(timerIndex);
     const small = isLarge ? undefined : timers.payloads.get(timerIndex);
     const inline = format === 1 ? toStoredField(small ?? null, format) : null;
     const hasPayloadBlock = small !== undefined && inline === null;
+
     const retries = timers.retryNumbers(timerIndex);
     const error = timers.lastErrors.get(timerIndex);
     const traceparent = timers.traceparents.get(timerIndex);
@@ -103,6 +106,7 @@ export class PageEncoder {
     const cursor = timers.reopenCursors.get(timerIndex);
     const liveRuns = runs.ofTimer(timerIndex);
     const evictableSince = evictable.get(timerIndex);
+
     const hasOtherExtras =
       retries.length > 0 || (error ?? traceparent ?? runCount ?? dependent ?? cursor) !== undefined;
     const hasExtras = inline !== null || hasOtherExtras || liveRuns.length > 0;
@@ -115,8 +119,10 @@ export class PageEncoder {
     if (hasLabels) flags |= flag.labels;
     if (hasPayloadBlock) flags |= flag.smallPayload;
     if (timers.pendingKeyRun(timerIndex) !== 0) flags |= flag.keyedByRank;
+
     let bits = 0;
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) bits |= 1 << i;
+
     writer.byte(flags);
     for (let shift = 0; shift < 32; shift += 8) writer.byte((bits >>> shift) & 0xff);
     writer.blockInPlace(timers.ids.byteLengthOf(timerIndex), (target, at) =>
@@ -131,6 +137,7 @@ export class PageEncoder {
     const extras = [inline, retries.length === 0 ? null : retries, error, traceparent, runCount, dependent, cursor];
     while (extras.at(-1) === undefined) extras.pop();
     this.#block(extras.map((extra) => extra ?? null));
+
     writer.number(liveRuns.length);
     if (liveRuns.length > this.#backlogs.maxRuns) this.#backlogs.add(timerIndex, liveRuns, writer.length, format);
     else for (const run of liveRuns) writer.block(packRun(run, format));
@@ -141,6 +148,7 @@ export class PageEncoder {
     const tags = timers.tags.get(timerIndex);
     if (tags !== undefined) this.#writer.block(tags);
     else this.#writer.number(0);
+
     const group = timers.groups.get(timerIndex) ?? "";
     this.#writer.blockInPlace(utf8Length(group), (target, at) => writeUtf8(group, target, at));
   }
@@ -179,9 +187,11 @@ export class PageDecoder {
   decode(page: number, reader: ByteReader): void {
     this.#version = reader.byte();
     if (this.#version < 1 || this.#version > maxPageVersion) throw reader.corrupt("has an unknown version");
+
     const { timers } = this.#state;
     const first = page * timersPerPage;
     this.#numbers.fill(0);
+
     let presentBits = 0;
     let row = 0;
     for (; !reader.isAtEnd; row++) {
@@ -192,6 +202,7 @@ export class PageDecoder {
         presentBits |= this.#decodeTimer(first + row, row, flags, reader);
       else throw reader.corrupt("has an unknown row type");
     }
+
     for (let remaining = presentBits & this.#numberBits & ~1; remaining !== 0; remaining &= remaining - 1) {
       const column = lowestBit(remaining);
       timers.restoreNumbers(column, first, this.#numbers, column * timersPerPage, column * timersPerPage + row);
@@ -206,11 +217,13 @@ export class PageDecoder {
     const idBytes = reader.number();
     const idAt = reader.skip(idBytes);
     if (idBytes === 0 || idBytes > maxTimerIdBytes) throw reader.corrupt("has a timer ID with an invalid length");
+
     const generation = (bits & 1) === 0 ? 0 : reader.number();
     timers.restore(timerIndex, generation, reader.view, idAt, idAt + idBytes);
     for (let remaining = bits & this.#numberBits & ~1; remaining !== 0; remaining &= remaining - 1) {
       numbers[lowestBit(remaining) * timersPerPage + row] = reader.number();
     }
+
     if ((flags & flag.evictable) !== 0) this.#sink.evictable(timerIndex, reader.number());
     if ((flags & flag.keyedByRank) !== 0) timers.setKeyedByRank(timerIndex, true);
     if ((flags & flag.labels) !== 0) {
@@ -258,6 +271,7 @@ export class PageDecoder {
 export function restorePayload(state: State, timerIndex: number, bytes: Uint8Array, hasOwnKey: boolean): void {
   state.timers.payloads.set(timerIndex, bytes as EncodedValue);
   if (state.timers.payloads.hasLarge(timerIndex) === hasOwnKey) return;
+
   state.changes.touch(timerIndex);
   state.changes.touchLargePayload(timerIndex);
 }
@@ -287,6 +301,7 @@ function encodeRun(run: Run, format: number): unknown[] {
     run.retryAtMs,
     run.failures === null ? null : encodeFailures(run.failures, format),
   ];
+
   const { process, waitedFor, metadata, isSnoozed, cancellation } = run;
   if (isSnoozed || cancellation !== undefined) {
     const coalescedBy = cancellation?.coalescedBy === undefined ? [] : [cancellation.coalescedBy];
@@ -309,6 +324,7 @@ function decodeRun(
 ): Run {
   const state = runStates[fields[6] as number];
   if (state === undefined) throw reader.corrupt("has a run in an unknown state");
+
   const cancelled = fields[18] as readonly [CancelReason, boolean, number?] | null | undefined;
   return {
     kind: "run",
@@ -374,6 +390,7 @@ function decodeFormat1Failures(failures: readonly unknown[], reader: ByteReader)
     if (outcome === undefined) throw reader.corrupt("has an attempt with an unknown outcome");
     if (termination !== null && !isTermination(termination))
       throw reader.corrupt("has an attempt with an unknown termination reason");
+
     return {
       attempt: attempt as number,
       outcome,
