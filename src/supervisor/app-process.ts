@@ -239,7 +239,7 @@ export class AppProcess implements ChildProcessHandle {
   }
 
   /** Records that the process signaled readiness or, if `isExplicit` is false, went idle. */
-  ready(isExplicit = true): void {
+  ready({ isExplicit = true } = {}): void {
     if (this.#hasExited) return;
     if (isExplicit || this.#readiness === "starting") this.#instance.recordReadiness(isExplicit);
     if (this.#readiness === "starting") this.#readiness = "lacks-sockets";
@@ -314,7 +314,7 @@ export class AppProcess implements ChildProcessHandle {
       case "loading":
       case "up":
         peer.isLoading = message.kron === "loading";
-        if (![...this.#peers].some(({ isLoading }) => isLoading)) this.ready(false);
+        if (![...this.#peers].some(({ isLoading }) => isLoading)) this.ready({ isExplicit: false });
         break;
       case "main":
         peer.pid = message.pid;

@@ -124,7 +124,8 @@ function bindPort(address: string | null, port: number, addressType: number, fla
 }
 
 function bindPath(name: string): SharedSocket | undefined {
-  const [port, addressType] = [-1, -1];
+  const port = -1;
+  const addressType = -1;
   // An abstract socket has no file.
   if (name.startsWith("\0")) {
     const socket = bind(name, port, addressType, undefined);

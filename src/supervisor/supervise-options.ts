@@ -70,6 +70,7 @@ export function parseSuperviseOptions(
   const workingDirectory = linkedDirectory(parseNonEmptyString(script, "the app"));
   const isCommand = nodeCommands.includes(basename(script));
   const path = isCommand ? script : resolveLinked(workingDirectory, script);
+  const appDirectory = isCommand ? workingDirectory : resolve(path, "..");
   const watchPaths = options.watchPath ?? [];
   const isWatched = options.watch === true || watchPaths.length > 0;
   return {
@@ -79,7 +80,7 @@ export function parseSuperviseOptions(
     args,
     nodeArgs: [...typescriptArgs(path, options.nodeArg ?? [], node), ...(options.nodeArg ?? [])],
     instances: options.instances === undefined ? 1 : parseInstances(options.instances),
-    watchPaths: isWatched ? parseWatchPaths(isCommand ? workingDirectory : resolve(path, ".."), watchPaths) : undefined,
+    watchPaths: isWatched ? parseWatchPaths(appDirectory, watchPaths) : undefined,
     isWatchingCodeOnly: watchPaths.length === 0,
     watchIgnore: parseWatchIgnore(options.watchIgnore ?? [], isWatched),
     maxMemoryBytes:

@@ -275,11 +275,15 @@ export class ChildDriver {
     if (this.#reloadWaiters.length === 0) return;
     const reason = report.kind === "reload-failed" ? report.reason : undefined;
     const isBlocked = reason?.kind === "exited" && reason.exit.isBlocked === true;
-    const suggestion = isBlocked
-      ? ". If two copies of the app can't run at the same time, use `kron restart`"
-      : reason?.kind === "not-ready"
-        ? '. The app must signal readiness with `kron.start()` or `process.send("ready")`. If it cannot, or now listens on fewer ports, use `kron restart`'
-        : "";
+
+    let suggestion = "";
+    if (isBlocked) {
+      suggestion = ". If two copies of the app can't run at the same time, use `kron restart`";
+    } else if (reason?.kind === "not-ready") {
+      suggestion =
+        '. The app must signal readiness with `kron.start()` or `process.send("ready")`. If it cannot, or now listens on fewer ports, use `kron restart`';
+    }
+
     const error = new KronError("KRON_APP_FAILED", `The app didn't become ready: ${formatNotReady(report)}`, {
       hint: `Run \`kron logs\` to see its output${suggestion}`,
       details: { isBlocked },
