@@ -140,10 +140,12 @@ export class AppChannel {
       },
       close: () => socket.destroy(),
     };
+
     this.#unauthenticated.add(socket);
     let listener: AppPeerListener | undefined;
     let rest = "";
     this.#sockets.add(socket);
+
     socket.setEncoding("utf8").on("data", (text: string) => {
       const lines = (rest + text).split("\n");
       rest = lines.pop() ?? "";
@@ -155,6 +157,7 @@ export class AppChannel {
       }
       if (rest.length > maxLineChars) peer.close();
     });
+
     // `close` always follows an error.
     socket.on("error", () => undefined).on("end", peer.close);
     socket.on("close", () => {
@@ -188,17 +191,20 @@ function enableSocketPassing(accepted: Socket): { socket: Socket; sendWith(line:
   const { WriteWrap } = (process as unknown as { binding(name: string): { WriteWrap: new () => object } }).binding(
     "stream_wrap",
   );
+
   const ipcMode = 2;
   const pipe = new (first.constructor as new (mode: number) => Pipe)(ipcMode);
   const { fd } = first;
   const { close } = pipe;
   pipe.open(fd);
+
   pipe.close = (done) => {
     close.call(pipe, done);
     // The first handle will close the same descriptor number again, so make sure that another thread hasn't reused it.
     if (reserveDescriptor(fd)) accepted.destroy();
     else leakedHandles.push(accepted.unref());
   };
+
   return {
     socket: new Socket({ handle: pipe, readable: true, writable: true } as object),
     sendWith: (line, handle) => {
@@ -220,6 +226,7 @@ function reserveDescriptor(fd: number): boolean {
   } catch {
     // Out of descriptors.
   }
+
   for (const other of opened) if (other !== fd) closeSync(other);
   return opened.includes(fd);
 }

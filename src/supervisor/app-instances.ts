@@ -156,11 +156,13 @@ export class AppInstances {
       });
       return this.#rollout;
     }
+
     const rollNext = (): Promise<void> => {
       this.#queuedRollouts.delete(kind);
       // If another kind was queued first, it has just started, so this queues again.
       return this.#roll(kind, replace);
     };
+
     const queued = this.#queuedRollouts.get(kind) ?? this.#rollout.then(rollNext, rollNext);
     this.#queuedRollouts.set(kind, queued);
     return queued;
@@ -175,6 +177,7 @@ export class AppInstances {
   #onReport(instance: number, report: ChildReport, pid: number | undefined): void {
     if (report.kind === "failed") this.#hasFailed = true;
     this.#options.report(instance, report, pid);
+
     const driver = this.#drivers[instance];
     // Deferred, because the driver is in the middle of a step.
     if (driver !== undefined && this.#isStopping) inMicrotask(() => this.#stopUnlessReady(driver));
@@ -192,6 +195,7 @@ export class AppInstances {
     const willBeReady = states.some((state) => state === "starting" || state === "backoff" || state === "stopping");
     const isAwaited = !isReady && willBeReady && !this.#isStopping;
     if (isAwaited === this.#isAwaited) return;
+
     this.#isAwaited = isAwaited;
     this.#options.onAwaitedChange(isAwaited);
   }
@@ -252,6 +256,7 @@ export class ReloadWatcher {
     const { app, runtime, dataDir, print, reload } = this.#options;
     const { PathWatcher } = await import("./path-watch.ts");
     if (this.#isStopped) return;
+
     const onChange = (path: string): void => {
       // A build has deleted the script, and will write it again.
       if (isAbsolute(app.script) && !existsSync(app.script)) {
@@ -261,6 +266,7 @@ export class ReloadWatcher {
       print(`${path} changed`);
       reload();
     };
+
     const warn = (line: string): void => print(line, "warn");
     await new Promise<void>((ready) => {
       this.#paths = new PathWatcher({
@@ -289,6 +295,7 @@ export class ReloadWatcher {
         this.#instances.onMemoryHigh(instance, bytes, this.#options.app.maxMemoryBytes ?? 0);
       }
     }
+
     if (!this.#isStopped) this.#scheduleCheck();
   }
 }

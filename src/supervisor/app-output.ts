@@ -56,12 +56,14 @@ export class AppOutput {
   consume(instance: number, stream: "stdout" | "stderr", readable: Readable): void {
     const { [stream]: target, writeToLog, useColor } = this.#options;
     const prefix = this.#prefix(instance, stream);
+
     const print = (bytes: Buffer): void => {
       if (bytes.length === 0) return;
       // Latin-1 round-trips all other bytes unchanged.
       if (useColor) writeToLog(Buffer.from(bytes.toString("latin1").replace(colorCodes, ""), "latin1"));
       target.write(this.#formatLines(prefix, bytes));
     };
+
     let rest: Buffer = Buffer.alloc(0);
     readable.on("data", (chunk: Buffer) => {
       if (!useColor) writeToLog(chunk);
@@ -72,6 +74,7 @@ export class AppOutput {
       rest = Buffer.from(bytes.subarray(end));
       print(bytes.subarray(0, end));
     });
+
     const closed = new Promise<void>((resolve) => {
       readable.on("close", () => {
         print(rest);
@@ -80,6 +83,7 @@ export class AppOutput {
       });
     });
     this.#open.set(readable, closed);
+
     // A killed process's pipe may break. Its exit is reported elsewhere.
     readable.on("error", () => undefined);
   }

@@ -76,6 +76,7 @@ class Connection {
     // Connecting to a Unix socket completes synchronously.
     Reflect.apply(connect, this.socket, [settings.path]);
     this.#pipe = (this.socket as unknown as { _handle: Pipe })._handle;
+
     this.socket.unref().on("error", () => undefined);
     this.socket.on("close", () => this.onMessage(undefined));
     this.socket.once("connect", () => {
@@ -96,6 +97,7 @@ class Connection {
 
   send(message: AppMessage): void {
     if (this.socket.destroyed) return;
+
     const line = `${JSON.stringify({ ...message, key: settings.key })}\n`;
     try {
       if (settings.lacksSocketPassing) this.socket.write(line);
@@ -108,6 +110,7 @@ class Connection {
   /** Requests a socket, and blocks until the supervisor has bound it. Returns undefined if the app has to bind it itself. */
   bind(binding: Binding): Partial<AddressInfo> | undefined {
     this.send({ kron: "bind", binding });
+
     const bytes = Buffer.alloc(1_024);
     const pause = new Int32Array(new SharedArrayBuffer(4));
     for (let waitedMs = 0; waitedMs < bindTimeoutMs; waitedMs += 1) {
@@ -121,6 +124,7 @@ class Connection {
         Atomics.wait(pause, 0, 0, 1);
       }
     }
+
     this.socket.destroy();
     return undefined;
   }
@@ -136,6 +140,7 @@ const settings = JSON.parse(process.env[channelVariable] ?? "{}") as ChannelSett
 const mayBeMain = isMainThread && (settings.parentPid === null || settings.parentPid === process.ppid);
 let stateConnection: Connection | undefined;
 let sigterm: DelayedSigterm | undefined;
+
 if (settings.lacksSocketPassing) {
   watchServers();
 } else if (settings.key !== undefined) {
@@ -145,6 +150,7 @@ if (settings.lacksSocketPassing) {
     watchServers();
   }
 }
+
 if (mayBeMain) {
   if (settings.whenIdle && settings.managerParentPid !== process.ppid) reportWhenIdle();
   sigterm = delaySigterm();
@@ -153,6 +159,7 @@ if (mayBeMain) {
   if (settings.parentPid !== null || process.env[outputVariable] === undefined)
     process.env[outputVariable] = [1, 2].map(identityOf).join(" ");
 }
+
 if (isMainThread) makeOutputBlocking();
 
 /** Returns the connection that this thread uses to report readiness and signals. Each shared socket has a connection of its own. */
@@ -193,9 +200,11 @@ function forwardSigtermAsSigint(): void {
       .reduce((sum, count) => sum + count);
     const appListenerCount = (signal: NodeJS.Signals): number =>
       process.listeners(signal).filter((listener) => listener !== forward).length - signalExitCount;
+
     if (appListenerCount("SIGINT") <= 0 || appListenerCount("SIGTERM") > 0) process.off("SIGTERM", forward);
     else if (!process.listeners("SIGTERM").includes(forward)) process.on("SIGTERM", forward);
   };
+
   const onListenerChange = (name: string | symbol): void => {
     if (name === "SIGINT" || name === "SIGTERM") queueMicrotask(update);
   };
@@ -217,10 +226,12 @@ function reportWhenIdle(): void {
   const activeMs = (): number => performance.eventLoopUtilization?.().active ?? 0;
   let beforeMs = activeMs();
   getStateConnection().send({ kron: "loading" });
+
   const check = setInterval(() => {
     const busyMs = activeMs() - beforeMs;
     beforeMs += busyMs;
     if (busyMs > maxBusyMs) return;
+
     clearInterval(check);
     if (settings.whenIdleWithKron || !usesKron()) getStateConnection().send({ kron: "up" });
   }, idleCheckIntervalMs).unref();
@@ -252,22 +263,26 @@ function delaySigterm(): DelayedSigterm {
     // A pending signal doesn't keep the process alive until its listeners are called.
     setTimeout(noop, 20);
   };
+
   // Node binds `emit` when a signal gets its first listener, so we have to replace it before the app runs.
   const { emit } = process;
   process.emit = function (this: NodeJS.Process, ...args: unknown[]): boolean {
     // A real signal includes its number as a third argument, unlike the app's own calls to `emit`.
     const isDelayed = args[0] === "SIGTERM" && args.length === 3 && (phase === "holding" || phase === "signalled");
     if (!isDelayed) return Reflect.apply(emit, this, args);
+
     phase = "signalled";
     getStateConnection().send({ kron: "signalled" });
     if (getStateConnection().socket.destroyed) deliver();
     else getStateConnection().socket.ref();
     return true;
   } as typeof emit;
+
   const hold = (): void => {
     if (phase !== "before") return;
     phase = "holding";
     if (!settings.lacksSocketPassing) process.on("SIGTERM", noop);
+
     // Make sure that none of our children claims to be the main process.
     process.env[channelVariable] = JSON.stringify({ ...settings, parentPid: -1 });
     getStateConnection().send({ kron: "main", pid: process.pid });
@@ -276,6 +291,7 @@ function delaySigterm(): DelayedSigterm {
       if (phase === "signalled" || (phase === "holding" && message?.kron === "terminate")) deliver();
     };
   };
+
   (process as NodeJS.EventEmitter).once(loadedEvent, hold);
   return { hold, keepAlive: () => phase === "holding" && getStateConnection().socket.ref() };
 }
@@ -301,11 +317,13 @@ function shareServers(): void {
     const connection = this._handle || typeof fd === "number" || port === 0 ? undefined : Connection.forSocket();
     const name = port === -1 && address?.startsWith("\0") === false ? resolve(address) : address;
     const bound = connection?.bind([name, port, addressType, flags ?? 0]);
+
     if (connection === undefined || bound === undefined) {
       startListening();
       if (this._handle) reportListening(getStateConnection());
       return;
     }
+
     sigterm?.hold();
     listenOnShared(this, connection, bound, startListening);
   };
@@ -343,8 +361,10 @@ function listenOnShared(
     unref: () => undefined,
   };
   server._handle = placeholder;
+
   const sessions = sessionsOf(server);
   const releaseConnects = holdConnects();
+
   connection.onMessage = (message, handle) => {
     queueMicrotask(releaseConnects);
     if (message?.kron === "drain") {
@@ -381,6 +401,7 @@ function holdConnects(): () => void {
   let postponed: (() => void)[] | undefined = [];
   const heldConnect = function (this: Socket, ...args: unknown[]): Socket {
     Reflect.apply(originalConnect, this, args);
+
     // Node calls these TCP handle methods on a later tick.
     const handle = postponed && Reflect.get(this, "_handle");
     for (const name of handle?.connect6 === undefined ? [] : ["connect", "connect6"]) {
@@ -396,6 +417,7 @@ function holdConnects(): () => void {
     }
     return this;
   };
+
   prototype.connect = heldConnect;
   return () => {
     if (prototype.connect === heldConnect) prototype.connect = originalConnect;
@@ -419,12 +441,14 @@ function drainServer(server: NetServer, sessions: ReadonlySet<Http2Session>): Pr
   const closed = new Promise<void>((resolve) => server.once("close", resolve));
   // Bypass the HTTP server's `close`, which drops idle connections immediately even though a request may be on its way.
   net.Server.prototype.close.call(server);
+
   // The app will also close the server when it shuts down, and that second `close` must not fail.
   server.close = (done) => {
     closeIdle();
     void closed.then(() => done?.());
     return server;
   };
+
   server.prependListener("request", (request?: IncomingMessage, response?: ServerResponse) => {
     if (request?.httpVersionMajor === 1) response?.setHeader("connection", "close");
   });
@@ -432,6 +456,7 @@ function drainServer(server: NetServer, sessions: ReadonlySet<Http2Session>): Pr
   for (const { server: handleServer, _httpMessage: response } of activeHandles()) {
     if (handleServer === server && response?.headersSent === false) response.setHeader("connection", "close");
   }
+
   const closeIdle = (): void => {
     (server as Partial<HttpServer>).closeIdleConnections?.();
     // For HTTP/2, this tells the client to reconnect and lets open streams finish.

@@ -132,6 +132,7 @@ export class AppProcesses implements ChildProcesses {
         for (const other of this.#processes.values()) other.checkReady();
       },
     });
+
     this.#processes.set(key, process);
     return process;
   }
@@ -204,12 +205,14 @@ export class AppProcess implements ChildProcessHandle {
     this.#listener = listener;
     this.#instance = instance;
     [, this.#mark] = pending.variable;
+
     const child = this.#start(pending);
     this.#child = child;
     this.#release = child.pid === undefined ? pending.drop : pending.watch(child.pid);
     child.on("message", (message) => {
       if (message === "ready") this.ready();
     });
+
     this.#exited = new Promise<ExitInfo>((resolve) => {
       child.once("exit", (code, signal) => {
         resolve({ code: code ?? undefined, signal: signal ?? undefined, isFailure: code !== 0 });
@@ -241,6 +244,7 @@ export class AppProcess implements ChildProcessHandle {
   /** Records that the process signaled readiness or, if `isExplicit` is false, went idle. */
   ready({ isExplicit = true } = {}): void {
     if (this.#hasExited) return;
+
     if (isExplicit || this.#readiness === "starting") this.#instance.recordReadiness(isExplicit);
     if (this.#readiness === "starting") this.#readiness = "lacks-sockets";
     this.checkReady();
@@ -250,6 +254,7 @@ export class AppProcess implements ChildProcessHandle {
   checkReady(): void {
     if (this.#readiness !== "lacks-sockets" || this.#hasExited) return;
     if (this.#sharedCount() < this.#instance.socketsNeeded()) return;
+
     this.#readiness = "ready";
     this.#listener.ready();
   }
@@ -345,6 +350,7 @@ export class AppProcess implements ChildProcessHandle {
     const deliver = (): void => {
       if (this.#isStopRequested || !isStopping()) connection.send({ kron: "terminate" });
     };
+
     if (this.#isStopRequested) deliver();
     else clock.wakeAfter(signalGraceMs, deliver, false);
   }
@@ -357,6 +363,7 @@ export class AppProcess implements ChildProcessHandle {
       peer.connection.close();
       return;
     }
+
     const address = {};
     socket.getsockname?.(address);
     peer.shared = { binding, socket };
@@ -392,6 +399,7 @@ export class AppProcess implements ChildProcessHandle {
     // After a crash, the next process starts immediately. After a planned stop we wait for the descendants, which may hold something it
     // needs. We also wait if a wrapper command exited before its main process.
     if (this.#isStopRequested || this.#mains().some(({ pid }) => pid !== this.#child.pid)) await this.#descendantsGone;
+
     const output = this.#lastOutput.toString("utf8");
     this.#listener.exited({ ...exit, isBlocked: blockedPattern.test(output) && !codeErrorPattern.test(output) });
   }
@@ -401,12 +409,14 @@ export class AppProcess implements ChildProcessHandle {
     const { clock, app, instance, warn } = this.#options;
     const groups = this.#groups();
     const areGone = (): boolean => this.#groups().length === 0;
+
     for (const group of groups) signalGroup(group, "SIGTERM");
     if (groups.length > 0 && !(await poll(clock, app.policy.stopTimeoutMs, areGone))) {
       warn(`killing child processes of app-${instance} that didn't exit in time`);
       this.killAll();
       await poll(clock, killTimeoutMs, areGone);
     }
+
     this.#release();
     for (const { connection } of this.#peers) connection.close();
     this.#instance.gone();
@@ -416,6 +426,7 @@ export class AppProcess implements ChildProcessHandle {
     const { app, preload, channelPath, environment, dataDir, instance, output } = this.#options;
     const { key } = this;
     const nodeArgs = ["--require", preload.path(), ...app.nodeArgs];
+
     const parentPid = app.isCommand ? null : process.pid;
     const managerParentPid = app.isCommand && basename(app.script) !== "node" ? process.pid : null;
     const channel: ChannelSettings = {
@@ -426,11 +437,13 @@ export class AppProcess implements ChildProcessHandle {
       managerParentPid,
       lacksSocketPassing,
     };
+
     // Only `NODE_OPTIONS` reaches the Node processes that a command starts. Node interprets double quotes and backslashes in it.
     const nodeOptions = [
       environment.NODE_OPTIONS ?? "",
       ...nodeArgs.map((arg) => `"${arg.replace(/["\\]/g, "\\$&")}"`),
     ];
+
     const [program, ...args] = app.isCommand ? [app.script] : [process.execPath, ...nodeArgs, app.script];
     const words = [...args, ...app.args];
     // On Windows, a package manager is a batch file, which needs a shell.
@@ -454,6 +467,7 @@ export class AppProcess implements ChildProcessHandle {
         stdio: ["ignore", "pipe", "pipe", "ipc"],
       },
     );
+
     for (const name of ["stdout", "stderr"] as const) {
       const stream = child[name];
       // The streams are missing if the process failed to start.
@@ -476,6 +490,7 @@ export class Preload {
 
   path(): string {
     if (existsSync(this.#original)) return this.#original;
+
     try {
       if (this.#copy !== undefined && existsSync(this.#copy)) return this.#copy;
       this.close();

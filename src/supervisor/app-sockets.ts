@@ -64,10 +64,12 @@ export class AppSockets {
       // After a restart, an app may bind the same port with different options.
       for (const [otherKey, { port: otherPort, refCount }] of this.#sockets)
         if (otherPort === port && port > 0 && refCount === 0) this.#close(otherKey);
+
       shared = port === -1 ? bindPath(address ?? "") : bindPort(address, port, type, flags);
       if (shared === undefined) return undefined;
       this.#sockets.set(key, shared);
     }
+
     restoreFile(shared);
     shared.cancelClose?.();
     shared.refCount += 1;
@@ -79,6 +81,7 @@ export class AppSockets {
     const key = JSON.stringify(binding);
     const shared = this.#sockets.get(key);
     if (shared === undefined) return;
+
     shared.refCount -= 1;
     if (shared.refCount > 0) restoreFile(shared);
     else if (reason === "closed") this.#close(key);
@@ -99,6 +102,7 @@ export class AppSockets {
   #close(key: string): void {
     const shared = this.#sockets.get(key);
     if (shared === undefined) return;
+
     shared.cancelClose?.();
     try {
       if (shared.path !== undefined && isSameFile(shared.path, spareName(shared.path)))
@@ -106,6 +110,7 @@ export class AppSockets {
     } catch {
       // The path has become inaccessible. If that persists, the app gets the real error when it next listens.
     }
+
     // Closing also deletes the spare name, because that's what the socket is bound to.
     shared.socket.close();
     this.#sockets.delete(key);
@@ -115,10 +120,12 @@ export class AppSockets {
 function bindPort(address: string | null, port: number, addressType: number, flags: number): SharedSocket | undefined {
   const socket = bind(address, port, addressType, undefined, flags);
   if (typeof socket === "number") return undefined;
+
   // libuv only reports a port in use on listen(). Without this check, the socket would listen on a random port.
   const name: { port?: number } = {};
   socket.getsockname?.(name);
   if (name.port === port) return createSharedSocket(port, undefined, socket);
+
   socket.close();
   return undefined;
 }
@@ -126,13 +133,16 @@ function bindPort(address: string | null, port: number, addressType: number, fla
 function bindPath(name: string): SharedSocket | undefined {
   const port = -1;
   const addressType = -1;
+
   // An abstract socket has no file.
   if (name.startsWith("\0")) {
     const socket = bind(name, port, addressType, undefined);
     return typeof socket === "number" ? undefined : createSharedSocket(port, undefined, socket);
   }
+
   const path = shortPath(name);
   if (Buffer.byteLength(path) >= maxPathBytes) return undefined;
+
   const spare = spareName(path);
   try {
     // Left behind by a killed supervisor.
@@ -140,8 +150,10 @@ function bindPath(name: string): SharedSocket | undefined {
   } catch {
     // Either it doesn't exist, or the bind below will fail too.
   }
+
   const socket = bind(spare, port, addressType, undefined);
   if (typeof socket === "number") return undefined;
+
   try {
     linkSync(spare, path);
     return createSharedSocket(port, path, socket);

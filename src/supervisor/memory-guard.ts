@@ -29,6 +29,7 @@ export class MemoryGuard {
     this.#pid = pid;
     this.#overCount = bytes > this.#maxBytes ? this.#overCount + 1 : 0;
     if (this.#overCount < minChecksOverLimit || nowMs - this.#triggeredAtMs < cooldownMs) return false;
+
     this.#triggeredAtMs = nowMs;
     this.#overCount = 0;
     return true;

@@ -65,6 +65,7 @@ export class PathWatcher {
     const sinceMs = clock.nowMs();
     this.#closeWatcher();
     this.#identities = paths.map(identityAt);
+
     const watcher = watch([...paths], {
       ignored: (path, stats) =>
         this.#isIgnored(path) ||
@@ -79,6 +80,7 @@ export class PathWatcher {
       }),
     });
     this.#watcher = watcher;
+
     let isScanning = true;
     watcher.on("ready", () => {
       isScanning = false;
@@ -89,11 +91,13 @@ export class PathWatcher {
       if (!isScanning || (stats?.ctimeMs ?? 0) > sinceMs + 1) this.#onChange(path);
     });
     watcher.on("change", (path) => this.#onChange(path)).on("unlink", (path) => this.#onChange(path));
+
     watcher.on("error", (error) => {
       if (this.#isPolling || !limitCodes.includes(String((error as NodeJS.ErrnoException).code))) {
         warn(`changes may be missed: ${messageOf(error)}`);
         return;
       }
+
       warn(
         "too many files for the system to watch, so polling once a second instead; use --watch-ignore to exclude some",
       );
@@ -137,6 +141,7 @@ export class PathWatcher {
 
   #onChange(path: string): void {
     if (!this.#isReady) return;
+
     const { paths, clock, changed } = this.#options;
     const report = (): void => {
       // A new watcher can miss a change during its scan, so debounce again to cover it.
@@ -145,6 +150,7 @@ export class PathWatcher {
       else if (paths.some((root) => relativeInside(root, path) !== undefined && identityAt(root) !== undefined))
         changed(path);
     };
+
     this.#cancelReport?.();
     this.#cancelReport = clock.wakeAfter(debounceMs, report, false);
   }
@@ -165,8 +171,10 @@ export function createIgnoreMatcher(paths: readonly string[], patterns: readonly
   const pathPatterns = trimmed
     .filter((pattern) => pattern.includes("/"))
     .map((pathPattern) => new RegExp(`^${globSource(toForwardSlashes(resolve(pathPattern)))}(/|$)`));
+
   // The working directory's path has its symlinks resolved, but the watched paths may not.
   const roots = paths.map((root) => ({ root, real: existsSync(root) ? realpathSync(root) : root }));
+
   return (path) => {
     const verdicts = roots.flatMap(({ root, real }) => {
       const part = relativeInside(root, path);

@@ -58,9 +58,11 @@ export class ServiceNotifier {
     this.#clock = clock;
     this.#logger = logger;
     this.#sdNotify = send;
+
     const { NOTIFY_SOCKET: address = "", WATCHDOG_USEC: watchdogUs, WATCHDOG_PID: watchdogPid } = environment;
     for (const name of ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"]) delete environment[name];
     this.#address = address;
+
     const isOurs = watchdogPid === undefined || watchdogPid === String(pid);
     const us = /^[1-9]\d{0,15}$/.test(watchdogUs ?? "") && isOurs ? Number(watchdogUs) : 0;
     // Half the timeout, as sd_watchdog_enabled(3) recommends.
@@ -98,6 +100,7 @@ export class ServiceNotifier {
   /** Sends watchdog pings while `isAlive` returns true, if systemd has a watchdog enabled. */
   watch(isAlive: () => boolean): void {
     if (this.#watchdogMs < 1 || this.#cancelWatchdog !== undefined) return;
+
     const tick = (): void => {
       // One queued ping is enough. More would push other messages out of the queue.
       const isQueued = this.#queue.some(([line]) => line === "WATCHDOG=1");
@@ -114,6 +117,7 @@ export class ServiceNotifier {
 
   #send(...lines: readonly string[]): void {
     if (!this.isEnabled) return;
+
     if (this.#queue.length >= maxQueuedMessages) this.#queue.shift();
     this.#queue.push(lines);
     if (!this.#isSending) void this.#flush();

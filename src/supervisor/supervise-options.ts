@@ -73,6 +73,7 @@ export function parseSuperviseOptions(
   const appDirectory = isCommand ? workingDirectory : resolve(path, "..");
   const watchPaths = options.watchPath ?? [];
   const isWatched = options.watch === true || watchPaths.length > 0;
+
   return {
     script: path,
     isCommand,
@@ -95,6 +96,7 @@ function parsePolicy(options: SuperviseOptions): ChildPolicy {
     value === undefined ? defaultMs : parseDuration(value, flag, { minMs: 1, maxMs: maxTimeoutMs });
   const defaults = defaultChildPolicy;
   const backoffBaseMs = duration(restartDelay, "--restart-delay", defaults.backoffBaseMs);
+
   return {
     ...defaults,
     restart: parseChoice(restart ?? defaults.restart, "--restart", restartPolicies),
@@ -140,8 +142,10 @@ function typescriptArgs(
 ): readonly string[] {
   if (!/\.[cm]?ts$/.test(script) || node.stripsTypes) return [];
   if (nodeArgs.some((arg) => /^(--import|--loader|--experimental-loader|--require|-r)(=|$)/.test(arg))) return [];
+
   const [major = 0, minor = 0] = node.version.replace(/^v/, "").split(".").map(Number);
   if (major > 22 || (major === 22 && minor >= 6)) return ["--experimental-strip-types"];
+
   throw new KronError("KRON_OPTION_INVALID", `Node ${node.version} can't run TypeScript directly`, {
     hint: "Compile it to JavaScript, use Node 22.18 or later, or pass --node-arg=--import=tsx",
     details: { option: "the app" },

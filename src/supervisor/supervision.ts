@@ -21,12 +21,14 @@ export const supervisionVariable = "KRON_SUPERVISED";
 export function takeSupervision(environment: NodeJS.ProcessEnv): Supervision | undefined {
   const text = environment[supervisionVariable];
   delete environment[supervisionVariable];
+
   let value: unknown;
   try {
     value = JSON.parse(text ?? "");
   } catch {
     // It's unset, or another program uses the same name.
   }
+
   if (!isPlainObject(value)) return undefined;
   const { dataDir, instance, key } = value;
   if (typeof dataDir !== "string" || typeof instance !== "number" || typeof key !== "string") return undefined;

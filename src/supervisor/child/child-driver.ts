@@ -196,6 +196,7 @@ export class ChildDriver {
       },
       exited: (exit) => this.#onExit(process, exit),
     });
+
     if (role === "current") this.#current = process;
     else this.#next = process;
   }
@@ -221,6 +222,7 @@ export class ChildDriver {
       this.#cancelDrainTimeout = clock.wakeAfter(policy.stopTimeoutMs, resolve);
       void processes.drain(process).then(resolve);
     });
+
     this.#cancelDrainTimeout?.();
     if (process === this.#current) process.signal("term");
   }
@@ -232,6 +234,7 @@ export class ChildDriver {
       this.#replaced.set(process, clock.wakeAfter(policy.stopTimeoutMs, resolve));
       void processes.drain(process).then(resolve);
     });
+
     // It may have exited in the meantime.
     if (!this.#replaced.has(process)) return;
     this.#replaced.get(process)?.();
@@ -255,6 +258,7 @@ export class ChildDriver {
 
   #report(report: ChildReport): void {
     this.#options.report(report, this.#current?.pid);
+
     switch (report.kind) {
       case "ready":
       case "reloaded":
@@ -273,6 +277,7 @@ export class ChildDriver {
 
   #rejectReloads(report: ChildReport): void {
     if (this.#reloadWaiters.length === 0) return;
+
     const reason = report.kind === "reload-failed" ? report.reason : undefined;
     const isBlocked = reason?.kind === "exited" && reason.exit.isBlocked === true;
 

@@ -295,6 +295,7 @@ function onStopped(context: StepContext, { exit }: Exited): ChildStep {
 function applyRestartPolicy({ child, policy, nowMs }: StepContext, exit: ExitInfo): ChildStep {
   const actions = [disarm, report({ kind: "exited", exit })];
   const verdict = restartVerdict(child, exit, policy, nowMs);
+
   switch (verdict.kind) {
     case "stop":
       return stopped(child, actions);

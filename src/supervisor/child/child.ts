@@ -172,6 +172,7 @@ export function restartVerdict(child: Child, exit: ExitInfo, policy: ChildPolicy
   if (policy.restart !== "always" && !exit.isFailure) return { kind: "stop" };
   if (policy.restart === "never") return { kind: "fail", reason: "restarts-disabled" };
   if (recentRestarts(child, policy, nowMs).length >= policy.maxRestarts) return { kind: "fail", reason: "crash-loop" };
+
   const wasStable = child.readyAtMs !== undefined && nowMs - child.readyAtMs >= policy.stableMs;
   const failures = wasStable ? 1 : child.failures + 1;
   // The first restart is immediate.
