@@ -136,8 +136,8 @@ function lineFormat(environment: Readonly<Record<string, string | undefined>>): 
   return (line) => {
     const [first = "", ...others] = formatLogLine(line, { directory: process.cwd(), kron });
     const prefix = isJournal ? journalPriorities[line.level] : "";
-    const code =
-      depth === "none" ? "" : toneCode(line.level === "error" ? "bad" : "warn", depth, backgroundOf(environment));
+    const tone = line.level === "error" ? "bad" : "warn";
+    const code = depth === "none" ? "" : toneCode(tone, depth, backgroundOf(environment));
     const headline =
       code === "" || line.level === "info" || line.level === "debug" ? first : `\u001b[${code}m${first}\u001b[0m`;
     return [headline, ...others].map((text) => `${prefix}${text}`).join("\n");
@@ -159,7 +159,7 @@ function isJournalStream(stream: string | undefined): boolean {
 function jsonLine({ level, fields, message, atMs }: LogLine, kron: string): string {
   const line = { level: logRanks[level], time: atMs, name: "kron", pid: process.pid };
   const { error } = fields as Readonly<Record<string, unknown>>;
-  const errorField = typeof error === "string" && { error: appFrames(error.split("\n"), kron, true).join("\n") };
+  const errorField = typeof error === "string" && { error: appFrames(error.split("\n"), kron).join("\n") };
   try {
     return JSON.stringify({ ...line, ...fields, ...errorField, msg: message }, jsonValue);
   } catch {
@@ -205,8 +205,10 @@ export function formatLogLine({ fields, message }: LogLine, directories: LogDire
   const { error, err = error, hint, jobId, timerId = jobId } = fields as Readonly<Record<string, unknown>>;
   const { code, hint: errorHint = hint } = Object(err) as Readonly<Record<string, unknown>>;
   const [reason = "", ...stack] = formatError(err).split("\n");
-  const frames = appFrames(stack, directories.kron, code === undefined || bugCodePattern.test(String(code))).map(
-    (frame) => frame.replace("file://", "").replace(`${directories.directory}/`, ""),
+
+  const mayBeBug = code === undefined || bugCodePattern.test(String(code));
+  const frames = appFrames(stack, directories.kron, { mayBeBug }).map((frame) =>
+    frame.replace("file://", "").replace(`${directories.directory}/`, ""),
   );
   const location = frameLocation.exec(frames.find((frame) => framePattern.test(frame)) ?? "")?.[1];
   // People can tell a run's task and queue from its ID.
@@ -230,14 +232,15 @@ export function formatFields(fields: object): string {
 
 function formatError(error: unknown): string {
   if (error instanceof Error) return error.stack ?? String(error);
-  return error === undefined || error === null ? "" : typeof error === "string" ? error : formatValue(error);
+  if (error === undefined || error === null) return "";
+  return typeof error === "string" ? error : formatValue(error);
 }
 
 /**
  * Strips Kron's and Node's frames from a stack. If no others remain, the error may be a bug in Kron, so they're kept. That doesn't apply to
  * most errors with a code, such as a full disk.
  */
-function appFrames(stack: readonly string[], kron: string, mayBeBug: boolean): readonly string[] {
+function appFrames(stack: readonly string[], kron: string, { mayBeBug = true } = {}): readonly string[] {
   const isInternal = (frame: string): boolean =>
     framePattern.test(frame) && (frame.includes(kron) || frame.includes("node:"));
   const appOnly = stack.filter((frame) => !isInternal(frame));

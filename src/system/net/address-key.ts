@@ -16,8 +16,7 @@ export function addressKey(remoteAddress: string): string {
   const tailCount = tailGroups.length + (tailGroups.at(-1)?.includes(".") === true ? 1 : 0);
   const missing = tail === undefined ? 0 : 8 - headGroups.length - tailCount;
   const all = [...headGroups, ...Array.from({ length: missing }, () => "0"), ...tailGroups];
-  return `${all
-    .slice(0, 4)
-    .map((group) => Number.parseInt(group, 16).toString(16))
-    .join(":")}::/64`;
+
+  const prefix = all.slice(0, 4).map((group) => Number.parseInt(group, 16).toString(16));
+  return `${prefix.join(":")}::/64`;
 }

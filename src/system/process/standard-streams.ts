@@ -41,7 +41,8 @@ export function writeSome(file: StdioFd, bytes: Uint8Array): number {
 
 function writeAndWait(file: StdioFd, bytes: Uint8Array): void {
   // A Windows console would interpret the bytes in its own code page. Node's stream converts them, and is also synchronous.
-  const stream = process.platform === "win32" ? process[file === 1 ? "stdout" : "stderr"] : undefined;
+  const name = file === 1 ? "stdout" : "stderr";
+  const stream = process.platform === "win32" ? process[name] : undefined;
   if (stream?.isTTY === true) {
     stream.write(bytes);
     return;
