@@ -29,8 +29,10 @@ export function withCallerStacks<Target extends object>(
   for (const name of names) {
     const method: unknown = Object.getOwnPropertyDescriptor(target, name)?.value;
     if (typeof method !== "function" || name === "constructor") continue;
+
     function call(this: unknown, ...args: unknown[]): unknown {
       if (activeEntryPoint !== undefined) return Reflect.apply(method as Callable, this, args);
+
       activeEntryPoint = call;
       try {
         const result: unknown = Reflect.apply(method as Callable, this, args);
@@ -39,6 +41,7 @@ export function withCallerStacks<Target extends object>(
         activeEntryPoint = undefined;
       }
     }
+
     Object.defineProperty(target, name, { value: Object.defineProperty(call, "name", { value: method.name }) });
   }
   return target;
@@ -53,6 +56,7 @@ export function withCallerStack(error: unknown, type: Callable): unknown {
 
 function throwToAwaiter(error: unknown): never {
   if (!isKronError(error) || error.code === "KRON_INTERNAL" || attributed.has(error)) throw error;
+
   // Copy it, because one error can reject many calls and may also be logged.
   const copy = new KronError(error.code, error.message, error);
   Error.captureStackTrace(copy, throwToAwaiter);

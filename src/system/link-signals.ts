@@ -13,6 +13,7 @@ export function linkSignals(sources: Sources): { readonly signal: AbortSignal; r
   const signals = sources.filter((source) => source !== undefined);
   const aborted = signals.find((source) => source.aborted);
   if (aborted !== undefined) return { signal: AbortSignal.abort(aborted.reason), unlink: () => undefined };
+
   const controller = new AbortController();
   const abort = (reason: unknown): void => {
     unlink();
@@ -24,6 +25,7 @@ export function linkSignals(sources: Sources): { readonly signal: AbortSignal; r
       if (links?.delete(abort) && links.size === 0) source.removeEventListener("abort", abortLinks);
     }
   };
+
   for (const source of signals) {
     const links = linksBySource.get(source) ?? new Set();
     if (links.size === 0) source.addEventListener("abort", abortLinks);

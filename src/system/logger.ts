@@ -42,8 +42,10 @@ const stderr = 2;
 export function parseLogger(option: unknown): Logger {
   if (option === false) return createDefaultLogger({ KRON_LOG_LEVEL: "silent" });
   if (option === undefined) return neverThrowing(createDefaultLogger());
+
   const missing = ["debug", "info", "warn", "error"].find((method) => typeof Object(option)[method] !== "function");
   if (missing === undefined) return neverThrowing(option as Logger);
+
   const message = `logger must be a pino-compatible logger, but it has no ${missing}() method`;
   throw optionError("logger", message, "Pass pino(), or false to turn logging off");
 }
@@ -57,11 +59,13 @@ export function createDefaultLogger(environment: Readonly<Record<string, string 
   const requested = environment.KRON_LOG_LEVEL || "warn";
   const level = logLevels.find((candidate) => candidate === requested.toLowerCase());
   const logger = createStderrLogger(level ?? "warn", lineFormat(environment));
+
   if (level === undefined)
     logger.warn({ expected: logLevels }, `Unknown KRON_LOG_LEVEL ${quote(requested)}; using "warn"`);
   const { KRON_LOG_FORMAT: format } = environment;
   if (format && parseLogFormat(format) === undefined)
     logger.warn({ expected: logFormats }, `Unknown KRON_LOG_FORMAT ${quote(format)}; ignoring it`);
+
   return logger;
 }
 
@@ -85,6 +89,7 @@ export function createStderrLogger(level: LogLevel, format: LineFormat): Logger 
     if (!isLevelEnabled(lineLevel)) return;
     writeNow(`${format({ level: lineLevel, fields, message, atMs: clock.nowMs() })}\n`);
   };
+
   return { debug: log("debug"), info: log("info"), warn: log("warn"), error: log("error"), isLevelEnabled };
 }
 
@@ -100,6 +105,7 @@ export function neverThrowing(logger: Logger): Logger {
       // The logger itself failed, so there's nowhere to report this.
     }
   };
+
   const isLevelEnabled = (level: LogLine["level"]): boolean => {
     try {
       return logger.isLevelEnabled?.(level) !== false;
@@ -108,6 +114,7 @@ export function neverThrowing(logger: Logger): Logger {
       return false;
     }
   };
+
   return { debug: log("debug"), info: log("info"), warn: log("warn"), error: log("error"), isLevelEnabled };
 }
 
@@ -131,8 +138,10 @@ function lineFormat(environment: Readonly<Record<string, string | undefined>>): 
   const format = logFormat(environment);
   const kron = packageFile("../", () => import.meta.url) ?? "/kron-scheduler/";
   if (format === "json") return (line) => jsonLine(line, kron);
+
   const isJournal = format === "journal";
   const depth = isJournal ? "none" : colorDepth(environment, isatty(stderr), undefined);
+
   return (line) => {
     const [first = "", ...others] = formatLogLine(line, { directory: process.cwd(), kron });
     const prefix = isJournal ? journalPriorities[line.level] : "";
@@ -160,6 +169,7 @@ function jsonLine({ level, fields, message, atMs }: LogLine, kron: string): stri
   const line = { level: logRanks[level], time: atMs, name: "kron", pid: process.pid };
   const { error } = fields as Readonly<Record<string, unknown>>;
   const errorField = typeof error === "string" && { error: appFrames(error.split("\n"), kron).join("\n") };
+
   try {
     return JSON.stringify({ ...line, ...fields, ...errorField, msg: message }, jsonValue);
   } catch {
@@ -211,6 +221,7 @@ export function formatLogLine({ fields, message }: LogLine, directories: LogDire
     frame.replace("file://", "").replace(`${directories.directory}/`, ""),
   );
   const location = frameLocation.exec(frames.find((frame) => framePattern.test(frame)) ?? "")?.[1];
+
   // People can tell a run's task and queue from its ID.
   const extraFields = formatFields("attempt" in fields ? { ...fields, task: undefined, queue: undefined } : fields);
   const namesTimer = message.startsWith(`${timerId}: `) || message.includes(`"${timerId}"`);
@@ -220,6 +231,7 @@ export function formatLogLine({ fields, message }: LogLine, directories: LogDire
     location === undefined ? "" : ` (${location})`,
     extraFields === "" ? "" : ` ${extraFields}`,
   ].join("");
+
   const hints = typeof errorHint === "string" ? [`  hint: ${errorHint}`] : [];
   return [first, ...frames, ...hints].map((text) => text.replace(unsafeOnTerminal, "·"));
 }

@@ -54,10 +54,12 @@ export function systemRandom(): Random {
   const draw = (count: number): Uint8Array => {
     // Copy it, because a small Buffer may share a pool that other code can read.
     if (count > maxPooledBytes) return new Uint8Array(randomBytes(count));
+
     if (at + count > pool.length) {
       pool = new Uint8Array(randomBytes(poolBytes));
       at = 0;
     }
+
     const bytes = new Uint8Array(count);
     // For this few bytes, a loop is several times faster than `slice` and `fill`.
     for (let i = 0; i < count; i++, at++) {
@@ -66,6 +68,7 @@ export function systemRandom(): Random {
     }
     return bytes;
   };
+
   return { bytes: draw };
 }
 
@@ -123,6 +126,7 @@ function readOriginMs(): number {
     const machineMs = Number(process.hrtime.bigint()) / 1e6;
     const elapsedMs = performance.now() - beforeMs;
     if (elapsedMs >= narrowestMs) continue;
+
     narrowestMs = elapsedMs;
     origin = machineMs - beforeMs - elapsedMs / 2;
   }

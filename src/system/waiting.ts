@@ -11,6 +11,7 @@ export function sleep(clock: Clock, ms: number, signal?: AbortSignal): Promise<v
       resolve();
       return;
     }
+
     const finish = (): void => {
       cancelWait();
       signal?.removeEventListener("abort", finish);
@@ -28,6 +29,7 @@ export function resolvesWithin(clock: Clock, promise: Promise<unknown>, ms: numb
     let cancelWait = clock.wakeAfter(ms, () => {
       cancelWait = clock.wakeAfter(stallAllowanceMs(clock.monotonicMs() - endMs), () => resolve(false));
     });
+
     void promise.then(() => {
       cancelWait();
       resolve(true);
@@ -100,6 +102,7 @@ export class IdleTimeout {
  */
 export function withRealTime(clock: Clock): Clock {
   if (clock.onIdle === undefined) return clock;
+
   const real = systemClock();
   return {
     nowMs: () => clock.nowMs(),

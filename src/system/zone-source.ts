@@ -59,6 +59,7 @@ function createFormatter(zone: string, label: string): Intl.DateTimeFormat {
       // Unknown zone. The error below is clearer than the RangeError.
     }
   }
+
   throw new KronError("KRON_ZONE_INVALID", `Expected ${label} to be an IANA time zone, got ${quoted(zone)}`, {
     hint: hintFor(zone),
     details: { zone: zone.slice(0, maxZoneNameLength) },
@@ -81,6 +82,7 @@ function hintFor(zone: string): string {
 function parseOffsetMs(text: string): number {
   const at = text.lastIndexOf("GMT") + 3;
   if (at >= text.length) return 0;
+
   const [hours = "0", minutes = "0", seconds = "0"] = text.slice(at + 1).split(":");
   const magnitude = (Number(hours) * 3600 + Number(minutes) * 60 + Number(seconds)) * 1000;
   return text[at] === "-" ? -magnitude : magnitude;

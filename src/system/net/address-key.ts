@@ -9,6 +9,7 @@ export function addressKey(remoteAddress: string): string {
   const mapped = /^::ffff:(\d+\.\d+\.\d+\.\d+)$/i.exec(address)?.[1];
   if (mapped !== undefined) return mapped;
   if (!isIPv6(address)) return remoteAddress;
+
   const [head = "", tail] = address.toLowerCase().split("::");
   const headGroups = head === "" ? [] : head.split(":");
   // `::` expands to make eight groups. A trailing dotted quad counts as two.

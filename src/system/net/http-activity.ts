@@ -33,9 +33,11 @@ const subscriptions = [
 export function trackHttpActivity(): () => void {
   trackerCount += 1;
   if (trackerCount === 1) for (const [source, listener] of subscriptions) source.subscribe(listener);
+
   return () => {
     trackerCount -= 1;
     if (trackerCount > 0) return;
+
     for (const [source, listener] of subscriptions) source.unsubscribe(listener);
     for (const responses of requests.values()) responses.clear();
     servers.clear();
@@ -78,6 +80,7 @@ function addServer(server: Server): void {
 function onRequest({ response, server, socket }: RequestMessage): void {
   addServer(server);
   if (socket.destroyed) return;
+
   if (!requests.has(socket)) {
     requests.set(socket, new Map());
     socket.once("close", () => requests.delete(socket));

@@ -64,12 +64,14 @@ export class HttpConnections {
   send(message: HttpMessage, signal: AbortSignal, connecting?: AbortSignal): Promise<IncomingMessage> {
     const { isSecure, body, timeout = 0, ...rest } = message;
     const options = { ...rest, timeout };
+
     return new Promise((resolve, reject) => {
       const outgoing = isSecure
         ? secureRequest({ agent: this.#secureAgent, ...options })
         : request({ agent: this.#agent, ...options });
       let response: IncomingMessage | undefined;
       let wasSent = false;
+
       const fail = (reason: Error): void => {
         reject(reason);
         response?.destroy(reason);
@@ -79,6 +81,7 @@ export class HttpConnections {
       const cancelUnsent = (): void => {
         if (!wasSent) fail(connecting?.reason as Error);
       };
+
       outgoing.once("socket", (socket) => {
         const markSent = (): void => {
           this.#connected.add(socket);
@@ -88,6 +91,7 @@ export class HttpConnections {
         if (outgoing.reusedSocket || this.#connected.has(socket)) markSent();
         else socket.once(isSecure ? "secureConnect" : "connect", markSent);
       });
+
       if (timeout > 0) {
         outgoing.once("timeout", () => {
           const error = new Error(`No data received for ${timeout} ms`);
@@ -102,6 +106,7 @@ export class HttpConnections {
         signal.removeEventListener("abort", cancel);
         connecting?.removeEventListener("abort", cancelUnsent);
       });
+
       outgoing.once("response", (incoming) => {
         response = incoming;
         resolve(incoming);
@@ -111,6 +116,7 @@ export class HttpConnections {
         socket.destroy();
         fail(new ExchangeError(new Error("The server switched to another protocol"), true));
       });
+
       signal.addEventListener("abort", cancel);
       connecting?.addEventListener("abort", cancelUnsent);
       if (signal.aborted) cancel();
@@ -143,6 +149,7 @@ export function readResponse(response: IncomingMessage, maxBytes: number): Promi
     const finish = (isTruncated: boolean): void => {
       resolve({ status, headers, body: Buffer.concat(chunks).subarray(0, maxBytes), isTruncated });
     };
+
     response.on("data", (chunk: Buffer) => {
       chunks.push(chunk);
       bytes += chunk.length;
@@ -151,6 +158,7 @@ export function readResponse(response: IncomingMessage, maxBytes: number): Promi
       response.destroy();
     });
     response.once("end", () => finish(false));
+
     // Node reports a connection that closes mid-body on the response only, so `send` doesn't see it.
     const fail = (error: NodeJS.ErrnoException): void =>
       reject(error.code === "ECONNRESET" ? new ExchangeError(error, true) : error);

@@ -48,9 +48,11 @@ export class UnauthenticatedConnections {
     const key = connectionKey(socket);
     const existing = this.#entries.get(key);
     if (socket.destroyed || existing?.socket.destroyed === false) return;
+
     // A client can reuse its port before the previous connection has emitted `close`.
     this.#remove(key);
     if (this.#entries.size >= this.#limits.maxConnections) this.#close(pickEviction(this.#entries));
+
     const onClose = (): void => this.#remove(key);
     this.#entries.set(key, { socket, owner: addressKey(socket.remoteAddress ?? ""), onClose, sweeps: 0 });
     socket.on("close", onClose);

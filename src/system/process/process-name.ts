@@ -44,6 +44,7 @@ function nameOf({ env, argv, argv0, title, platform }: ProcessInfo): string {
   if (env.pm_id !== undefined && env.name) return env.name;
   // On Windows, `title` is the console's title.
   if (platform !== "win32" && title && !argv0.includes(title) && !title.includes(basename(argv0))) return title;
+
   const [, script = argv0] = argv;
   const file = basename(script, extname(script));
   const project = env.npm_package_name;

@@ -80,8 +80,10 @@ export class Reaper {
       this.#marks.delete(mark);
       this.#send(`! ${mark}\n`);
     };
+
     this.#marks.add(mark);
     this.#send(`? ${mark}\n`);
+
     return {
       variable: [markVariable, mark],
       watch: (pgid) => {
@@ -113,6 +115,7 @@ export class Reaper {
     this.#groups.set(pgid, (this.#groups.get(pgid) ?? 0) + 1);
     this.#marks.delete(mark);
     this.#send(`+ ${pgid} ${mark}\n`);
+
     let isWatched = true;
     return () => {
       if (!isWatched) return;
@@ -143,6 +146,7 @@ export class Reaper {
       );
       return;
     }
+
     const uptimeMs = this.#clock.monotonicMs() - this.#startedMs;
     if (uptimeMs < minUptimeMs) this.#startLater(minUptimeMs - uptimeMs);
     else this.#startNow();
@@ -163,6 +167,7 @@ export class Reaper {
   #startNow(): void {
     this.#startedMs = this.#clock.monotonicMs();
     const tenths = String(Math.ceil(this.#graceMs / 100));
+
     let shell: ChildProcess;
     try {
       // Use a separate session, so that signals to this process's group or terminal don't reach the shell. Pass the script in an
@@ -179,13 +184,16 @@ export class Reaper {
       this.#startLater(minUptimeMs);
       return;
     }
+
     this.#shell = shell;
     shell.unref();
     if (shell.stdin instanceof Socket) shell.stdin.unref();
     shell.once("error", (error) => this.#onShellExit(shell, error));
     shell.once("exit", (code, signal) => this.#onShellExit(shell, new Error(`Exited with ${signal ?? code}`)));
+
     // If we're out of file descriptors, there's no pipe, and `error` will follow.
     if (!shell.stdin) return;
+
     // A broken pipe is always followed by `exit`.
     shell.stdin.on("error", () => undefined);
     for (const mark of this.#marks) shell.stdin.write(`? ${mark}\n`);
@@ -300,6 +308,7 @@ export function liveGroups(pgid: number, mark: string): number[] {
   const processes = process.platform === "linux" ? liveProcesses() : [];
   // If /proc were readable, it would list at least this process.
   if (processes.length === 0) return signalGroup(pgid, 0) ? [pgid] : [];
+
   const members = processes.filter(({ pid, group }) => group === pgid || hasMark(pid, mark));
   return [...new Set(members.map(({ group }) => group))];
 }
@@ -316,6 +325,7 @@ export const ownProcessGroup = { detached: process.platform !== "win32", windows
 export function signalTree(child: ChildProcess, signal: NodeJS.Signals): void {
   const { pid, exitCode, signalCode } = child;
   if (pid === undefined) return;
+
   if (ownProcessGroup.detached) {
     process.kill(-pid, signal);
   } else if (exitCode === null && signalCode === null) {
@@ -342,6 +352,7 @@ export async function poll(clock: Clock, timeoutMs: number, isDone: () => boolea
   while (!isDone()) {
     const waitedMs = clock.monotonicMs() - startMs;
     if (waitedMs >= timeoutMs) return false;
+
     // Each check reads a file for every process on the machine, so back off.
     const delayMs = Math.min(Math.max(minPollMs, waitedMs / 10), timeoutMs - waitedMs);
     await new Promise<void>((resolve) => clock.wakeAfter(delayMs, resolve));

@@ -47,6 +47,7 @@ function writeAndWait(file: StdioFd, bytes: Uint8Array): void {
     stream.write(bytes);
     return;
   }
+
   for (let done = 0; done < bytes.length; ) {
     const count = writeSome(file, bytes.subarray(done));
     if (count === 0) waitForReader();

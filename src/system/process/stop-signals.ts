@@ -27,13 +27,16 @@ export function listenForSignals({ stop, shouldIgnore, force }: SignalActions): 
       force?.(signal);
       process.exit(128 + constants.signals[signal]);
     }
+
     isStopping = true;
     stop(signal);
   };
+
   const listeners: [NodeJS.Signals, () => void][] = [
     ["SIGTERM", listenerFor("SIGTERM")],
     ["SIGINT", listenerFor("SIGINT")],
   ];
+
   // Prepend, so that we run while `once` listeners are still registered and can count them.
   for (const [signal, listener] of listeners) process.prependListener(signal, listener);
   return () => {
@@ -118,11 +121,13 @@ export function shutDownOnSignals(
   /** The application's listeners that are still registered after the first signal. */
   let remaining: { readonly signal: StopSignal; readonly count: number } | undefined;
   let stopWatchingRemovals = (): void => undefined;
+
   const stop = async (signal: StopSignal): Promise<void> => {
     appControlsExit = countAppListeners(signal) > 0;
     inMicrotask(() => {
       remaining = { signal, count: countAppListeners(signal) };
     });
+
     // A listener that has finished re-sends the signal right away. Any later signal must be from the user.
     const onListenerRemoved = async (): Promise<void> => {
       for (let turn = 0; turn < signalDeliveryTurns; turn += 1) await yieldToEventLoop();
@@ -130,6 +135,7 @@ export function shutDownOnSignals(
     };
     process.on("removeListener", onListenerRemoved);
     stopWatchingRemovals = () => void process.off("removeListener", onListenerRemoved);
+
     // Don't force an exit if the application or another runtime is listening too, since they may need more time.
     const cancelExit = isStarting && !appControlsExit && listeningRuntimeCount === 1 ? exitSoon() : undefined;
     const warn = ({ running }: { readonly running: number }): void => {
@@ -138,6 +144,7 @@ export function shutDownOnSignals(
       const runs = running === 1 ? "1 run" : `${running} runs`;
       logger.warn({}, `Waiting for ${runs} to finish; send ${signal} again to exit immediately`);
     };
+
     try {
       // Don't make the shutdown wait for this, because the leader may be unreachable.
       runtime.runtime().then(warn, () => undefined);
@@ -149,15 +156,18 @@ export function shutDownOnSignals(
       logger.error({ err: error }, "Failed to shut down cleanly");
       process.exitCode = 1;
     }
+
     const nextJsListener = heldListeners.get(signal);
     detach();
     // The last listener may have only just finished, in which case its re-sent signal would arrive after we've stopped listening.
     checkRemovals(signal);
+
     if (listeningRuntimeCount > 0) return;
     if (nextJsListener !== undefined) nextJsListener(signal);
     // Re-sending the signal wouldn't terminate PID 1 in a container.
     else if (!appControlsExit) process.exit();
   };
+
   /**
    * Returns whether any listeners were removed since the last check. NestJS and terminus remove theirs when they finish, then re-send the
    * signal to terminate the process.
@@ -165,10 +175,12 @@ export function shutDownOnSignals(
   const checkRemovals = (signal: StopSignal): boolean => {
     const count = countAppListeners(signal);
     if (remaining?.signal !== signal || count >= remaining.count) return false;
+
     remaining = { signal, count };
     appControlsExit = count > 0;
     return true;
   };
+
   let stopping = Promise.resolve();
   const removeListeners = listenForSignals({
     shouldIgnore: checkRemovals,
@@ -176,6 +188,7 @@ export function shutDownOnSignals(
       stopping = stop(signal);
     },
   });
+
   let isDetached = false;
   const detach = (): void => {
     if (isDetached) return;
@@ -185,6 +198,7 @@ export function shutDownOnSignals(
     listeningRuntimeCount -= 1;
     if (listeningRuntimeCount === 0) restoreNextJsListeners();
   };
+
   holdNextJsListeners();
   listeningRuntimeCount += 1;
   // If startup fails, restore the default signal behavior.
