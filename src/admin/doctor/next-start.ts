@@ -58,7 +58,7 @@ export async function predictStartup(
     const journalResult =
       replayed.baseIndex === baseIndex
         ? replayed.journalResult
-        : readJournal(directory, disk, rejectNewerVersion, base === undefined ? {} : { base });
+        : readJournal(directory, disk, rejectNewerVersion, { base });
 
     const { kind } = journalResult.verdict;
     // The snapshot was chosen to match the journal at the time. If the journal now starts later, it was pruned in between.
