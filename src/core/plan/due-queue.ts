@@ -13,7 +13,6 @@
  */
 
 import { assert } from "../../primitives/assert.ts";
-import { wordColumn } from "../state/column.ts";
 
 const root = 3;
 /** Larger arrays are freed once the queue is empty. A million items may be due at startup, but rarely after that. */
@@ -49,7 +48,9 @@ export class DueQueue {
    * are stored, so tied ranks should differ by less than 2^31.
    */
   set(item: number, dueMs: number, rank = 0): void {
-    checkItem(item, dueMs);
+    assert(item >= 0 && item < dueQueueItemLimit && Number.isInteger(item), "the item is a valid index");
+    assert(Number.isFinite(dueMs), "a due time is finite");
+
     if (item >= this.#positions.length) this.#growItems(item + 1);
     const position = wordAt(this.#positions, item);
     if (position === 0) {
@@ -89,11 +90,6 @@ export class DueQueue {
   /** Returns the earliest due time, or Infinity if the queue is empty. */
   peekDueMs(): number {
     return this.#end === root ? Number.POSITIVE_INFINITY : msAt(this.#dueMs, root);
-  }
-
-  /** Whether this item would come before everything in the queue. */
-  wouldBeFirst(item: number, dueMs: number, rank: number): boolean {
-    return this.#end === root || this.#isBefore(dueMs, rank, item, root);
   }
 
   /** Counts the items due at or before `dueMs`, in time proportional to the result. */
@@ -160,7 +156,12 @@ export class DueQueue {
 
   /** Whether an item comes before the one at `index` in the heap. */
   #isBefore(dueMs: number, rank: number, item: number, index: number): boolean {
-    return isBefore(dueMs, rank, item, msAt(this.#dueMs, index), this.#rankAt(index), this.#itemAt(index));
+    const otherMs = msAt(this.#dueMs, index);
+    if (dueMs !== otherMs) return dueMs < otherMs;
+
+    // Taking the difference as a signed 32-bit integer keeps it correct when a rank's low bits wrap around.
+    const order = (rank - this.#rankAt(index)) | 0;
+    return order === 0 ? item < this.#itemAt(index) : order < 0;
   }
 
   #write(index: number, item: number, dueMs: number, rank: number): void {
@@ -201,25 +202,6 @@ export class DueQueue {
   }
 }
 
-function checkItem(item: number, dueMs: number): void {
-  assert(item >= 0 && item < dueQueueItemLimit && Number.isInteger(item), "the item is a valid index");
-  assert(Number.isFinite(dueMs), "a due time is finite");
-}
-
-function isBefore(
-  dueMs: number,
-  rank: number,
-  item: number,
-  otherMs: number,
-  otherRank: number,
-  other: number,
-): boolean {
-  if (dueMs !== otherMs) return dueMs < otherMs;
-  // Taking the difference as a signed 32-bit integer keeps it correct when a rank's low bits wrap around.
-  const order = (rank - otherRank) | 0;
-  return order === 0 ? item < other : order < 0;
-}
-
 function parentOf(index: number): number {
   return (index >> 2) + 2;
 }
@@ -233,134 +215,9 @@ function wordAt(words: Uint32Array, index: number): number {
   return words[index] as number;
 }
 
-/** Marks the position of an item that was removed from a `BacklogQueue`. */
-const gap = -1;
-const minPositions = 4;
-
-/**
- * A `DueQueue` optimized for backlogs, where items mostly arrive in due order. Those go in a sorted array, where adding and removing
- * take amortized constant time. Only out-of-order items go in a heap.
- */
-export class BacklogQueue implements Omit<DueQueue, "wouldBeFirst"> {
-  readonly #outOfOrder = new DueQueue(1);
-  /** Indexed by position, from `#first` up to but excluding `#end`. Position 0 is unused, and neither end is ever a gap. */
-  #dueMs = new Float64Array(minPositions);
-  #ranks = new Uint32Array(minPositions);
-  #items = new Int32Array(minPositions);
-  /** Each item's position, or 0 if it isn't in the array. */
-  #positionsByItem = wordColumn();
-  #first = 1;
-  #end = 1;
-  #count = 0;
-
-  get size(): number {
-    return this.#count + this.#outOfOrder.size;
-  }
-
-  set(item: number, dueMs: number, rank = 0): void {
-    checkItem(item, dueMs);
-    this.remove(item);
-    const last = this.#end - 1;
-    if (
-      this.#count > 0 &&
-      isBefore(dueMs, rank, item, msAt(this.#dueMs, last), wordAt(this.#ranks, last), this.#itemAt(last))
-    ) {
-      this.#outOfOrder.set(item, dueMs, rank);
-      return;
-    }
-    if (this.#end === this.#items.length) this.#compact();
-    this.#append(item, dueMs, rank);
-    this.#count += 1;
-  }
-
-  remove(item: number): boolean {
-    const position = this.#positionsByItem.get(item);
-    if (position === 0) return this.#outOfOrder.size > 0 && this.#outOfOrder.remove(item);
-    this.#positionsByItem.set(item, 0);
-    this.#items[position] = gap;
-    this.#count -= 1;
-    if (this.#count > 0) {
-      while (this.#itemAt(this.#first) === gap) this.#first += 1;
-      while (this.#itemAt(this.#end - 1) === gap) this.#end -= 1;
-      return true;
-    }
-    this.#first = 1;
-    this.#end = 1;
-    if (this.#items.length > maxRetainedLength) this.#shrink();
-    return true;
-  }
-
-  has(item: number): boolean {
-    return this.#positionsByItem.get(item) !== 0 || this.#outOfOrder.has(item);
-  }
-
-  peek(): number {
-    if (this.#count === 0) return this.#outOfOrder.peek();
-    const first = this.#first;
-    const item = this.#itemAt(first);
-    return this.#outOfOrder.wouldBeFirst(item, msAt(this.#dueMs, first), wordAt(this.#ranks, first))
-      ? item
-      : this.#outOfOrder.peek();
-  }
-
-  peekDueMs(): number {
-    const outOfOrderMs = this.#outOfOrder.peekDueMs();
-    return this.#count === 0 ? outOfOrderMs : Math.min(outOfOrderMs, msAt(this.#dueMs, this.#first));
-  }
-
-  countUntil(dueMs: number): number {
-    let count = this.#outOfOrder.countUntil(dueMs);
-    for (let at = this.#first; at < this.#end && msAt(this.#dueMs, at) <= dueMs; at++) {
-      if (this.#itemAt(at) !== gap) count += 1;
-    }
-    return count;
-  }
-
-  pop(): number {
-    const item = this.peek();
-    if (item >= 0) this.remove(item);
-    return item;
-  }
-
-  #append(item: number, dueMs: number, rank: number): void {
-    const position = this.#end++;
-    this.#dueMs[position] = dueMs;
-    this.#ranks[position] = rank;
-    this.#items[position] = item;
-    this.#positionsByItem.set(item, position);
-  }
-
-  /** Compacts the items to the front, growing the arrays if necessary so that at least half of the positions are free. */
-  #compact(): void {
-    const [dueMs, ranks, items, first, end] = [this.#dueMs, this.#ranks, this.#items, this.#first, this.#end];
-    const length = minPositions + 2 * this.#count;
-    if (length > items.length) this.#allocate(length);
-    this.#first = 1;
-    this.#end = 1;
-    for (let at = first; at < end; at++) {
-      if (items[at] !== gap) this.#append(items[at] as number, msAt(dueMs, at), wordAt(ranks, at));
-    }
-  }
-
-  #shrink(): void {
-    this.#allocate(minPositions);
-    this.#positionsByItem = wordColumn();
-  }
-
-  #allocate(length: number): void {
-    this.#dueMs = new Float64Array(length);
-    this.#ranks = new Uint32Array(length);
-    this.#items = new Int32Array(length);
-  }
-
-  #itemAt(position: number): number {
-    return this.#items[position] as number;
-  }
-}
-
 /** A set of objects ordered by due time. `add` returns a handle for `remove`. */
 export class TimedSet<T> {
-  readonly #queue = new BacklogQueue();
+  readonly #queue = new DueQueue(1);
   readonly #items: (T | undefined)[] = [];
   readonly #free: number[] = [];
 

@@ -1,6 +1,6 @@
 /** The live runs, and the memory that they take. */
 
-import { ChurnMap, ChurnSet, SortedIntMap } from "../../primitives/churn-map.ts";
+import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 import type { Run } from "../model/run.ts";
 import { charsOf } from "../model/run-details.ts";
 import { floatColumn } from "./column.ts";
@@ -16,7 +16,7 @@ const multiple = -1;
 
 /** The live runs. Only `apply` modifies this. */
 export class RunTable {
-  readonly #byId = new SortedIntMap<Run>();
+  readonly #byId = new ChurnMap<number, Run>();
   /** Per timer index: the ID of its only run, 0 if it has none, or `multiple`. */
   readonly #idByTimer = floatColumn();
   readonly #multiple = new ChurnMap<number, ChurnSet<Run>>();

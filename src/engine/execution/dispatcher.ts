@@ -9,7 +9,7 @@ import type { AbortReason } from "../../core/model/abort-reasons.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
 import type { Run } from "../../core/model/run.ts";
 import type { Clock, Logger, Runner } from "../../ports.ts";
-import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
 import type { LogWriter } from "../log-writer.ts";
 import { canPrefetch, PrefetchBuffer } from "../scheduling/prefetch.ts";
 import type { Slots } from "../scheduling/slots.ts";
@@ -37,7 +37,7 @@ export interface DispatcherDeps {
 /** Executes the running runs that aren't leased to another process. */
 export class Dispatcher {
   readonly #deps: DispatcherDeps;
-  readonly #attempts = new SortedIntMap<Attempt<RunAttemptSpec>>();
+  readonly #attempts = new ChurnMap<number, Attempt<RunAttemptSpec>>();
   readonly #timeouts: AttemptTimeouts<RunAttemptSpec>;
   /** Jobs that are committed but still waiting for a slot. */
   readonly prefetch: PrefetchBuffer;

@@ -24,7 +24,7 @@ import { maxInterruptionsOf } from "../../core/model/retry.ts";
 import { chargedInterruptionsOf, type Run } from "../../core/model/run.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { Clock } from "../../ports.ts";
-import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
 import type { LogWriter } from "../log-writer.ts";
 import type { Slots } from "./slots.ts";
 
@@ -87,7 +87,7 @@ interface Buffered {
 export class PrefetchBuffer {
   readonly #deps: PrefetchDeps;
   /** Each pool's jobs, keyed by fencing token so that iteration follows log order. */
-  readonly #buffers = new Map<Pool, SortedIntMap<Buffered>>();
+  readonly #buffers = new Map<Pool, ChurnMap<number, Buffered>>();
   /** Shared by all jobs in the log entry being applied, so we read the clock once per entry. */
   #entryAppliedAtMs: number | undefined;
   /** Jobs whose release is proposed but not yet committed, keyed by run ID. The log still shows them as running. */
@@ -180,7 +180,7 @@ export class PrefetchBuffer {
       return;
     }
     this.#entryAppliedAtMs ??= this.#deps.clock.monotonicMs();
-    const buffer = this.#buffers.get(pool) ?? new SortedIntMap();
+    const buffer = this.#buffers.get(pool) ?? new ChurnMap();
     if (buffer.size === 0) this.#buffers.set(pool, buffer);
     buffer.set(run.token, { run, slot, pool, bufferedAtMs: this.#entryAppliedAtMs });
   }
@@ -237,9 +237,9 @@ export class PrefetchBuffer {
   }
 
   /** Skips timers at their concurrency limit to avoid head-of-line blocking. */
-  #firstRunnable(buffer: SortedIntMap<Buffered>): Buffered | undefined {
+  #firstRunnable(buffer: ChurnMap<number, Buffered>): Buffered | undefined {
     const { hasTimerSlot } = this.#deps;
-    const first = buffer.first();
+    const first = buffer.firstValue();
     if (first === undefined || !first.pool.hasIdleSlot || first.slot.shared?.hasIdleSlot === false) return undefined;
     if (hasTimerSlot(first.run)) return first;
     for (const job of buffer.values())
@@ -257,7 +257,7 @@ export class PrefetchBuffer {
   /** Releases each buffer whose oldest job has waited `maxPrefetchWaitMs`. */
   expire(monotonicMs: number): void {
     for (const buffer of this.#buffers.values()) {
-      const first = buffer.first();
+      const first = buffer.firstValue();
       if (first === undefined || deadlineOf(buffer) > monotonicMs) continue;
       for (const { run } of [...buffer.values()]) this.#release(run);
       this.onExpired(first.slot);
@@ -398,6 +398,6 @@ function addSample(pool: Pool, durationMs: number): void {
   pool.maxDepth = Math.min(maxPrefetchDepth, pool.maxDepth + depthPerJob);
 }
 
-function deadlineOf(buffer: SortedIntMap<Buffered>): number {
-  return (buffer.first()?.bufferedAtMs ?? Number.POSITIVE_INFINITY) + maxPrefetchWaitMs;
+function deadlineOf(buffer: ChurnMap<number, Buffered>): number {
+  return (buffer.firstValue()?.bufferedAtMs ?? Number.POSITIVE_INFINITY) + maxPrefetchWaitMs;
 }

@@ -15,7 +15,7 @@ import type { Run } from "../../core/model/run.ts";
 import { wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
-import { ChurnMap, ChurnSet, SortedIntMap } from "../../primitives/churn-map.ts";
+import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 import type { BackPressure } from "../commands/back-pressure.ts";
 import { CrashSuspects } from "./crash-suspects.ts";
 import type { GroupRates } from "./group-rates.ts";
@@ -51,7 +51,7 @@ export class Slots {
   readonly #lanes: Lanes;
   /** Keyed by the record that starts the attempt. */
   readonly #proposed = new ChurnMap<LogRecord, Slot>();
-  readonly #byRunId = new SortedIntMap<Slot>();
+  readonly #byRunId = new ChurnMap<number, Slot>();
   readonly #awaiting = new ChurnSet<Slot>();
   readonly #proposedByTimer = wordColumn();
   #localProposedCount = 0;

@@ -9,7 +9,7 @@
 import type { AttemptPools, ReceivedAttemptSpec } from "../../engine/execution/app-protocol.ts";
 import { maxPrefetchWaitMs, TimeSlice } from "../../engine/scheduling/prefetch.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
-import { ChurnMap, SortedIntMap } from "../../primitives/churn-map.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
 
 interface AppSlotsDeps {
   /** Real time. */
@@ -36,7 +36,7 @@ export class AppSlots {
   /** The attempts that have left the shared pool. See `Slot.hasReleasedSharedSlot`. */
   readonly #unshared = new Set<number>();
   /** Keyed by `bufferKeyOf`. None is empty. */
-  readonly #buffers = new Map<string | undefined, SortedIntMap<Buffered>>();
+  readonly #buffers = new Map<string | undefined, ChurnMap<number, Buffered>>();
   #isDispatching = false;
   #isPaused = false;
   #cancelExpiry: CancelWait | undefined;
@@ -77,7 +77,7 @@ export class AppSlots {
   /** Buffers a prefetched job. Follow it with `dispatch`. */
   add(spec: ReceivedAttemptSpec, monotonicMs: number): void {
     const key = bufferKeyOf(spec.pools);
-    const buffer = this.#buffers.get(key) ?? new SortedIntMap();
+    const buffer = this.#buffers.get(key) ?? new ChurnMap();
     if (buffer.size === 0) this.#buffers.set(key, buffer);
     buffer.set(spec.fencingToken, { spec, bufferedAtMs: monotonicMs, isExpired: false });
 
@@ -146,8 +146,8 @@ export class AppSlots {
     this.#isDispatching = false;
   }
 
-  #firstIfRunnable(buffer: SortedIntMap<Buffered>, monotonicMs: number): Buffered | undefined {
-    const job = buffer.first();
+  #firstIfRunnable(buffer: ChurnMap<number, Buffered>, monotonicMs: number): Buffered | undefined {
+    const job = buffer.firstValue();
     if (job === undefined || monotonicMs >= job.bufferedAtMs + maxPrefetchWaitMs) return undefined;
 
     const [queue, ownLimit, sharedLimit] = job.spec.pools;
@@ -159,7 +159,7 @@ export class AppSlots {
     const { clock, onExpired } = this.#deps;
     let waitMs = maxPrefetchWaitMs;
     for (const buffer of this.#buffers.values()) {
-      const job = buffer.first();
+      const job = buffer.firstValue();
       if (job === undefined || job.isExpired) continue;
 
       const remainingMs = job.bufferedAtMs + maxPrefetchWaitMs - clock.monotonicMs();

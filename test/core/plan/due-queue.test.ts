@@ -1,12 +1,12 @@
 import * as assert from "uvu/assert";
-import { BacklogQueue, DueQueue, dueQueueItemLimit } from "../../../src/core/plan/due-queue.ts";
+import { DueQueue, dueQueueItemLimit } from "../../../src/core/plan/due-queue.ts";
 import { AssertionError } from "../../../src/primitives/assert.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("due queue");
 
-function drain(queue: DueQueue | BacklogQueue): number[] {
+function drain(queue: DueQueue): number[] {
   const items: number[] = [];
   for (let item = queue.pop(); item >= 0; item = queue.pop()) items.push(item);
   return items;
@@ -138,8 +138,8 @@ function isAssertion(error: unknown): boolean {
   return error instanceof AssertionError;
 }
 
-test("a large BacklogQueue is reusable after it's drained", () => {
-  const backlog = new BacklogQueue();
+test("a large DueQueue is reusable after it's drained", () => {
+  const backlog = new DueQueue();
   for (let item = 0; item < 100_000; item++) backlog.set(item, item >> 3);
   assert.ok(drain(backlog).every((item, at) => item === at));
   assert.equal([backlog.size, backlog.has(99_999), backlog.pop()], [0, false, -1]);
@@ -148,7 +148,7 @@ test("a large BacklogQueue is reusable after it's drained", () => {
   assert.throws(() => backlog.set(-1, 0), isAssertion);
 });
 
-test("DueQueue and BacklogQueue behave like a list sorted by due time, rank, and item", () => {
+test("DueQueue behaves like a list sorted by due time, rank, and item", () => {
   // Small ranges make moves, removals, and ties common.
   const step = fc.oneof(
     { weight: 4, arbitrary: fc.tuple(fc.constant("set"), fc.nat(60), fc.integer({ min: -9, max: 30 })) },
@@ -156,38 +156,32 @@ test("DueQueue and BacklogQueue behave like a list sorted by due time, rank, and
     { weight: 1, arbitrary: fc.tuple(fc.constant("pop"), fc.constant(0), fc.constant(0)) },
   );
   fc.assert(
-    fc.property(
-      fc.array(step, { maxLength: 300, size: "max" }),
-      fc.boolean(),
-      fc.boolean(),
-      fc.nat(20),
-      (steps, isRanked, isBacklog, pace) => {
-        const queue = isBacklog ? new BacklogQueue() : new DueQueue(1);
-        const sorted = (items: ReadonlyMap<number, number>) => sortedBy(isRanked ? rankOf : () => 0, items);
-        const firstOf = (items: ReadonlyMap<number, number>) => sorted(items)[0] ?? -1;
-        const model = new Map<number, number>();
-        for (const [at, [operation, item, aheadMs]] of steps.entries()) {
-          // The higher the pace, the more items arrive already in due order.
-          const dueMs = at * pace + aheadMs;
-          const first = firstOf(model);
-          if (operation === "set") {
-            queue.set(item, dueMs, isRanked ? rankOf(item) : undefined);
-            model.set(item, dueMs);
-          } else if (operation === "remove") {
-            assert.is(queue.remove(item), model.delete(item));
-          } else {
-            assert.is(queue.pop(), first);
-            model.delete(first);
-          }
-          assert.is(queue.size, model.size);
-          assert.is(queue.peek(), firstOf(model));
-          assert.is(queue.peekDueMs(), model.get(firstOf(model)) ?? Number.POSITIVE_INFINITY);
-          assert.is(queue.has(item), model.has(item));
-          assert.is(queue.countUntil(dueMs), [...model.values()].filter((otherMs) => otherMs <= dueMs).length);
+    fc.property(fc.array(step, { maxLength: 300, size: "max" }), fc.boolean(), fc.nat(20), (steps, isRanked, pace) => {
+      const queue = new DueQueue(1);
+      const sorted = (items: ReadonlyMap<number, number>) => sortedBy(isRanked ? rankOf : () => 0, items);
+      const firstOf = (items: ReadonlyMap<number, number>) => sorted(items)[0] ?? -1;
+      const model = new Map<number, number>();
+      for (const [at, [operation, item, aheadMs]] of steps.entries()) {
+        // The higher the pace, the more items arrive already in due order.
+        const dueMs = at * pace + aheadMs;
+        const first = firstOf(model);
+        if (operation === "set") {
+          queue.set(item, dueMs, isRanked ? rankOf(item) : undefined);
+          model.set(item, dueMs);
+        } else if (operation === "remove") {
+          assert.is(queue.remove(item), model.delete(item));
+        } else {
+          assert.is(queue.pop(), first);
+          model.delete(first);
         }
-        assert.equal(drain(queue), sorted(model));
-      },
-    ),
+        assert.is(queue.size, model.size);
+        assert.is(queue.peek(), firstOf(model));
+        assert.is(queue.peekDueMs(), model.get(firstOf(model)) ?? Number.POSITIVE_INFINITY);
+        assert.is(queue.has(item), model.has(item));
+        assert.is(queue.countUntil(dueMs), [...model.values()].filter((otherMs) => otherMs <= dueMs).length);
+      }
+      assert.equal(drain(queue), sorted(model));
+    }),
     { numRuns: 300 },
   );
 });
