@@ -36,17 +36,15 @@ export function findZone(name: string | null | undefined): Zone | undefined {
   }
 }
 
-/** The descriptions from `kron explain` are precise but wordy. These replacements shorten the common ones. */
+/** The descriptions from `kron explain` are full sentences. These replacements turn the common ones into labels. */
 const abbreviations: readonly (readonly [RegExp, string])[] = [
   [/(, in time zone .*|\.)$/, ""],
-  [/Monday, Tuesday, Wednesday, Thursday(?: or (Friday)|, Friday or (Saturday))/, "Monday to $1$2"],
-  [/^At minute 0 of every/, "Every"],
-  [/^At minute (\d\d?) of every (hour|\d+ hours)/, "Every $2 at minute $1"],
-  [/^(Every .*) every day$/, "$1"],
-  [/^(Every \d+ seconds) of every minute$/, "$1"],
-  [/^At (\d.*) every day$/, "Every day at $1"],
-  [/^At (\d[^a-z]*) on (\w+ to \w+day)$/, "$2 at $1"],
-  [/^At (\d[^a-z]*) on (\w+day)$/, "Every $2 at $1"],
+  [/day through /g, "day to "],
+  [/^On the hour, every/, "Every"],
+  [/^At (\d\d?) minutes? past the hour$/, "Every hour at minute $1"],
+  [/^At ((?:[\d:, ]|and)+)$/, "Every day at $1"],
+  [/^At ([\d:]+), (\w+ to \w+day)$/, "$2 at $1"],
+  [/^At ([\d:]+), only on (\w+day)$/, "Every $2 at $1"],
 ];
 
 /** Returns text like `Every day at 02:00`. Appends the schedule's time zone if it matters and differs from `displayZone`. */

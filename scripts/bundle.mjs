@@ -23,7 +23,7 @@ const programEntries = [
 ];
 /** These have to stay CommonJS, so they're copied rather than bundled. */
 const commonJsFiles = [
-  "src/core/time/load-cron-parser.cjs",
+  "src/core/time/load-cron-packages.cjs",
   "src/runners/module/module-thread-entry.cjs",
   "src/supervisor/app-preload.cjs",
 ];

@@ -26,7 +26,7 @@ const manifest = JSON.parse(readFileSync(repositoryPath("package.json"), "utf8")
 const allowedImporters: Readonly<Record<string, readonly string[]>> = {
   blessed: ["src/tui/blessed-screen.ts"],
   commander: ["bin/"],
-  "cron-parser": ["src/core/time/load-cron-parser.cts"],
+  "cron-parser": ["src/core/time/load-cron-packages.cts"],
   fastify: ["src/server/http/"],
   lmdb: ["src/snapshot/backends/lmdb-database.ts"],
   msgpackr: ["src/core/values/msgpack.ts"],

@@ -4,7 +4,7 @@ import { BitSet } from "../../primitives/bit-set.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { stableHash } from "../../primitives/hash.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
-import { loadCronParser } from "./load-cron-parser.cts";
+import { loadCronParser } from "./load-cron-packages.cts";
 
 /** The earliest year that a schedule can specify or reach. */
 export const minYear = 1970;

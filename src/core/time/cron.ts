@@ -6,20 +6,9 @@
  */
 
 import { assert } from "../../primitives/assert.ts";
-import type { BitSet } from "../../primitives/bit-set.ts";
-import { CronClock, DayRule, hasAnyDay, needsBothDays } from "./cron-clock.ts";
-import {
-  type CronFields,
-  cronError,
-  fieldsKey,
-  type MonthDays,
-  maxYear,
-  minYear,
-  type ParsedCron,
-  parseCron,
-  type WeekDays,
-  type YearRange,
-} from "./cron-parse.ts";
+import { CronClock, DayRule, hasAnyDay } from "./cron-clock.ts";
+import { describeFields } from "./cron-describe.ts";
+import { type CronFields, cronError, fieldsKey, maxYear, minYear, type ParsedCron, parseCron } from "./cron-parse.ts";
 import { secondsPerDay } from "./instant.ts";
 import type { Zone, ZoneSpan } from "./zone.ts";
 
@@ -136,7 +125,8 @@ class FieldsCron implements Cron {
   }
 
   describe(): string {
-    return describeFields(this.#fields, this.#zone.name, this.#rule, this.#dayMatch);
+    const sentence = `${describeFields(this.#fields, this.#dayMatch)}, in time zone ${this.#zone.name}.`;
+    return this.#zone.name === "UTC" ? sentence : `${sentence} ${describeDstRule(this.#rule)}`;
   }
 }
 
@@ -145,133 +135,10 @@ function ruleFor(dst: DstPolicy, fields: CronFields): DstRule {
   return fields.wildcard ? rules.wildcard : rules.fixed;
 }
 
-/** The most times of day to list individually. */
-const maxListedTimes = 4;
-/** Longer runs of consecutive numbers are shown as a range. */
-const maxListedRun = 3;
-
-const weekdays = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
-const months = "January February March April May June July August September October November December".split(" ");
-const everyDay = "every day";
-const ordinals = ["first", "second", "third", "fourth", "fifth"];
-
-/** Describes a schedule in one sentence, plus a second about clock changes unless the zone is UTC. */
-function describeFields(fields: CronFields, zone: string, rule: DstRule, dayMatch: "or" | "and"): string {
-  const parts = [times(fields), days(fields, dayMatch), monthsAndYears(fields)].filter((part) => part !== "");
-  const sentence = `${capitalize(parts.join(" "))}, in time zone ${zone}.`;
-  return zone === "UTC" ? sentence : `${sentence} ${clockChanges(rule)}`;
-}
-
-function times({ seconds, minutes, hours }: CronFields): string {
-  if (seconds.size * minutes.size * hours.size <= maxListedTimes) {
-    const withSeconds = seconds.size > 1 || !seconds.has(0);
-    const listed = hours
-      .values()
-      .flatMap((hour) =>
-        minutes
-          .values()
-          .flatMap((minute) =>
-            seconds.values().map((second) => clock(withSeconds ? [hour, minute, second] : [hour, minute])),
-          ),
-      );
-    return `at ${joinList(listed, "and")}`;
-  }
-  const units: string[] = [];
-  if (seconds.size > 1 || !seconds.has(0)) units.push(describeUnit(seconds, 60, "second"));
-  if (units[0] !== "every second" || minutes.size < 60) units.push(describeUnit(minutes, 60, "minute"));
-  if (hours.size < 24) units.push(describeUnit(hours, 24, "hour"));
-  else if (units.at(-1)?.startsWith("every") !== true) units.push("every hour");
-  const text = units.join(" of ");
-  return text.startsWith("every") ? text : `at ${text}`;
-}
-
-/** Returns `every minute`, `every 5 minutes`, or a list of the values. */
-function describeUnit(set: BitSet, size: number, unit: string): string {
-  if (set.size === size) return `every ${unit}`;
-  const step = size / set.size;
-  const isEven = set.size > 1 && set.values().every((value, index) => value === index * step);
-  return isEven ? `every ${step} ${unit}s` : `${unit}${set.size === 1 ? "" : "s"} ${numbers(set)}`;
-}
-
-function days(fields: CronFields, dayMatch: "or" | "and"): string {
-  const { monthDays, weekDays } = fields;
-  const allMonthDays = monthDays.days.size === 31;
-  const allWeekDays = weekDays.days.size === 7;
-  const both = needsBothDays(fields, dayMatch);
-  if (allMonthDays && allWeekDays) return everyDay;
-  if (!both && (allMonthDays || allWeekDays)) return everyDay;
-  if (allMonthDays) return `on ${describeWeekDays(weekDays)}`;
-  if (allWeekDays) return `on ${describeMonthDays(monthDays)}`;
-  if (both)
-    return `on ${describeMonthDays(monthDays)}, but only if that is ${describeWeekDays(weekDays)} (both day fields must match)`;
-  return `on ${describeMonthDays(monthDays)}, and also on ${describeWeekDays(weekDays)} (either day field may match)`;
-}
-
-function describeMonthDays({ days, fromLast, nearWeekdays, lastWeekday }: MonthDays): string {
-  const words = days.size === 0 ? [] : [`day${days.size === 1 ? "" : "s"} ${numbers(days)} of the month`];
-  for (const back of fromLast.values()) words.push(back === 0 ? "the last day of the month" : daysBefore(back));
-  for (const day of nearWeekdays.values()) words.push(`the weekday nearest to day ${day} of the month`);
-  if (lastWeekday) words.push("the last weekday of the month");
-  return joinList(words, "or");
-}
-
-function daysBefore(back: number): string {
-  return `${back === 1 ? "one day" : `${back} days`} before the last day of the month`;
-}
-
-function describeWeekDays({ days, nth, last }: WeekDays): string {
-  const words = weekdays.filter((_, day) => days.has(day));
-  for (const value of nth.values()) {
-    words.push(`the ${ordinals[Math.floor(value / 7) - 1]} ${weekdays[value % 7]} of the month`);
-  }
-  for (const day of last.values()) words.push(`the last ${weekdays[day]} of the month`);
-  return joinList(words, "or");
-}
-
-function monthsAndYears(fields: CronFields): string {
-  const words: string[] = [];
-  const monthNames = months.filter((_, index) => fields.months.has(index + 1));
-  if (monthNames.length < 12) words.push(`in ${joinList(monthNames, "and")}`);
-  const everyYear = fields.years.some(({ from, to, step }) => from === minYear && to === maxYear && step === 1);
-  if (!everyYear) words.push(`in ${joinList(fields.years.map(describeYears), "and")}`);
-  return words.join(" ");
-}
-
-function describeYears({ from, to, step }: YearRange): string {
-  if (from === to) return `${from}`;
-  return step === 1 ? `${from} to ${to}` : `every ${step} years from ${from} to ${to}`;
-}
-
-function clockChanges({ runsAfterGap, runsTwiceInOverlap }: DstRule): string {
+function describeDstRule({ runsAfterGap, runsTwiceInOverlap }: DstRule): string {
   const gap = runsAfterGap ? "skipped times run once, right after the change" : "skipped times don't run";
   const overlap = runsTwiceInOverlap ? "repeated times run twice" : "repeated times run only the first time";
   return `When clocks change, ${gap}, and ${overlap}.`;
-}
-
-/** Formats a set as `1, 2 and 15`, with runs of four or more as `1 to 5`. */
-function numbers(set: BitSet): string {
-  const words: string[] = [];
-  for (let first = set.next(0); first >= 0; ) {
-    let end = first;
-    while (set.has(end + 1)) end += 1;
-    if (end - first >= maxListedRun) words.push(`${first} to ${end}`);
-    else for (let value = first; value <= end; value += 1) words.push(`${value}`);
-    first = set.next(end + 1);
-  }
-  return joinList(words, "and");
-}
-
-function joinList(words: readonly string[], conjunction: "and" | "or"): string {
-  if (words.length < 2) return words.join("");
-  return `${words.slice(0, -1).join(", ")} ${conjunction} ${words.at(-1)}`;
-}
-
-function clock(parts: readonly number[]): string {
-  return parts.map((part) => String(part).padStart(2, "0")).join(":");
-}
-
-function capitalize(text: string): string {
-  return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
 // Finds due times in a time zone, under a given daylight saving rule.

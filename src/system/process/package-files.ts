@@ -6,7 +6,7 @@
 import { existsSync, realpathSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { loadCronParser } from "../../core/time/load-cron-parser.cts";
+import { loadCronParser } from "../../core/time/load-cron-packages.cts";
 
 const installedPath = "node_modules/kron-scheduler/dist/lib";
 const loaders = new Set<() => Promise<unknown>>([async () => loadCronParser()]);

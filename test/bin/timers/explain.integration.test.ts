@@ -20,7 +20,7 @@ test("prints a description, the fields, the next runs, and DST effects", () => {
   assert.snapshot(
     stdout,
     text(
-      "At 02:30 and 03:30 every day, in time zone Europe/Riga. When clocks change, skipped times run once, right after the change, and repeated times run only the first time.",
+      "At 02:30 and 03:30, in time zone Europe/Riga. When clocks change, skipped times run once, right after the change, and repeated times run only the first time.",
       "",
       "second:       0",
       "minute:       30",

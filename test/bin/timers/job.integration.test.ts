@@ -101,7 +101,7 @@ test("timer status shows a timer's details and escapes control characters", () =
     ),
   );
   const nightly = kron(exampleArgs("timer", "status", "nightly")).stdout;
-  assert.match(nightly, /\n {14}At 03:30 every day, in time zone Europe\/Riga\. /);
+  assert.match(nightly, /\n {14}At 03:30, in time zone Europe\/Riga\. /);
   assert.match(nightly, /\npayload: {6}\{"count":"1","bytes":\{"base64":"aGk="\},"text":"ü\\u202e"\}\n/);
   assert.equal(kronJson(exampleArgs("timer", "status", "nightly")).runs, []);
 });

@@ -193,39 +193,49 @@ test("H varies between seeds and is stable for a given seed", () => {
 
 test("describe() renders the schedule in plain English", () => {
   const cases = [
-    ["*/5 * * * *", "Every 5 minutes every day"],
-    ["* * * * * *", "Every second every day"],
-    ["* 30 * * * *", "Every second of minute 30 of every hour every day"],
-    ["*/10 0-29 8-17 * * *", "Every 10 seconds of minutes 0 to 29 of hours 8 to 17 every day"],
-    ["5 * * * *", "At minute 5 of every hour every day"],
-    ["10 */5 * * * *", "At second 10 of every 5 minutes every day"],
-    ["30 2,14 * * *", "At 02:30 and 14:30 every day"],
-    ["5 30 2 * * *", "At 02:30:05 every day"],
-    ["0 0 1,2,15-20 * *", "At 00:00 on days 1, 2 and 15 to 20 of the month"],
-    ["0 0 * * MON-WED", "At 00:00 on Monday, Tuesday or Wednesday"],
-    ["0 12 1 * MON", "At 12:00 on day 1 of the month, and also on Monday (either day field may match)"],
-    ["0 12 13 * +FRI", "At 12:00 on day 13 of the month, but only if that is Friday (both day fields must match)"],
-    ["0 12 1-31 * MON", "At 12:00 every day"],
-    ["0 12 1 * 0-6", "At 12:00 every day"],
+    ["*/5 * * * *", "Every 5 minutes"],
+    ["*/45 9 * * *", "At 0 and 45 minutes past the hour, between 09:00 and 09:59"],
+    ["* * * * * *", "Every second"],
+    ["30 2,14 * * *", "At 02:30 and 14:30"],
+    ["5 30 2 * * *", "At 02:30:05"],
+    ["0 0 1,2,15-20 * *", "At 00:00, on day 1, 2, and 15 through 20 of the month"],
+    ["0 0 * * MON-FRI", "At 00:00, Monday through Friday"],
+    ["0 0 * * SAT-MON", "At 00:00, only on Sunday, Monday, and Saturday"],
+    ["0 12 1 * MON", "At 12:00, on day 1 of the month, and on Monday"],
+    ["0 12 13 * +FRI", "At 12:00, on day 13 of the month, only on Friday"],
+    ["0 12 */20 * FRI", "At 12:00, on day 1 and 21 of the month, only on Friday"],
+    ["0 12 1-31 * MON", "At 12:00"],
+    ["0 12 1 * 0-6", "At 12:00"],
+    ["0 12 L,L-1 * *", "At 12:00, on the last day of the month and 1 day before the last day of the month"],
     [
-      "0 12 L,L-1,L-3 * *",
-      "At 12:00 on the last day of the month, one day before the last day of the month or 3 days before the last day of the month",
+      "0 12 15W,LW * *",
+      "At 12:00, on the weekday nearest day 15 of the month. At 12:00, on the last weekday of the month",
     ],
-    [
-      "0 12 15W,LW 6 *",
-      "At 12:00 on the weekday nearest to day 15 of the month or the last weekday of the month in June",
-    ],
-    [
-      "0 12 * 1,12 MON#2,5L",
-      "At 12:00 on the second Monday of the month or the last Friday of the month in January and December",
-    ],
-    ["0 0 0 1 1 * 2030", "At 00:00 on day 1 of the month in January in 2030"],
-    [
-      "0 0 0 1 1 * 2030-2032,2040/5",
-      "At 00:00 on day 1 of the month in January in 2030 to 2032 and every 5 years from 2040 to 9999",
-    ],
+    ["0 12 * * MON#2,FRI#L", "At 12:00, on the second Monday of the month and on the last Friday of the month"],
+    ["0 0 0 1 1 * 2030", "At 00:00, on day 1 of the month, only in January, only in 2030"],
+    ["0 0 0 * * * 2040/5", "At 00:00, every 5 years, 2040 through 9999"],
   ] as const;
   for (const [expression, text] of cases) assert.equal(compile(expression).describe(), `${text}, in time zone UTC.`);
+});
+
+test("describe() handles any combination of Kron's extensions", () => {
+  const list = (items: string) =>
+    fc.oneof(fc.constant("*"), fc.subarray(items.split(" "), { minLength: 1 }).map(String));
+  const times = list("0 H 22-2 */7");
+  const fields = fc.tuple(
+    times,
+    times,
+    times,
+    list("1 H 28-4 L L-3 15W LW"),
+    list("6 NOV-FEB"),
+    list("7 H FRI-MON 0#1 2#3 0L 5#L"),
+    list("1970-2100 2040/5"),
+  );
+  fc.assert(
+    fc.property(fields, (parts) =>
+      assert.doesNotMatch(compile(parts.join(" ")).describe(), /undefined|null|NaN|[%#*LW]\b/),
+    ),
+  );
 });
 
 test("describe() explains the DST policy outside UTC", () => {
