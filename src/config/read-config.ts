@@ -190,11 +190,12 @@ function mergeLayers(
     if (value !== undefined) options.set(option, { value, origin: "file", location: option });
   }
   for (const { option, flag, variable, isInteger } of overridableOptions) {
-    const [text, origin, location] =
-      flags[option] !== undefined
-        ? [flags[option], "flag" as const, flag]
-        : [environment[variable], "environment" as const, variable];
-    if (text === undefined || (text === "" && origin === "environment")) continue;
+    const isFlag = flags[option] !== undefined;
+    const text = isFlag ? flags[option] : environment[variable];
+    if (text === undefined || (text === "" && !isFlag)) continue;
+
+    const origin = isFlag ? "flag" : "environment";
+    const location = isFlag ? flag : variable;
     options.set(option, { value: isInteger === true ? toNumberIfNumeric(text) : text, origin, location });
   }
   return options;

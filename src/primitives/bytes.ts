@@ -50,12 +50,25 @@ function writeMultibyte(text: string, from: number, target: DataView, at: number
       target.setUint8(to++, code);
       continue;
     }
-    const continuationBytes = code < 0x800 ? 1 : code < 0x1_0000 ? 2 : 3;
+    const continuationBytes = continuationBytesFor(code);
     target.setUint8(to++, ((0xff00 >> (continuationBytes + 1)) & 0xff) | (code >> (6 * continuationBytes)));
     for (let shift = 6 * (continuationBytes - 1); shift >= 0; shift -= 6)
       target.setUint8(to++, 0x80 | ((code >> shift) & 0x3f));
   }
   return to;
+}
+
+/** Returns how many continuation bytes a non-ASCII code point needs. */
+function continuationBytesFor(code: number): number {
+  if (code < 0x800) return 1;
+  return code < 0x1_0000 ? 2 : 3;
+}
+
+/** Returns how many continuation bytes follow the first byte of a valid UTF-8 sequence. */
+export function continuationBytesAfter(first: number): number {
+  if (first < 0x80) return 0;
+  if (first < 0xe0) return 1;
+  return first < 0xf0 ? 2 : 3;
 }
 
 /** The longest string that's decoded with a single `fromCharCode` call. */
@@ -83,7 +96,7 @@ function readMultibyte(bytes: DataView, from: number, to: number): string {
   let at = from;
   while (at < to) {
     const first = bytes.getUint8(at++);
-    const continuationBytes = first < 0x80 ? 0 : first < 0xe0 ? 1 : first < 0xf0 ? 2 : 3;
+    const continuationBytes = continuationBytesAfter(first);
     let code = continuationBytes === 0 ? first : first & (0x3f >> continuationBytes);
     for (let i = 0; i < continuationBytes; i++) code = (code << 6) | (bytes.getUint8(at++) & 0x3f);
     text += String.fromCodePoint(code);

@@ -81,7 +81,7 @@ export function report(context: ApplyContext, alert: AlertEvent, rules = context
     const severity = isKnown ? previous?.severity : alert.timer.issue?.severity;
     const { dueMs, isRelapse } =
       sends && !hasReplaced && !isKnown
-        ? addToNotification(context, entry, alert, isAfterRecovery)
+        ? addToNotification(context, entry, alert, { isAfterRecovery })
         : { dueMs: 0, isRelapse: hasReplaced };
     if (!tracks) continue;
     const { 3: repeatMs } = rule;
@@ -203,7 +203,7 @@ export function reportRecoveries(context: ApplyContext): void {
     } else {
       alerts.incidents.delete(key);
       const entry = alerts.rules.find(([, , ruleKey]) => key.startsWith(`${ruleKey} `));
-      if (entry !== undefined) addToNotification(context, entry, { event: "recovered", ...recovery }, false);
+      if (entry !== undefined) addToNotification(context, entry, { event: "recovered", ...recovery });
     }
   }
 }
@@ -288,7 +288,7 @@ function addToNotification(
   context: ApplyContext,
   [, rule, ruleKey]: ChannelRule,
   alert: AlertEvent,
-  isAfterRecovery: boolean,
+  { isAfterRecovery = false } = {},
 ) {
   const { state, atMs } = context;
   const { groups } = state.alerts;

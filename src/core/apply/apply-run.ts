@@ -295,7 +295,9 @@ function checkCanStart(
       return rejected("KRON_CONFLICT", "workers can't execute this run");
     }
   }
-  const maxRunning = definition.overlap === "allow" ? definition.concurrency * (isPrefetched ? 2 : 1) : 1;
+
+  const concurrency = isPrefetched ? 2 * definition.concurrency : definition.concurrency;
+  const maxRunning = definition.overlap === "allow" ? concurrency : 1;
   if (maxRunning === 0 || state.timers.runningRuns.get(timerIndex) < maxRunning) return undefined;
   return rejected("KRON_CONFLICT", "the timer is at its concurrency limit");
 }

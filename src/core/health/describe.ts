@@ -103,10 +103,12 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
       }[limit];
       const subject =
         timerId === undefined ? pluralize(count, `${name} job appears`, `${name} jobs appear`) : `${name} appears`;
+      const lead = count === 1 ? "Running" : "The oldest has been running";
+      const where = process === undefined ? "" : ` on ${process}`;
       return {
         label: "Hung",
         title: `${subject} to be hung`,
-        cause: `${count === 1 ? "Running" : "The oldest has been running"} for ${age}${process === undefined ? "" : ` on ${process}`}, ${expectation}.`,
+        cause: `${lead} for ${age}${where}, ${expectation}.`,
         nextStep: "Cancel the run, or set expect.within if it's meant to take this long.",
       };
     }
@@ -127,19 +129,22 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
     case "paused": {
       const { count, reason, by, queue } = issue;
       const lead = `Paused${by === undefined ? "" : ` by ${by}`} with no end time`;
+      const why = reason === undefined ? "" : ` (${reason})`;
+      const waiting = count === 0 ? "" : ` ${formatWaiting(count)}.`;
       return {
         label: "Paused",
         title: `${queue ?? "Everything"} has been paused for ${age}`,
-        cause: `${lead}${reason === undefined ? "" : ` (${reason})`}.${count === 0 ? "" : ` ${formatWaiting(count)}.`}`,
+        cause: `${lead}${why}.${waiting}`,
         nextStep: "Resume it if the pause is no longer needed.",
       };
     }
     case "no-process": {
       const { count, names, task } = issue;
       const holders = names.length === 1 ? "the only process that registers" : "the processes that register";
+      const hint = issue.hint === undefined ? "" : ` ${issue.hint}`;
       const why =
         names.length === 0
-          ? `No running process has a handler for it.${issue.hint === undefined ? "" : ` ${issue.hint}`}`
+          ? `No running process has a handler for it.${hint}`
           : `${formatList(names)}, ${holders} this task, stopped responding.`;
       return {
         label: "No process",
@@ -163,16 +168,15 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
       };
     case "missed": {
       const { count, reason, timerId } = issue;
-      const why =
-        reason === "late"
-          ? `Kron couldn't start ${count === 1 ? "it" : "them"} in time`
-          : `No process could run ${count === 1 ? "it" : "them"}`;
+      const them = count === 1 ? "it" : "them";
+      const runs = count === 1 ? "a run" : pluralize(count, "run");
+      const why = reason === "late" ? `Kron couldn't start ${them} in time` : `No process could run ${them}`;
       return {
         label: "Missed",
         title:
           timerId === undefined
             ? `${pluralize(count, `${name} job was`, `${name} jobs were`)} missed`
-            : `${name} missed ${count === 1 ? "a run" : pluralize(count, "run")}`,
+            : `${name} missed ${runs}`,
         cause: `${why}, and no run has succeeded since.`,
         nextStep: "Run it now, or dismiss this.",
       };
@@ -293,6 +297,8 @@ function describeStall(issue: Extract<DescribedIssue, { kind: "stalled" }>, name
         nextStep: "Check what the handler is waiting for.",
       };
     case "hanging":
+      const lead = count === 1 ? "Running" : "The oldest has been running";
+      const where = process === undefined ? "" : ` on ${process}`;
       return {
         label: "Hung",
         title,

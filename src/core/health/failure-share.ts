@@ -51,7 +51,10 @@ function sinceRecovery(results: readonly JobResult[], nowMs: number): readonly J
     // Assume one more success than we've seen, so that a total outage doesn't make the first success conclusive.
     const rate = (failure - firstFailure + 1) / (position - (positions[firstFailure] as number) + 2);
     const chance = (1 - rate) ** (next - position - 1);
-    if (gapMs >= quietMs && chance < maxChance) [start, firstFailure] = [position + 1, failure + 1];
+    if (gapMs >= quietMs && chance < maxChance) {
+      start = position + 1;
+      firstFailure = failure + 1;
+    }
   }
 
   return results.slice(start);

@@ -101,17 +101,18 @@ function checkDeadJobs({ workloads, runtime, nowMs, openIssue }: RuleInput): Rul
     const { count, sinceMs, error, errorCount, isCritical } = workload.dead;
     const common = { ...subjectOf(workload, "dead"), severity: "warning", sinceMs, ...(error && { error }) } as const;
     value += count;
+    if (workload.timerId === undefined) {
+      findings.push({ ...common, kind: "dead-jobs", severity: isCritical ? "critical" : "warning", count, errorCount });
+      continue;
+    }
+
     const canWait = workload.hasNextChance && openIssue("dead-timer", workload)?.severity !== "critical";
-    findings.push(
-      workload.timerId === undefined
-        ? { ...common, kind: "dead-jobs", severity: isCritical ? "critical" : "warning", count, errorCount }
-        : {
-            ...common,
-            kind: "dead-timer",
-            severity: canWait ? "warning" : "critical",
-            sinceMs: Math.min(sinceMs, workload.streak?.sinceMs ?? sinceMs),
-          },
-    );
+    findings.push({
+      ...common,
+      kind: "dead-timer",
+      severity: canWait ? "warning" : "critical",
+      sinceMs: Math.min(sinceMs, workload.streak?.sinceMs ?? sinceMs),
+    });
   }
   const { count = 0, lastAtMs: sinceMs = 0 } = runtime.droppedDeadJobs ?? {};
   if (count > 0 && nowMs - sinceMs < thresholds.droppedDeadJobsMs)

@@ -110,9 +110,8 @@ function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
 /** Rebuilds an `Error` from its logged form. The inverse of `toLoggedError`. */
 export function fromLoggedError([name, message, stack, code, details]: LoggedError): Error {
   const isKronCode = code !== null && isKronErrorCode(code);
-  const error = isKronCode
-    ? new KronError(code, message, details === undefined ? {} : { details })
-    : new Error(message);
+  const options = details === undefined ? {} : { details };
+  const error = isKronCode ? new KronError(code, message, options) : new Error(message);
   error.name = name;
   Object.defineProperty(error, "stack", { value: stack ?? undefined, configurable: true, writable: true });
   if (!isKronCode) Object.assign(error, { ...(code !== null && { code }), ...(details !== undefined && { details }) });

@@ -40,12 +40,14 @@ function issueRoute(issue: IssueReport, hasRecovered: boolean): string {
 }
 
 function taskQuery(task: string, queue: string): string | undefined {
-  return queue === task ? undefined : `task:${/\s/.test(task) ? `"${task}"` : task}`;
+  if (queue === task) return undefined;
+  return /\s/.test(task) ? `task:"${task}"` : `task:${task}`;
 }
 
 function route(screen: string, id?: string, query: Readonly<Record<string, string | undefined>> = {}): string {
   const params = Object.entries(query).flatMap(([name, value]) => (value ? [`${name}=${encode(value)}`] : []));
-  return `#/${screen}${id === undefined ? "" : `/${encode(id)}`}${params.length === 0 ? "" : `?${params.join("&")}`}`;
+  const path = id === undefined ? `#/${screen}` : `#/${screen}/${encode(id)}`;
+  return params.length === 0 ? path : `${path}?${params.join("&")}`;
 }
 
 /** Also escapes the punctuation that chat apps leave out when they turn text into a link. */

@@ -85,7 +85,8 @@ function formatRetry({ retry: policy, inheritedOptions = 0 }: FixedFields): RawO
   const isAtMostOnce = maxAttempts === 1 && maxInterruptions === undefined;
   if (isAtMostOnce && (inheritedOptions & allRetryInheritBits) === 0) return false;
 
-  const [base, maxDelay] = [formatDuration(baseMs), formatDuration(maxDelayMs)];
+  const base = formatDuration(baseMs);
+  const maxDelay = formatDuration(maxDelayMs);
   const own = Object.entries({ maxAttempts, backoff, base, maxDelay, jitter, maxInterruptions }).filter(
     ([name, value]) => value !== undefined && (inheritedOptions & retryBitOf(name)) === 0,
   );

@@ -418,7 +418,8 @@ function parseStatusRange(value: unknown, label: string): [number, number] {
   const [, family] = /^([1-5])xx$/.exec(text) ?? [];
   if (family !== undefined) return [Number(family) * 100, Number(family) * 100 + 99];
   const [, from = "", to = from] = /^(\d{3})(?:-(\d{3}))?$/.exec(text) ?? [];
-  const [low, high] = [Number(from), Number(to)];
+  const low = Number(from);
+  const high = Number(to);
   if (low >= 100 && low <= high && high <= 599) return [low, high];
   throw optionError(
     label,

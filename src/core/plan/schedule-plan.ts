@@ -167,7 +167,8 @@ function isEdit(state: State, timerIndex: number, request: TimerRequest): boolea
   // Rolling back to a declaration or repeating an import must not repeat a run, and a restart must not undo an operator's move.
   const { schedule } = definition;
   const fixedMs = schedule.kind === "after" ? imported?.fromMs : atMs;
-  const dueMs = fixedMs === undefined ? undefined : fixedMs + (schedule.kind === "after" ? schedule.afterMs : 0);
+  const delayMs = schedule.kind === "after" ? schedule.afterMs : 0;
+  const dueMs = fixedMs === undefined ? undefined : fixedMs + delayMs;
   if (dueMs === timers.lastScheduledAtMs.get(timerIndex)) return true;
   if (declaredTimeOf(request) === timers.declaredTime.get(timerIndex)) return true;
   return isSameSchedule() && (fixedMs === undefined || fixedMs === anchorMs);

@@ -49,7 +49,8 @@ export function distrustedUntilMs(
   nowMs: number,
 ): number | undefined {
   const untilMs = untrustedClock?.untilMs ?? (atMs || earliestPlausibleMs);
-  return nowMs < untilMs - (untrustedClock === undefined ? clockToleranceMs : 0) ? untilMs : undefined;
+  const toleranceMs = untrustedClock === undefined ? clockToleranceMs : 0;
+  return nowMs < untilMs - toleranceMs ? untilMs : undefined;
 }
 
 /** Formats the warning shown in the log, `kron runtime status`, and `kron doctor`. */

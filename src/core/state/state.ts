@@ -260,9 +260,13 @@ export class EvictableTimers {
   backdate(timerIndex: number, record: number): void {
     if (!this.has(timerIndex)) return;
     this.delete(timerIndex);
-    let [before, after] = [this.#last, 0];
-    while (before !== 0 && this.#records.get(before - 1) > record)
-      [before, after] = [this.#previous.get(before - 1), before];
+
+    let before = this.#last;
+    let after = 0;
+    while (before !== 0 && this.#records.get(before - 1) > record) {
+      after = before;
+      before = this.#previous.get(before - 1);
+    }
     this.#records.set(timerIndex, record);
     this.#previous.set(timerIndex, before);
     this.#next.set(timerIndex, after);

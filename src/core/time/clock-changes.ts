@@ -64,16 +64,23 @@ export function resolveDstPolicy(expression: string, dst: DstPolicy): Exclude<Ds
 /** Describes the effect, as in `02:30:00 occurs twice; it runs the first time only`. */
 export function describeEffect({ kind, atMs, offsetAfterMs, count, firstLocalMs, effect }: ClockChange): string {
   const clock = (localMs: number): string => formatInstant(localMs).slice(11, 19);
-  const [what, s, it, is] =
+  const first = clock(firstLocalMs);
+  const words =
     count === 1
-      ? [clock(firstLocalMs), "s", "it", "is"]
-      : [`${count} due times starting at ${clock(firstLocalMs)}`, "", "they", "are"];
-  const happens = kind === "gap" ? `${s === "s" ? "does" : "do"} not exist` : `occur${s} twice`;
+      ? { subject: first, gap: "does not exist", overlap: "occurs twice", is: "it is", runs: "it runs" }
+      : {
+          subject: `${count} due times starting at ${first}`,
+          gap: "do not exist",
+          overlap: "occur twice",
+          is: "they are",
+          runs: "they run",
+        };
+
   const effects = {
     shifted: `there is one run at ${clock(atMs + offsetAfterMs)} instead`,
-    skipped: `${it} ${is} skipped`,
-    "run twice": `${it} run${s} both times`,
-    "run once": `${it} run${s} the first time only`,
+    skipped: `${words.is} skipped`,
+    "run twice": `${words.runs} both times`,
+    "run once": `${words.runs} the first time only`,
   };
-  return `${what} ${happens}; ${effects[effect]}`;
+  return `${words.subject} ${words[kind]}; ${effects[effect]}`;
 }

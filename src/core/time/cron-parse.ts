@@ -228,8 +228,12 @@ class CronField {
       if (/^LW$/i.test(item.text)) lastWeekday = true;
       else if (Number(back) >= 1 && Number(back) <= maxFromLast) fromLast.push(Number(back));
       else if (this.#valueOf(near) !== undefined) nearWeekdays.push(Number(near));
-      else
-        for (const value of this.#parseItem(item).values) value === "L" ? fromLast.push(0) : days.push(Number(value));
+      else {
+        for (const value of this.#parseItem(item).values) {
+          if (value === "L") fromLast.push(0);
+          else days.push(Number(value));
+        }
+      }
     }
     const sets = { days: BitSet.of(days), fromLast: BitSet.of(fromLast), nearWeekdays: BitSet.of(nearWeekdays) };
     return { ...sets, lastWeekday, star: this.isStar };

@@ -53,7 +53,8 @@ export function parseEncodedValue(bytes: unknown, label: string, maxBytes: numbe
     throw new KronError("KRON_PAYLOAD_INVALID", `Expected the ${label} to be encoded as bytes, got ${describe(bytes)}`);
   if (bytes.length > maxBytes) throw tooLargeError(label, maxBytes);
 
-  const fault = scanMsgpack(bytes, 0, bytes.length, maxValueObjects, false, maxValueDepth);
+  const allowUndefined = false;
+  const fault = scanMsgpack(bytes, 0, bytes.length, maxValueObjects, allowUndefined, maxValueDepth);
   if (fault !== undefined) throw new KronError("KRON_PAYLOAD_INVALID", `The ${label} isn't valid msgpack: ${fault}`);
   return bytes as EncodedValue;
 }

@@ -6,6 +6,8 @@
  * reentrant, which is safe because it never calls out.
  */
 
+import { continuationBytesAfter } from "../../primitives/bytes.ts";
+
 /** Maximum nesting of arrays and maps: enough for a payload plus the record or message that wraps it. */
 export const maxDepth = 40;
 
@@ -141,12 +143,13 @@ export function scanMsgpack(
       }
       const fault = scanTimestamp(bytes, at, end, action);
       if (fault !== undefined) return fault;
-      at += action === timestamp4 ? 5 : action === timestamp8 ? 9 : 14;
+      at += timestampBytes(action);
       continue;
     }
     const width = lengthWidths[action] as number;
     if (at + width > end) return "truncated";
-    const length = width === 0 ? first & (action === fixString ? 0x1f : 0x0f) : readLength(bytes, at, width);
+    const fixLengthMask = action === fixString ? 0x1f : 0x0f;
+    const length = width === 0 ? first & fixLengthMask : readLength(bytes, at, width);
     at += width;
 
     if (action <= string32 && action !== fixArray && action !== fixMap) {
@@ -191,17 +194,24 @@ function readU32(bytes: Uint8Array, at: number): number {
 /** `at` points just past the first byte. Any number of seconds is valid, but nanoseconds must be in range. */
 function scanTimestamp(bytes: Uint8Array, at: number, end: number, action: number): ScanFault | undefined {
   if (action === extension) return "extension type";
+  if (at + timestampBytes(action) > end) return "truncated";
+
   if (action === timestamp12) {
-    if (at + 14 > end) return "truncated";
     if (bytes[at] !== 12) return bytes[at + 1] === 0xff ? "bad timestamp" : "extension type";
     if (bytes[at + 1] !== 0xff) return "extension type";
     return readU32(bytes, at + 2) > 999_999_999 ? "bad timestamp" : undefined;
   }
-  if (at + (action === timestamp4 ? 5 : 9) > end) return "truncated";
+
   if (bytes[at] !== 0xff) return "extension type";
   // The upper 30 of the 64 bits are nanoseconds.
   if (action === timestamp8 && readU32(bytes, at + 1) >>> 2 > 999_999_999) return "bad timestamp";
   return undefined;
+}
+
+/** Returns the size of a timestamp, not counting its first byte. */
+function timestampBytes(action: number): number {
+  if (action === timestamp4) return 5;
+  return action === timestamp8 ? 9 : 14;
 }
 
 function scanKey(bytes: Uint8Array, start: number, end: number, depth: number): ScanFault | undefined {
@@ -258,14 +268,16 @@ function scanUtf8(bytes: Uint8Array, start: number, end: number): ScanFault | un
     const first = bytes[at] as number;
     at += 1;
     if (first < 0x80) continue;
-    const continuationBytes = first < 0xc2 ? 0 : first < 0xe0 ? 1 : first < 0xf0 ? 2 : first < 0xf5 ? 3 : 0;
-    if (continuationBytes === 0 || at + continuationBytes > end) return "invalid UTF-8";
+
+    const continuationBytes = continuationBytesAfter(first);
+    if (first < 0xc2 || first > 0xf4 || at + continuationBytes > end) return "invalid UTF-8";
     const second = bytes[at] as number;
     if (first === 0xef && second === 0xbb && bytes[at + 1] === 0xbf && at === start + 1) foundByteOrderMark = true;
-    const low = first === 0xe0 ? 0xa0 : first === 0xf0 ? 0x90 : 0x80;
-    const high = first === 0xed ? 0x9f : first === 0xf4 ? 0x8f : 0xbf;
-    if (second < low || second > high) return "invalid UTF-8";
-    for (let index = at + 1; index < at + continuationBytes; index += 1) {
+    const isOverlong = (first === 0xe0 && second < 0xa0) || (first === 0xf0 && second < 0x90);
+    const isSurrogate = first === 0xed && second > 0x9f;
+    const isTooLarge = first === 0xf4 && second > 0x8f;
+    if (isOverlong || isSurrogate || isTooLarge) return "invalid UTF-8";
+    for (let index = at; index < at + continuationBytes; index += 1) {
       if (((bytes[index] as number) & 0xc0) !== 0x80) return "invalid UTF-8";
     }
     at += continuationBytes;

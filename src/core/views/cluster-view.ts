@@ -53,8 +53,10 @@ export function clusterHealthOf({ leaderId, nodes }: ClusterView): ClusterHealth
   // A learner never campaigns, so it keeps reporting a leader that's gone.
   const hasLeader = leaderId !== null && !unreachable.some(({ id }) => id === leaderId);
   const voterCount = nodes.filter(({ role }) => role !== "learner").length;
+  const statusWithLeader = unreachable.length > 0 ? "degraded" : "ok";
+
   return {
-    status: !hasLeader ? "no-quorum" : unreachable.length > 0 ? "degraded" : "ok",
+    status: hasLeader ? statusWithLeader : "no-quorum",
     leaderId: hasLeader ? leaderId : null,
     voterCount,
     quorum: Math.floor(voterCount / 2) + 1,

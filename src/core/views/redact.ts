@@ -89,7 +89,8 @@ function redactArguments({ command, shell }: CommandTarget): string[] {
 
 /** The flag that the argument at `index` is the value of, or "" if there is none. */
 function flagBefore(values: readonly unknown[], index: number): string {
-  const [before, value] = [values[index - 1], values[index]];
+  const before = values[index - 1];
+  const value = values[index];
   const isValue = typeof value === "string" && !value.startsWith("-");
   return isValue && typeof before === "string" && /^--?[A-Za-z][\w-]*$/.test(before) ? before : "";
 }
