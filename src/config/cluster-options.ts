@@ -51,11 +51,13 @@ const addressHint = "For example: 10.0.0.1:7380, node-1.internal:7380 or [fd00::
 export function parseCluster(value: unknown): EmbeddedNodeSettings {
   const { id, peers, secret, listen } = validateOptions(value, "cluster", "cluster.", names);
   const list = parsePeerList(id, "cluster.id", peers, "cluster.peers");
+
   if (typeof secret !== "string" || secret.length < minSecretLength) {
     // Don't echo the value.
     const message = `cluster.secret must be a string of at least ${minSecretLength} characters`;
     throw optionError("cluster.secret", message, "Generate one with `openssl rand -hex 32`, and use it on every node");
   }
+
   const listenText = parseNonEmptyString(listen ?? list.address, "cluster.listen");
   return { ...list, secret, listen: formatAddress(parseAddress(listenText, "cluster.listen", addressHint)) };
 }
@@ -70,12 +72,15 @@ export function parsePeerList(id: unknown, idOption: string, list: unknown, opti
       hint,
     );
   }
+
   const peers = new Map(Object.entries(list).map(([name, address]) => [name, parsePeer(name, address, option)]));
   if (new Set(peers.values()).size < peers.size)
     throw optionError(option, `Two nodes in ${option} have the same address`);
+
   const name = parseNonEmptyString(id ?? hostname(), idOption);
   const address = peers.get(name);
   if (address !== undefined) return { name, address, peers: Object.fromEntries(peers) };
+
   const subject = id === undefined ? `${idOption} isn't set, and the hostname "${name}"` : `${idOption} "${name}"`;
   throw optionError(idOption, `${subject} isn't in ${option}`, `Use one of: ${[...peers.keys()].join(", ")}`);
 }

@@ -54,12 +54,14 @@ export function parseConfigTimers(value: unknown, zone: string | undefined, recu
     const message = `Expected timers to be an object keyed by timer ID, got ${describe(value)}`;
     return { timers, problems: [{ path: "timers", message }] };
   }
+
   for (const [id, raw] of Object.entries(value)) {
     const options = withDefaultZone(raw, zone);
     const timerProblems = collectProblems(id, options, recurrences);
     problems.push(...timerProblems);
     if (timerProblems.length === 0) timers.push(toConfiguredTimer(id, options as DeclaredTimerOptions, recurrences));
   }
+
   return { timers, problems };
 }
 
@@ -90,12 +92,14 @@ function collectProblems(id: string, options: unknown, recurrences: Recurrences)
   const path = timerPath(id);
   const problems: ConfigProblem[] = [];
   let rest = options;
+
   while (problems.length < maxProblemsPerTimer) {
     try {
       parse(id, rest, recurrences);
       break;
     } catch (error) {
       if (!isKronError(error)) throw error;
+
       const option = failedOption(error);
       const name = option.split(/[.[]/, 1)[0] ?? "";
       const isSet = isPlainObject(rest) && rest[name] !== undefined;
@@ -103,11 +107,13 @@ function collectProblems(id: string, options: unknown, recurrences: Recurrences)
       const location = isSet ? `${path}.${option}` : path;
       const problem = { path: location, message: error.message, ...(hint !== undefined && { hint }) };
       if (problems.some(({ path: where, message }) => where === problem.path && message === problem.message)) break;
+
       problems.push(problem);
       if (!isSet) break;
       rest = withoutBadOption(rest as RawOptions, name);
     }
   }
+
   if (problems.length === 0 && !targetChoices.some((name) => (options as RawOptions)[name] !== undefined)) {
     const message = "Missing target: set one of module, command, http, or task";
     problems.push({ path, message, hint: callbackHint });
@@ -117,6 +123,7 @@ function collectProblems(id: string, options: unknown, recurrences: Recurrences)
 
 function withoutBadOption(raw: RawOptions, name: string): RawOptions {
   const { [name]: invalid, ...rest } = raw;
+
   for (const group of [scheduleChoices, targetChoices] as readonly (readonly string[])[]) {
     // For mutually exclusive options, keep the first to check next, and drop the others.
     const others: readonly string[] = group.filter((key) => key !== name && raw[key] !== undefined);
@@ -124,6 +131,7 @@ function withoutBadOption(raw: RawOptions, name: string): RawOptions {
     const remaining = Object.entries(rest).filter(([key]) => !others.includes(key));
     return { ...Object.fromEntries(remaining), [name]: invalid };
   }
+
   if (name === "shell" && typeof raw.command === "string") return { ...rest, shell: true };
   if (name === "command") return { ...rest, command: raw.shell === true ? "x" : placeholders.command };
   return name in placeholders ? { ...rest, [name]: placeholders[name] } : rest;

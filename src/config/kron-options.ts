@@ -249,6 +249,7 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
   const raw: RawOptions = validateOptions(options, "the Kron options", "", kronOptionNames);
   const profile = parseChoice(raw.profile ?? "standard", labelFor("profile"), ["standard", "edge"]);
   const store = "store" in raw ? parseExclusiveStore(raw) : undefined;
+
   return {
     dataDir: raw.dataDir === undefined ? undefined : parseDataDir(raw.dataDir, labelFor("dataDir")),
     store,
@@ -362,6 +363,7 @@ function parseDurability(value: unknown, label: string): Durability {
     const ms = parseDuration(value.slice("group:".length), label, { minMs: 1, maxMs: maxGroupCommitMs });
     return { kind: "group", ms };
   }
+
   const message = `Expected ${label} to be "always", "group:<duration>" or "everysec", got ${describe(value)}`;
   throw optionError(label, message, 'For example, "group:5ms"');
 }

@@ -87,10 +87,12 @@ export async function readConfig(request: ConfigRequest): Promise<Config> {
   const loaded = await loadConfigFile({ path, directory, clock });
   const file = loaded?.file;
   const validated = validateConfig({ file, exported: loaded?.exported, flags, environment }, systemZones());
+
   const configDirectory = file === undefined ? directory : dirname(file);
   const baseFor = (name: string): string =>
     validated.layers.get(name)?.origin === "file" ? configDirectory : directory;
   const { dataDir, baseDir } = validated.runtime;
+
   return {
     ...validated,
     dataDir: dataDirectory(resolve(baseFor("dataDir"), dataDir ?? ".kron")),
@@ -142,6 +144,7 @@ export function validateConfig({ file, exported, flags, environment }: ConfigLay
       return undefined;
     }
   };
+
   const fileOptions = exported ?? {};
   if (!isPlainObject(fileOptions)) {
     const message = `Expected the configuration to be a plain object, got ${describe(fileOptions)}`;
@@ -149,6 +152,7 @@ export function validateConfig({ file, exported, flags, environment }: ConfigLay
     throw invalidConfigError(file, [{ path: "default", message, hint }]);
   }
   problems.push(...findUnknownOptions(fileOptions));
+
   const layers = mergeLayers(flags, environment, fileOptions);
   const runtime: Record<string, unknown> = {};
   for (const name of runtimeNames) {
@@ -159,6 +163,7 @@ export function validateConfig({ file, exported, flags, environment }: ConfigLay
       parseKronOptions({ [name]: layer.value } as KronOptions, (option) => (option === name ? layer.location : option)),
     );
   }
+
   const parseOption = <Value>(name: string, parse: (value: unknown, label: string) => Value): Value | undefined => {
     const layer = layers.get(name);
     return layer === undefined ? undefined : attempt(layer.location, () => parse(layer.value, layer.location));
@@ -173,9 +178,11 @@ export function validateConfig({ file, exported, flags, environment }: ConfigLay
     logLevel: parseOption("logLevel", (value, label) => parseChoice(lowerCase(value), label, logLevels)),
     drainMs: parseOption("drain", parseDrain) ?? defaultDrainMs,
   };
+
   const { timers, problems: timerProblems } = parseConfigTimers(fileOptions.timers, timezone, new Recurrences(zones));
   problems.push(...timerProblems);
   if (problems.length > 0) throw invalidConfigError(file, problems);
+
   return { ...config, layers: new Map([...layers].filter(([name]) => name !== "timers")), timers };
 }
 
@@ -189,6 +196,7 @@ function mergeLayers(
   for (const [option, value] of Object.entries(file)) {
     if (value !== undefined) options.set(option, { value, origin: "file", location: option });
   }
+
   for (const { option, flag, variable, isInteger } of overridableOptions) {
     const isFlag = flags[option] !== undefined;
     const text = isFlag ? flags[option] : environment[variable];
@@ -282,10 +290,12 @@ function checkConfigFile(path: string): string {
       hint: `chmod o-w ${path}`,
     });
   }
+
   const extension = extname(path);
   if (![".ts", ".js", ".mjs", ".cjs", ".json", ".mts"].includes(extension)) {
     throw configFileError(path, `Expected a .ts, .js, .mjs, or .json config file, got ${extension || "no extension"}`);
   }
+
   return realpathSync(path);
 }
 
@@ -300,10 +310,12 @@ async function importConfig(file: string, clock: Clock): Promise<unknown> {
       },
     );
   }
+
   // Bust both module caches: CommonJS caches by path, and ESM by URL.
   delete createRequire(import.meta.url).cache[file];
   loadCount += 1;
   const url = `${pathToFileURL(file).href}?load=${loadCount}`;
+
   try {
     const loaded: unknown = await withLoadTimeout(clock, import(url) as Promise<unknown>, file);
     return exportOf(loaded, file);

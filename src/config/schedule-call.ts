@@ -39,11 +39,14 @@ export function extractCallback(
 ): { readonly options: object; readonly callback: Callback | undefined } {
   // `parseScheduleOptions` rejects non-objects later.
   if (typeof options !== "object" || options === null) return { options, callback };
+
   const alias = fnAliases.find((name) => name in options);
   if (alias !== undefined) throw optionError(alias, `Unknown option: "${alias}"`, "Did you mean fn?");
+
   const wrap = (rest: object, handler: Callback | undefined) =>
     extractRetryWhen(rest, typeof handler === "function" ? withMiddleware(middleware, handler) : handler);
   if (!("fn" in options)) return wrap(options, callback);
+
   const { fn, ...others } = options;
   if (fn === undefined) return wrap(others, callback);
   if (callback === undefined) return wrap(others, fn as Callback);

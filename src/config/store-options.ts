@@ -76,9 +76,11 @@ function parseDatabase(option: string, { url, pool, schema }: RawOptions): Outbo
   const parameters = new URLSearchParams(
     typeof connection === "string" ? /\?([^#]*)/.exec(connection)?.[1] : undefined,
   );
+
   const explicitSchema = schema ?? parameters.get("kron_schema") ?? undefined;
   if (explicitSchema !== undefined)
     return { connection, schema: parseSchema(option, explicitSchema), mayShareSchema: true };
+
   // Prisma puts `?schema=public` in every URL. That schema holds the app's tables, and Prisma drops any table it doesn't recognize.
   const urlSchema = parameters.get("schema") || "public";
   if (urlSchema === "public") return { connection, schema: "kron", mayShareSchema: true };
@@ -88,8 +90,10 @@ function parseDatabase(option: string, { url, pool, schema }: RawOptions): Outbo
 function parseConnection(option: string, url: unknown, pool: unknown): string | PgPool {
   if (pool === undefined) return parseUrl(option, url);
   if (url !== undefined) throw optionError(`${option}.pool`, `Pass either ${option}.url or ${option}.pool, not both`);
+
   const { query, connect } = (pool ?? {}) as Partial<PgPool>;
   if (typeof query === "function" && typeof connect === "function") return pool as PgPool;
+
   const message = `Expected ${option}.pool to be a pg.Pool, got ${describe(pool)}`;
   throw optionError(`${option}.pool`, message);
 }

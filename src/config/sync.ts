@@ -64,15 +64,18 @@ export async function syncTimers(request: SyncRequest, store: TimerStore): Promi
     if (markedBy === source) marks.set(id, { settled, pending });
     else otherMarks.set(id, markedBy);
   }
+
   const ids = new Set([...timers.map(({ id }) => id), ...marks.keys()]);
   const recorded = await store.getTimers(ids, { includeCancelled: true });
   const steps = planSync({ declared: timers, recorded, marks, otherMarks, prune, adopt });
   const hasRejections = steps.some(({ kind }) => kind === "reject");
   if (request.isDryRun || (hasRejections && request.onRejected === "stop")) return { steps, isDone: false };
+
   const pending = pendingMarks(steps, marks);
   await store.mark(changedMarks(source, marks, pending));
   const actions = await store.apply(changesOf(steps, timers));
   await store.mark(changedMarks(source, pending, settledMarks(steps, marks)));
+
   return { steps: steps.map((step) => resolveStep(step, actions.get(step.id))), isDone: true };
 }
 
@@ -85,6 +88,7 @@ function resolveStep(step: SyncStep, action: ScheduleResult["action"] | undefine
     return { ...step, kind: "finished" };
   if (step.kind !== "unchanged" || !step.isUncertain) return step;
   if (action !== "updated") return { ...step, isUncertain: false };
+
   const { id, declared, adopts } = step;
   const changes = [{ option: "secrets", before: redactedPlaceholder, after: redactedPlaceholder }];
   return { kind: "update", id, declared, adopts, changes };

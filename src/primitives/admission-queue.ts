@@ -167,6 +167,7 @@ export class AdmissionQueue {
       this.#unblock(ticket);
       this.#startUnblocked();
     };
+
     if (ready !== undefined) ticket.blockerCount += 1;
     ready?.then(onReady, (error: unknown) => {
       fail = () => Promise.reject(error);
@@ -207,6 +208,7 @@ export class AdmissionQueue {
     if (previous !== undefined) previous.next = next;
     if (next === undefined) this.#last = previous;
     else next.previous = previous;
+
     // A dead ticket in the old generation would keep all later ones alive until a full collection.
     ticket.previous = undefined;
     ticket.next = undefined;

@@ -80,6 +80,7 @@ const scratchArrays: number[][] = [];
 export function readUtf8(bytes: DataView, from: number, to: number): string {
   const length = to - from;
   if (length > maxFastDecodeLength) return readMultibyte(bytes, from, to);
+
   scratchArrays[length] ??= Array.from({ length }, () => 0);
   const units = scratchArrays[length];
   for (let i = 0; i < length; i++) {

@@ -11,6 +11,7 @@ export function stableHash(text: string, seed = 0): number {
     hash = Math.imul(hash ^ (unit & 0xff), 0x01000193);
     hash = Math.imul(hash ^ (unit >>> 8), 0x01000193);
   }
+
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
   return (hash ^ (hash >>> 16)) >>> 0;
@@ -27,6 +28,7 @@ export function keyedHash(text: string, key: Uint32Array, hash: Uint32Array): vo
   let v1 = (key[1] as number) ^ 0xee;
   let v2 = (key[0] as number) ^ 0x6c796765;
   let v3 = (key[1] as number) ^ 0x74656462;
+
   // The last word includes the length in bytes. After that comes one finalization step per output word.
   const last = text.length >> 1;
   for (let step = 0; step <= last + 2; step++) {
@@ -35,6 +37,7 @@ export function keyedHash(text: string, key: Uint32Array, hash: Uint32Array): vo
     else if (step === last) word = (text.length << 25) | (text.length % 2 === 1 ? text.charCodeAt(2 * last) : 0);
     else if (step === last + 1) v2 ^= 0xee;
     else v1 ^= 0xdd;
+
     v3 ^= word;
     for (let round = step > last ? 4 : 2; round > 0; round--) {
       v0 = (v0 + v1) | 0;

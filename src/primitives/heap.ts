@@ -44,6 +44,7 @@ export class Heap<Item extends HeapItem> {
       if (!this.#isBefore(items[child] as Item, item)) break;
       at = this.#move(child, at);
     }
+
     items[at] = item;
     item.position = at;
   }

@@ -7,6 +7,7 @@ const maxWordLength = 64;
  */
 export function nearestWord(word: string, candidates: Iterable<string>): string | undefined {
   if (word.length === 0 || word.length > maxWordLength) return undefined;
+
   const lowercase = word.toLowerCase();
   let nearest: string | undefined;
   let minEdits = Math.floor(word.length / 3) + 1;
@@ -51,6 +52,7 @@ function editDistance(from: string, to: string): number {
       if (swapped) edits = Math.min(edits, at(beforeLast, column - 2) + 1);
       current.push(edits);
     }
+
     beforeLast = last;
     last = current;
   }

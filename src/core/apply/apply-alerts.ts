@@ -66,6 +66,7 @@ export function hasAlerts({ alerts, definitions }: State): boolean {
 export function updateAlerts(context: ApplyContext, record: LogRecord, outcome: Outcome): void {
   if (record[0] === Kind.ALL_RESUMED && outcome.kind === "accepted") restartExpectWindows(context, record);
   if (outcome.kind !== "run" && outcome.kind !== "timer") return;
+
   const { timerIndex } = outcome;
   if (outcome.kind === "timer") for (const run of outcome.cancelledRuns ?? []) updateAlerts(context, record, run);
   // Notifications never trigger further notifications.
@@ -126,6 +127,7 @@ function createOnDeadJob(context: ApplyContext, run: Run, task: string, error: D
   const { tenant = null, sinceMs, ...timer } = describeTimer(state, run.timerIndex, run.scheduledAtMs);
   const runId = formatRunId(run.id);
   const job: DeadJob = { ...timer, runId, scheduledAtMs: sinceMs, attempts: run.attempt, error };
+
   // Listed explicitly, because replaying an old log must create the same job even after options are added.
   const { retry, timeout, grace, expect } = policyOptions;
   const definition = encodeDefinition({
@@ -141,6 +143,7 @@ function createOnDeadJob(context: ApplyContext, run: Run, task: string, error: D
     concurrency: 0,
     inheritedOptions: retry.inheritBit + timeout.inheritBit + grace.inheritBit + expect.inheritBit,
   });
+
   const payload = decodeValue(payloadOfRun(state, run));
   const maxBytes = state.format === 1 ? format1MaxPayloadBytes : maxPayloadBytes;
   createJob(
@@ -185,14 +188,17 @@ function onSuccess(context: ApplyContext, { timerIndex, token }: Run, durationUs
   if (isSuccessExpected && state.pauseOf(timerIndex) === undefined && expectedByMs(state, timerIndex) < atMs)
     reportLate(context, timerIndex);
   timers.expectedMs.set(timerIndex, 0);
+
   const durationMs = Math.floor(durationUs / 1_000) + 1;
   if (alerts.subscribesTo("slow") && durationMs > longestMsOf(state, timerIndex)) {
     const task = taskOfJob(state, timerIndex);
     if (task === undefined) timers.longestMs.set(timerIndex, durationMs);
     else alerts.recordLongest(task, durationMs);
   }
+
   if (alerts.incidents.size === 0) return;
   if (alerts.slowRuns.size > 0 && state.runs.ofTimer(timerIndex).some(({ id }) => alerts.slowRuns.has(id))) return;
+
   const subject = alertSubjectOf(state, timerIndex, 0);
   markRecovering(context, subject, token);
   if (subject.timer.isTask)
@@ -208,10 +214,12 @@ export function applyDeadlines(context: ApplyContext, [, references, runs]: Dead
     const timerIndex = state.timers.resolve(reference);
     if (timerIndex !== undefined && lateAtMs(state, timerIndex) <= atMs) reportLate(context, timerIndex);
   }
+
   for (const id of runs) {
     const run = state.runs.get(id);
     if (run !== undefined && slowAtMs(state, run) <= atMs) reportSlow(context, run);
   }
+
   if (state.alerts.nextRecoveryMs <= atMs) reportRecoveries(context);
 }
 
@@ -225,6 +233,7 @@ export function lateAtMs(state: State, timerIndex: number): number {
     !state.dependencies.isBlocked(timerIndex) &&
     state.pauseOf(timerIndex) === undefined;
   if (!isWatched || (expectedMs === 0 && timers.nextAtMs.get(timerIndex) === 0)) return Number.POSITIVE_INFINITY;
+
   const definition = state.definitionOf(timerIndex);
   const isAwaitingStart =
     alerts.subscribesTo("late") && !isOneShot(definition) && timers.liveRuns.get(timerIndex) === 0;
@@ -248,11 +257,13 @@ export function latenessOf(
   const isDue = nextAtMs !== 0 && nextAtMs <= nowMs;
   if ((expectedMs === 0 && !isDue) || state.dependencies.isBlocked(timerIndex)) return undefined;
   if (timers.status.get(timerIndex) !== Status.ACTIVE || state.pauseOf(timerIndex) !== undefined) return undefined;
+
   const limitMs = state.definitionOf(timerIndex).expectMs;
   if (expectedMs === reportedLate) {
     const [run] = state.runs.ofTimer(timerIndex);
     return { sinceMs: run?.scheduledAtMs ?? (isDue ? nextAtMs : timers.lastScheduledAtMs.get(timerIndex)), limitMs };
   }
+
   const hasStarted = limitMs === undefined && timers.liveRuns.get(timerIndex) > 0;
   if (hasStarted || expectedByMs(state, timerIndex) > nowMs) return undefined;
   return { sinceMs: expectedSinceMs(state, timerIndex), limitMs };
@@ -293,6 +304,7 @@ function restartExpectWindow(state: State, timerIndex: number, atMs: number): vo
   const nextAtMs = timers.nextAtMs.get(timerIndex);
   const hasExpect = definition.expectMs !== undefined;
   if (timers.expectedMs.get(timerIndex) === reportedLate || (!hasExpect && isOneShot(definition))) return;
+
   const isSuccessExpected = (nextAtMs !== 0 && nextAtMs <= atMs) || (hasExpect && timers.liveRuns.get(timerIndex) > 0);
   state.changes.touch(timerIndex);
   timers.expectedMs.set(timerIndex, isSuccessExpected ? atMs : 0);
@@ -312,6 +324,7 @@ function reportLate(context: ApplyContext, timerIndex: number): void {
   const { expectMs } = state.definitionOf(timerIndex);
   const subject = alertSubjectOf(state, timerIndex, expectedSinceMs(state, timerIndex));
   const timer = { ...subject.timer, ...(expectMs && { withinMs: expectMs }) };
+
   state.changes.touch(timerIndex);
   state.timers.expectedMs.set(timerIndex, reportedLate);
   report(context, { event: "late", ...subject, timer });
@@ -355,6 +368,7 @@ function describeTimer(state: State, timerIndex: number, sinceMs: number): Notif
 function alertSubjectOf(state: State, timerIndex: number, sinceMs: number): Pick<AlertEvent, "timer" | "isOneOff"> {
   const timer = describeTimer(state, timerIndex, sinceMs);
   if (taskOfJob(state, timerIndex) !== undefined) return { timer: { ...timer, isTask: true }, isOneOff: false };
+
   const definition = state.definitionOf(timerIndex);
   const { schedule } = definition;
   const zone = schedule.kind === "cron" && schedule.timezone !== "UTC" && { timezone: schedule.timezone };

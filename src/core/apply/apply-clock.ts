@@ -38,11 +38,13 @@ export function applyClock(state: State, atMs: number, record: ClockDistrusted |
   if (untrustedClock !== undefined && shiftMs !== untrustedClock.shiftMs) {
     shiftDeadlines(state, atMs, untrustedClock, shiftMs - untrustedClock.shiftMs, applied);
   }
+
   if (record[0] === Kind.CLOCK_DISTRUSTED) {
     const { 2: untilMs } = record;
     state.untrustedClock = { timers: new Set(), runs: new Set(), ...untrustedClock, untilMs, shiftMs };
     return;
   }
+
   for (const timerIndex of untrustedClock?.timers ?? []) {
     if (!awaitsTrustedClock(state, timerIndex)) continue;
     // `apply` can't evaluate cron expressions, so the scheduler computes the due time. See `hasStaleDueTime`.
@@ -50,6 +52,7 @@ export function applyClock(state: State, atMs: number, record: ClockDistrusted |
     timers.anchorMs.set(timerIndex, atMs);
     applied.timerIndexes.push(timerIndex);
   }
+
   state.untrustedClock = undefined;
   if (untrustedClock === undefined || state.format < 2) return;
 
@@ -150,11 +153,13 @@ export function trackProvisional(
     if (outcome.state === "retrying") untrustedClock.runs.add(outcome.id);
     else untrustedClock.runs.delete(outcome.id);
   }
+
   const isScheduled =
     record[0] === Kind.TIMER_CREATED || (record[0] === Kind.TIMER_UPDATED && nextAtMsOf(record) !== keepDueTime);
   // A job may have kept its earlier due time.
   if (outcome.kind !== "timer" || !isScheduled || state.timers.rank.get(outcome.timerIndex) !== state.recordCount)
     return;
+
   const { timerIndex } = outcome;
   const { anchorMs, lastScheduledAtMs } = state.timers;
   // An imported timer brings its own anchor, and a recurring timer continues after its last occurrence, so neither depends on this clock.
@@ -169,15 +174,18 @@ export function trackProvisional(
 function shiftDeadlines(state: State, atMs: number, deadlines: Deadlines, deltaMs: number, applied: Applied): void {
   const { timers } = state;
   const shifted = (ms: number): number => Math.min(maxInstantMs, Math.max(1, ms + deltaMs));
+
   for (const timerIndex of deadlines.timers) {
     const kind = timers.has(timerIndex) ? state.definitionOf(timerIndex).schedule.kind : undefined;
     const hasDueTime = timers.nextAtMs.get(timerIndex) !== 0;
     if (kind !== "every" && !(kind === "after" && hasDueTime)) continue;
+
     state.changes.touch(timerIndex);
     timers.anchorMs.set(timerIndex, shifted(timers.anchorMs.get(timerIndex)));
     if (hasDueTime) timers.nextAtMs.set(timerIndex, shifted(timers.nextAtMs.get(timerIndex)));
     // The `expect` deadline starts over from the new due time.
     timers.expectedMs.set(timerIndex, 0);
+
     // After a step back, past occurrences must still come before the next one.
     const latestMs = hasDueTime ? Math.min(atMs, timers.nextAtMs.get(timerIndex) - 1) : atMs;
     for (const column of [timers.lastScheduledAtMs, timers.lastDueAtMs, timers.busyUntilMs]) {
@@ -185,6 +193,7 @@ function shiftDeadlines(state: State, atMs: number, deadlines: Deadlines, deltaM
     }
     applied.timerIndexes.push(timerIndex);
   }
+
   for (const run of state.runs.values()) {
     if (!deadlines.runs.has(run.id)) continue;
     state.changes.touch(run.timerIndex, run);

@@ -47,6 +47,7 @@ export function checkDependencies(state: State, records: readonly LogRecord[]): 
   const requested = new Map(blocks.map(({ 1: id, 3: ids }) => [id, ids]));
   const created = records.filter((record) => record[0] === Kind.TIMER_CREATED);
   const positions = new Map(created.map(({ 1: id }, position) => [id, position]));
+
   for (const [id, ids] of requested) {
     const isEarlier = (other: string): boolean => (positions.get(other) ?? Infinity) < (positions.get(id) ?? Infinity);
     const unknown = ids.find((other) => !isEarlier(other) && findDependency(state, other) === undefined);

@@ -18,6 +18,7 @@ export function evictTimers(state: State, atMs: number, references: readonly num
   const { timers } = state;
   const timerIndexes: number[] = [];
   const tombstones: NamedTombstone[] = [];
+
   for (const reference of references) {
     const timerIndex = timers.resolve(reference);
     if (timerIndex === undefined || !state.evictable.has(timerIndex)) continue;
@@ -28,6 +29,7 @@ export function evictTimers(state: State, atMs: number, references: readonly num
     detach(state, timerIndex);
     timerIndexes.push(timerIndex);
   }
+
   timers.remove(timerIndexes);
   // The runtime ID makes a good hash seed: it's random, and clients never see it.
   const droppedCount = state.tombstones.add(tombstones, state.runtimeId, { sumsRows: state.format >= 2 });
@@ -49,6 +51,7 @@ export function removeTimer(state: State, id: string, applied: Applied): Rejecti
     detach(state, timerIndex);
     state.timers.remove([timerIndex]);
   }
+
   state.tombstones.delete(id);
   if (mayHaveDied) state.tombstones.removedFailureCount += 1;
   return undefined;
@@ -59,6 +62,7 @@ function detach(state: State, timerIndex: number): void {
   const { timers, changes, evictable, definitions } = state;
   retireDueTimes(state, timerIndex);
   if (state.streaks.size > 0) state.streaks.delete(timers.reference(timerIndex));
+
   changes.touch(timerIndex);
   if (timers.payloads.hasLarge(timerIndex)) changes.touchLargePayload(timerIndex);
   evictable.delete(timerIndex);
@@ -92,6 +96,7 @@ export function applyRestore(state: State, record: TimerRestored, applied: Appli
   const definition = state.definitions.read(definitionField);
   if (definition === undefined || !isOneShot(definition))
     return rejected("KRON_TIMER_STATE", "it isn't a one-time timer");
+
   state.tombstones.delete(id);
   const timerIndex = restoreTimer(state, record, tombstone);
   const { 19: dependent } = record;
@@ -104,20 +109,24 @@ export function applyRestore(state: State, record: TimerRestored, applied: Appli
 export function restoreTimer(state: State, record: TimerRestored, tombstone: Tombstone): number {
   const [, id, definition, lastRow, payload, tags, lastError, ...numbers] = record;
   const { timers } = state;
+
   state.changes.touch(timers.nextIndex);
   const timerIndex = timers.insert(id);
   setDefinition(state, timerIndex, state.definitions.read(definition) as TimerDefinition);
   setPayload(state, timerIndex, payload);
   timers.setTags(timerIndex, tags);
+
   const { 18: group, 20: cursor } = record;
   if (cursor instanceof Uint8Array) timers.setReopenCursor(timerIndex, cursor);
   timers.groups.set(timerIndex, group || undefined);
   if (lastError !== null) timers.lastErrors.set(timerIndex, lastError);
+
   timers.status.set(timerIndex, tombstone.status);
   timers.lastOutcome.set(timerIndex, tombstone.lastOutcome);
   timers.historyCount.set(timerIndex, tombstone.rowCount);
   timers.lastRow.set(timerIndex, lastRow);
   for (const [at, name] of restoredColumns.entries()) timers[name].set(timerIndex, numbers[at] as number);
+
   if (tombstone.isDeclared) {
     // Only version 0.1 evicted declared jobs, and only if they still had their declared time.
     const declaration = { definition: state.definitionOf(timerIndex), atMs: timers.anchorMs.get(timerIndex) };

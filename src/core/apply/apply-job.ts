@@ -63,8 +63,10 @@ export function addPendingRun(job: TimerChange, dueMs: number, isCoalesced = fal
   const { state, atMs, timerIndex, applied } = job;
   setDueTime(job, dueMs);
   reactivate(state, timerIndex);
+
   const runs = state.runs.ofTimer(timerIndex);
   if (runs.length === 0) return runs;
+
   pinPayload(state, timerIndex);
   const coalescedBy = isCoalesced && { coalescedBy: state.recordCount };
   return cancelRuns(state, atMs, runs, { reason: "replaced", abort: false, ...coalescedBy }, applied);
@@ -79,6 +81,7 @@ export function absorbCoalescedRun({ timers, runs }: State, run: Run): void {
   // Any later request that moves or replaces the pending run also changes its rank.
   const isPending = timers.nextAtMs.get(timerIndex) !== 0 && timers.rank.get(timerIndex) === cancellation?.coalescedBy;
   if (!isPending || hasStarted(run)) return;
+
   timers.nextAtMs.set(timerIndex, 0);
   run.cancellation = undefined;
   runs.update(run, { payload: null });
@@ -118,6 +121,7 @@ function moveRun({ state, timerIndex, applied }: TimerChange, run: Run, dueMs: n
   run.state = "retrying";
   // At least 1, because 0 means that there's no due time.
   run.retryAtMs = Math.max(1, dueMs);
+
   state.untrustedClock?.runs.add(run.id);
   applied.runs.push(run);
 }
@@ -182,6 +186,7 @@ export function cancelJob(job: TimerChange, abort: boolean): readonly Run[] {
     finishJobIfDone(state, timerIndex, "CANCELLED");
     markEvictableIfDone(state, timerIndex, applied);
   }
+
   return cancelRuns(state, atMs, state.runs.ofTimer(timerIndex), { reason: "timer-cancelled", abort }, applied);
 }
 

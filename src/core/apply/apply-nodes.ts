@@ -10,6 +10,7 @@ export function applyNode(context: ApplyContext, [kind, node]: NodeChanged): Acc
   const { lostNodes } = state;
   if (lostNodes.has(node) === (kind === Kind.NODE_LOST))
     return rejected("KRON_CONFLICT", "the node's status has already been recorded");
+
   const subject = { timer: { timerId: node, isNode: true, sinceMs: atMs }, isOneOff: false } as const;
   if (kind === Kind.NODE_LOST) {
     lostNodes.set(node, atMs);

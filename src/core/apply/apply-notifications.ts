@@ -68,14 +68,17 @@ export function report(context: ApplyContext, alert: AlertEvent, rules = context
   // A late or slow job shares its task's line in a message, but recovers by finishing.
   const isFailure = alert.event === "dead" || alert.event === "missed";
   const subject = isFailure ? subjectOf(alert.timer) : timerSubjectOf(alert.timer);
+
   for (const { entry, sends, tracks } of selectRules(rules, alert)) {
     const [, rule, ruleKey] = entry;
     const incidentKey = `${ruleKey} ${subject}`;
     const previous = alerts.incidents.get(incidentKey);
+
     const isNewIncident = tracks && previous === undefined;
     const hasReplaced =
       isNewIncident && withdrawRecovery(context, ruleKey, subject, sends ? factsOf(context, rule, alert) : undefined);
     const isAfterRecovery = isNewIncident && subject === subjectOf(alert.timer);
+
     // An issue that returns before its recovery is reported is still the same outage.
     const isKnown = previous?.severity === "critical" || previous?.severity === alert.event;
     const severity = isKnown ? previous?.severity : alert.timer.issue?.severity;
@@ -84,6 +87,7 @@ export function report(context: ApplyContext, alert: AlertEvent, rules = context
         ? addToNotification(context, entry, alert, { isAfterRecovery })
         : { dueMs: 0, isRelapse: hasReplaced };
     if (!tracks) continue;
+
     const { 3: repeatMs } = rule;
     alerts.recordIncident(incidentKey, {
       sinceMs: previous?.sinceMs ?? atMs,
@@ -110,6 +114,7 @@ function selectRules(rules: readonly ChannelRule[], { event, timer }: AlertEvent
     const sends = on.includes(event);
     const tracks = on.includes("recovered") && (sends || (on.length === 1 && timer.issue === undefined));
     if (!(sends || tracks) || !matchesRule(match, timer)) continue;
+
     const isRedundant = selected.some((earlier) => {
       const [earlierChannel, [, , earlierBatchWindowMs, earlierRepeatMs]] = earlier.entry;
       const isAsSoon = earlierBatchWindowMs <= batchWindowMs && earlierRepeatMs <= repeatMs;
@@ -154,6 +159,7 @@ export function markRecovering(
   const { state, atMs } = context;
   for (const [key, incident] of incidentsOf(state, alert.timer, rules)) {
     if (incident.recovery !== undefined || token <= incident.afterToken) continue;
+
     const quietMs = Math.max(incident.holdMs, alert.timer.isTask || alert.timer.issue ? recoveryMs : 0);
     const recoveredAtMs = Math.max(atMs + quietMs, Math.min(incident.notifiedAtMs + 1_000, atMs + maxRuleIntervalMs));
     const timer = { ...alert.timer, sinceMs: alert.timer.issue?.sinceMs ?? incident.sinceMs };
@@ -191,6 +197,7 @@ export function reportRecoveries(context: ApplyContext): void {
   const { state, atMs } = context;
   const { alerts } = state;
   const undelivered = undeliveredSubjects(state);
+
   alerts.nextRecoveryMs = Number.POSITIVE_INFINITY;
   for (const [key, incident] of alerts.incidents) {
     const { recovery, notifiedAtMs } = incident;
@@ -214,6 +221,7 @@ function undeliveredSubjects(state: State): Map<string, number> {
   for (const group of state.alerts.groups.values()) {
     const timerIndex = liveTimerIndexOf(state, group);
     if (timerIndex === undefined) continue;
+
     const unsent = group.unsent === undefined ? [] : [group.unsent.facts];
     for (const { timers, firstAtMs } of [pendingFacts(state, timerIndex), ...unsent]) {
       for (const timer of timers) {
@@ -256,12 +264,15 @@ function withdrawRecovery(
     const existing = groups.get(key);
     const timerIndex = existing && liveTimerIndexOf(state, existing);
     if (existing === undefined || timerIndex === undefined) continue;
+
     const { unsent, ...group } = existing;
     const stillUnsent = unsent && withoutRecovery(unsent.facts, subject);
     groups.set(key, { ...group, ...(stillUnsent && { unsent: { ...unsent, facts: stillUnsent } }) });
+
     const pending = pendingFacts(state, timerIndex);
     const remaining = withoutRecovery(pending, subject);
     if (remaining === pending) continue;
+
     setFacts(context, timerIndex, remaining ?? problem ?? pending);
     if (remaining !== undefined || problem === undefined || hasBeenAttempted(state, timerIndex)) continue;
     groups.delete(key);
@@ -301,6 +312,7 @@ function addToNotification(
     alert,
     isAfterRecovery,
   );
+
   const last = activeGroup(context, key, rule);
   const knownSubjects = last?.subjects ?? [];
   const subject = subjectOf(alert.timer);
@@ -309,6 +321,7 @@ function addToNotification(
     ...factsOf(context, rule, alert),
     ...(alert.error && cause === "" && { hasOtherErrors: true }),
   };
+
   const dueMs = Math.max(atMs + batchWindowMs, last === undefined ? 0 : last.dueMs + last.repeatMs);
   const timerIndex = last && liveTimerIndexOf(state, last);
   if (last === undefined || timerIndex === undefined) {
@@ -317,11 +330,13 @@ function addToNotification(
     createNotification(context, key, { ...next, ...(alert.error && { cause }) }, definition, facts);
     return { dueMs, isRelapse };
   }
+
   if (!hasBeenAttempted(state, timerIndex)) {
     setFacts(context, timerIndex, merge(pendingFacts(state, timerIndex), facts));
     groups.set(key, { ...last, subjects });
     return { dueMs: last.dueMs, isRelapse };
   }
+
   const unsent =
     last.unsent === undefined ? { dueMs, facts } : { ...last.unsent, facts: merge(last.unsent.facts, facts) };
   groups.set(key, { ...last, subjects, unsent });
@@ -339,6 +354,7 @@ function chooseGroup(
   const { state, atMs } = context;
   const { 2: batchWindowMs } = rule;
   const subject = subjectOf(alert.timer);
+
   const candidates: [key: string, group: NotificationGroup | undefined][] = [];
   let isRelapse = false;
   for (const key of groupKeys(prefix, alert.isOneOff ? maxOneOffGroups : maxGroups)) {
@@ -351,6 +367,7 @@ function chooseGroup(
     }
     if (group === undefined || group.subjects.length < maxSubjects) candidates.push([key, group]);
   }
+
   const isAboutToBeSent = (group: NotificationGroup): boolean => {
     const timerIndex = liveTimerIndexOf(state, group);
     return timerIndex !== undefined && !hasBeenAttempted(state, timerIndex) && group.dueMs <= atMs + batchWindowMs;
@@ -385,6 +402,7 @@ function isExpired({ state, atMs }: ApplyContext, group: NotificationGroup): boo
 /** Returns "" for an error beyond the rule's limit on causes. Also evicts the expired groups it comes across. */
 function causeOf(context: ApplyContext, ruleKey: string, { error, fingerprint, reason }: AlertEvent): string {
   if (error === undefined) return reason ?? "";
+
   const { groups } = context.state.alerts;
   const cause = fingerprint ?? `${error.name} ${error.code} ${errorPattern(error.message)}`;
   const causes = new Set<string>();
@@ -421,12 +439,14 @@ function factsOf(
 function merge(facts: NotificationFacts, added: NotificationFacts): NotificationFacts {
   const [timer] = added.timers as [NotifiedTimer];
   const merged = { ...facts, count: facts.count + added.count, lastAtMs: added.lastAtMs };
+
   const subject = subjectOf(timer);
   const listed = facts.timers.find((other) => subjectOf(other) === subject);
   if (listed !== undefined) {
     const counted = { ...listed, count: (listed.count ?? 1) + added.count };
     return { ...merged, timers: facts.timers.map((other) => (other === listed ? counted : other)) };
   }
+
   if (facts.timers.length >= maxSubjects) return { ...merged, hasMoreTimers: true };
   const { error } = added;
   const hasOwnError = error !== undefined && JSON.stringify(error) !== JSON.stringify(facts.error);
@@ -448,9 +468,11 @@ export function onDeliveryAttempt(
   if (kind === Kind.RUN_SUCCEEDED) alerts.markChannelHealthy(state.definitionOf(timerIndex));
   if (kind === Kind.RUN_FAILED || kind === Kind.RUN_TIMED_OUT)
     alerts.markChannelFailing(state.definitionOf(timerIndex), atMs);
+
   const id = timers.idOf(timerIndex);
   for (const [key, group] of alerts.groups) {
     if (group.id !== id) continue;
+
     const { unsent, ...last } = group;
     const dueMs = Math.max(last.dueMs, startedAtMs);
     if (unsent === undefined || phase !== "finished") alerts.groups.set(key, { ...group, dueMs });

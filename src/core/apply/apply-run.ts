@@ -93,6 +93,7 @@ export function applyRun(state: State, atMs: number, record: RunRecord, applied:
 function createDueRun(state: State, atMs: number, record: RunDue, applied: Applied): Run | Rejection {
   const { 1: timer, 2: scheduledAtMs, 3: nextAtMs, 4: missedCount, 5: start, 6: worker = 0, 7: waitedFor = 0 } = record;
   const { timers } = state;
+
   const timerIndex = resolveTimer(state, timer, applied);
   if (timerIndex === undefined) return timerGone;
   if (timers.status.get(timerIndex) !== Status.ACTIVE)
@@ -106,6 +107,7 @@ function createDueRun(state: State, atMs: number, record: RunDue, applied: Appli
   }
   const rejection = checkOverlap(state, timerIndex, start, worker);
   if (rejection !== undefined) return rejection;
+
   const run = takeOccurrence(state, atMs, timerIndex, { nextAtMs, missedCount, start, worker });
   run.waitedFor = waitedFor;
   return run;
@@ -120,11 +122,13 @@ function takeOccurrence(
 ): Run {
   const { timers } = state;
   const scheduledAtMs = timers.nextAtMs.get(timerIndex);
+
   state.changes.touch(timerIndex);
   timers.nextAtMs.set(timerIndex, nextAtMs);
   countRuns(state, timerIndex, 1);
   timers.lastScheduledAtMs.set(timerIndex, Math.max(scheduledAtMs, timers.lastScheduledAtMs.get(timerIndex)));
   timers.lastDueAtMs.set(timerIndex, atMs);
+
   const newRun = { isManual: false, scheduledAtMs, missedCount, start, worker, payload: null };
   const run = createRun(state, atMs, timerIndex, newRun);
 
@@ -137,15 +141,18 @@ function createTriggeredRun(state: State, atMs: number, record: RunTriggered, ap
   const [, timer, start, payload, worker = 0, startedBy = "", traceparent] = record;
   const timerIndex = state.timers.resolve(timer);
   if (timerIndex === undefined) return timerGone;
+
   const isJob = state.isJob(timerIndex);
   if (!isJob && state.timers.status.get(timerIndex) === Status.CANCELLED) return timerCancelled;
   const rejection = checkOverlap(state, timerIndex, start, worker);
   if (rejection !== undefined) return rejection;
+
   const newRun = { isManual: true, scheduledAtMs: atMs, missedCount: 0, start, worker, payload };
   const run = isJob
     ? triggerJob({ state, atMs, timerIndex, applied }, newRun)
     : createRun(state, atMs, timerIndex, newRun);
   if (run.kind === "rejected") return run;
+
   if (startedBy !== "") run.metadata = { ...run.metadata, startedBy };
   if (traceparent !== undefined) run.metadata = { ...run.metadata, traceparent };
   return run;
@@ -157,11 +164,13 @@ function triggerJob(job: TimerChange, newRun: NewRun): Run | Rejection {
   const { payload, start, worker } = newRun;
   const isFinished = isFinishedStatus(state.timers.status.get(timerIndex));
   if (!isFinished && payload !== null) return rejected("KRON_TIMER_STATE", "the job hasn't finished");
+
   state.changes.touch(timerIndex);
   if (!isFinished) {
     movePendingRun(job, atMs);
     return takeOccurrence(state, atMs, timerIndex, { nextAtMs: 0, missedCount: 0, start, worker });
   }
+
   reactivate(state, timerIndex);
   if (payload !== null) setPayload(state, timerIndex, payload);
   return createRun(state, atMs, timerIndex, { ...newRun, payload: null });
@@ -197,6 +206,7 @@ function reopen(
   state.changes.touch(timerIndex);
   const cursor = timers.reopenCursors.get(timerIndex);
   reactivate(state, timerIndex);
+
   const scheduledAtMs = timers.reopenScheduledAtMs.get(timerIndex);
   const run = createRun(state, atMs, timerIndex, {
     isManual: true,
@@ -206,6 +216,7 @@ function reopen(
     worker: 0,
     payload: state.isJob(timerIndex) ? null : payload,
   });
+
   if (scheduledAtMs !== 0) run.metadata = { keyRun: timers.reopenKeyRun.get(timerIndex) };
   if (cursor !== undefined) state.runs.update(run, { metadata: { ...run.metadata, cursor } });
   if (startedBy !== "") run.metadata = { ...run.metadata, startedBy };
@@ -272,6 +283,7 @@ function checkOverlap(state: State, timerIndex: number, start: RunStart, worker:
     if (start === RunStart.LATER && timers.waitingRuns.get(timerIndex) > 0)
       return rejected("KRON_QUEUE_FULL", "a run is already waiting");
   }
+
   if (start === RunStart.LATER) return undefined;
   if ((start === RunStart.TASK_NOW) !== (definition.target.kind === "task")) return wrongTargetKind();
   return checkCanStart(state, timerIndex, definition, { worker });
@@ -288,6 +300,7 @@ function checkCanStart(
 ): Rejection | undefined {
   if (state.pauseOf(timerIndex) !== undefined) return rejected("KRON_CONFLICT", "all timers and jobs are paused");
   if (state.isJobHeld(timerIndex)) return rejected("KRON_CONFLICT", "the job is paused or blocked");
+
   if (worker !== 0) {
     if (state.workers.get(worker)?.isLost !== false) return unknownWorker();
     const { kind } = definition.target;
@@ -314,6 +327,7 @@ interface NewRun {
 function createRun(state: State, atMs: number, timerIndex: number, newRun: NewRun): Run {
   const { timers } = state;
   state.changes.touch(timerIndex);
+
   const sequence = state.recordCount;
   const startsNow = newRun.start !== RunStart.LATER;
   const run: Run = {
@@ -340,11 +354,13 @@ function createRun(state: State, atMs: number, timerIndex: number, newRun: NewRu
     isSnoozed: false,
     cancellation: undefined,
   };
+
   state.runs.add(run);
   if (timers.traceparents.size > 0 && !newRun.isManual) takeTraceparent(state, run);
   timers.liveRuns.add(timerIndex, 1);
   if (startsNow) adjustRunningCount(state, timerIndex, 1);
   else timers.waitingRuns.add(timerIndex, 1);
+
   if (startsNow && newRun.worker !== 0) leaseToWorker(state, run, newRun.worker);
   if (startsNow) recordStart(state, run, 0);
   return run;
@@ -381,9 +397,11 @@ export function startAttempt(state: State, atMs: number, run: Run, start: Attemp
   // No need to check `maxAttempts`: the previous failure already decided that there's another attempt.
   const rejection = checkCanStart(state, run.timerIndex, state.definitionOf(run.timerIndex), start);
   if (rejection !== undefined) return rejection;
+
   state.changes.touch(run.timerIndex, run);
   if (run.state === "waiting") state.timers.waitingRuns.add(run.timerIndex, -1);
   adjustRunningCount(state, run.timerIndex, 1);
+
   run.state = "running";
   run.attempt = attempt;
   run.token = state.recordCount;
@@ -392,6 +410,7 @@ export function startAttempt(state: State, atMs: number, run: Run, start: Attemp
   run.retryAtMs = 0;
   run.isSnoozed = false;
   run.worker = 0;
+
   if (worker !== 0) leaseToWorker(state, run, worker);
   if (attempt === 1) run.waitedFor = start.waitedFor ?? 0;
   recordStart(state, run, movedToMs);
@@ -411,6 +430,7 @@ function recordStart(state: State, run: Run, movedToMs: number): void {
 export function leaseToWorker(state: State, run: Run, number: number): void {
   const worker = state.workers.get(number);
   assert(worker !== undefined, "attempts are only assigned to registered workers");
+
   run.worker = number;
   worker.runningCount += 1;
   state.leasedCount += 1;
@@ -421,6 +441,7 @@ function succeed(state: State, atMs: number, record: RunSucceeded, applied: Appl
   const { 1: id, 2: token, 3: durationUs, 4: nextAtMs, 5: result, 6: resultOmittedReason } = record;
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
+
   state.changes.touch(run.timerIndex, run);
   state.timers.succeededCount.add(run.timerIndex, 1);
   endStreak(state, run);
@@ -458,6 +479,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
     record;
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
+
   const { timers } = state;
   state.changes.touch(run.timerIndex, run);
   const worker = state.workers.displayIdOf(run.worker) ?? null;
@@ -475,6 +497,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
     ...(run.process !== "" && { process: run.process }),
   });
   state.runs.update(run, { failures });
+
   run.interruptions += interrupted;
   const isShutdown = interrupted === 1 && wasStopped === 1;
   if (isShutdown) run.metadata = { ...run.metadata, excusedCount: (run.metadata?.excusedCount ?? 0) + 1 };
@@ -492,6 +515,7 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
     const detail = { failures: failures.list() };
     return finishRun(state, atMs, run, { outcome: "DEAD", durationUs, nextAtMs, detail }, applied);
   }
+
   timers.recordRetry(run.timerIndex, atMs);
   timers.lastTookUs.set(run.timerIndex, durationUs);
   return scheduleNextAttempt(state, run, retryAtMs);
@@ -500,9 +524,11 @@ function fail(state: State, atMs: number, record: RunFailed, applied: Applied): 
 function snooze(state: State, atMs: number, [, id, token, untilMs]: RunSnoozed, applied: Applied): Run | Rejection {
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
+
   state.changes.touch(run.timerIndex, run);
   extendStreak(state, atMs, run, "snooze");
   if (run.cancellation !== undefined) return finishCancelled(state, atMs, run, applied);
+
   run.attempt -= 1;
   run.isSnoozed = true;
   run.metadata = { ...run.metadata, snoozeCount: (run.metadata?.snoozeCount ?? 0) + 1 };
@@ -549,6 +575,7 @@ function scheduleNextAttempt(state: State, run: Run, dueMs: number): Run {
 function release(state: State, atMs: number, [, id, token]: RunReleased, applied: Applied): Run | Rejection {
   const run = state.runs.get(id);
   if (run === undefined || run.state !== "running" || run.token !== token) return staleToken();
+
   state.changes.touch(run.timerIndex, run);
   run.attempt -= 1;
   if (run.attempt > 0) scheduleNextAttempt(state, run, atMs);
@@ -557,6 +584,7 @@ function release(state: State, atMs: number, [, id, token]: RunReleased, applied
     state.timers.waitingRuns.add(run.timerIndex, 1);
     Object.assign(run, { state: "waiting", token: 0, startedAtMs: 0, worker: 0, process: "", waitedFor: 0 });
   }
+
   absorbCoalescedRun(state, run);
   return run.cancellation === undefined ? run : finishCancelled(state, atMs, run, applied);
 }
@@ -565,6 +593,7 @@ function cancel(state: State, atMs: number, record: RunCancelled, applied: Appli
   const [, id, reason, nextAtMs, termination] = record;
   const run = state.runs.get(id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
+
   state.changes.touch(run.timerIndex, run);
   run.cancellation = { reason, abort: true };
   return finishCancelled(state, atMs, run, applied, { nextAtMs, detail: termination && { termination } });

@@ -79,8 +79,10 @@ export function applyTimer(
   if (record[0] === Kind.TIMER_CREATED) return create(state, atMs, record, applied);
   if (record[0] === Kind.TIMER_BLOCKED) return applyBlock(state, atMs, record, applied);
   if (record[0] === Kind.TIMER_RESTORED) return applyRestore(state, record, applied);
+
   const timerIndex = resolveTimer(state, timerOf(record), applied);
   if (timerIndex === undefined) return timerGone;
+
   state.changes.touch(timerIndex);
   const change = { state, atMs, timerIndex, applied };
   switch (record[0]) {
@@ -142,6 +144,7 @@ export function checkEnqueues(state: State, atMs: number, records: readonly LogR
       if ("kind" in checked) return checked;
     }
   }
+
   return checkDependencies(state, records);
 }
 
@@ -160,6 +163,7 @@ function checkCreation(
   if (existing === undefined && remainingCapacity === 0) {
     return rejected("KRON_TIMERS_FULL", "the timer limit has been reached");
   }
+
   const definition = state.definitions.read(definitionField);
   if (definition === undefined) return noDefinition;
   if (existing !== undefined && wouldRedirectPayload(state, existing, definition, record)) return payloadInUse;
@@ -172,16 +176,19 @@ function create(state: State, atMs: number, record: TimerCreated, applied: Appli
   const existing = timers.indexOf(id);
   const definition = checkCreation(state, record, existing, timers.remainingCapacity);
   if ("kind" in definition) return definition;
+
   state.changes.touch(existing ?? timers.nextIndex);
   const timerIndex = existing ?? timers.insert(id);
   if (existing === undefined) timers.status.set(timerIndex, Status.ACTIVE);
   // A job's latest due time may have been bumped to just after now.
   else reuseId(state, timerIndex, isOneShot(definition) ? atMs + 1 : Math.min(atMs, (nextAtMs || atMs + 1) - 1));
   if (existing !== undefined) forgetFailedJob(state, timerIndex, definition);
+
   setDefinition(state, timerIndex, definition);
   // Any runs that the ID still has are already cancelled, so there's nothing for this to supersede.
   if (isOneShot(definition)) addPendingRun({ state, atMs, timerIndex, applied }, nextAtMs);
   else startSchedule(state, atMs, timerIndex, nextAtMs);
+
   setPayload(state, timerIndex, payload);
   if (existing !== undefined || tags.length > 0) timers.setTags(timerIndex, tags);
   timers.groups.set(timerIndex, group || undefined);
@@ -198,10 +205,12 @@ function reuseId(state: State, timerIndex: number, cutoffMs: number): void {
   state.dependencies.delete(timerIndex);
   timers.runCounts.delete(timerIndex);
   timers.setReopenCursor(timerIndex, undefined);
+
   if (timers.lastScheduledAtMs.get(timerIndex) > cutoffMs) {
     retireDueTimes(state, timerIndex);
     timers.lastScheduledAtMs.set(timerIndex, 0);
   }
+
   timers.lastDueAtMs.set(timerIndex, 0);
   timers.busyUntilMs.set(timerIndex, 0);
   timers.aheadFromMs.set(timerIndex, 0);
@@ -248,9 +257,11 @@ function checkUpdate(
   const wasJob = state.isJob(timerIndex);
   if (!wasJob && timers.status.get(timerIndex) === Status.CANCELLED) return timerCancelled;
   if (!wasJob && nextAtMs !== keepDueTime && isDue(state, atMs, timerIndex)) return occurrenceStillDue;
+
   const definition = state.definitions.read(definitionField);
   if (definition === undefined) return noDefinition;
   if (wouldRedirectPayload(state, timerIndex, definition, record)) return payloadInUse;
+
   const isJob = isOneShot(definition);
   if (nextAtMs === keepDueTime) {
     const keepsSchedule = wasJob ? isJob : isSameRecurrence(state.definitionOf(timerIndex), definition);
@@ -260,6 +271,7 @@ function checkUpdate(
     const isIncreasing = nextAtMs === 0 || nextAtMs > timers.lastScheduledAtMs.get(timerIndex);
     return isIncreasing ? definition : rejected("KRON_CONFLICT", "due times must increase");
   }
+
   if (nextAtMs === 0) return noDueTime;
   if (!wasJob) return intentOf(record) === JobIntent.COALESCE ? scheduleChanged : definition;
   return intentOf(record) === JobIntent.MOVE && !hasPendingRun(state, timerIndex) ? noPendingRun : definition;
@@ -271,21 +283,25 @@ function update(change: TimerChange, record: TimerUpdated): TimerOutcome | Rejec
   const { timers } = state;
   const definition = checkUpdate(state, atMs, timerIndex, record);
   if ("kind" in definition) return definition;
+
   const isEdit = nextAtMs === keepDueTime;
   const anchorMs = anchorAfter(change, record, definition);
   const losesDependencies = !isEdit && (state.evictable.has(timerIndex) || !isOneShot(definition));
+
   // Runs that this finishes go to the history with the old definition and payload.
   const cancelledRuns = isEdit ? [] : replaceDueTime(change, record, definition);
   if (losesDependencies) state.dependencies.delete(timerIndex);
   forgetFailedJob(state, timerIndex, definition);
   const hasRunCount = timers.runCounts.has(timerIndex);
   if (hasRunCount && !isSameSeries(state.definitionOf(timerIndex), definition)) timers.runCounts.delete(timerIndex);
+
   setDefinition(state, timerIndex, definition);
   setPayload(state, timerIndex, payload);
   if (tags !== undefined) {
     timers.setTags(timerIndex, tags);
     timers.groups.set(timerIndex, group || undefined);
   }
+
   if (!isEdit || traceparent !== undefined) timers.setTraceparent(timerIndex, traceparent);
   if (!isEdit || anchorMs !== 0) timers.anchorMs.set(timerIndex, anchorMs);
   if (!isEdit && !isOneShot(definition)) startSchedule(state, atMs, timerIndex, nextAtMs);
@@ -297,6 +313,7 @@ function replaceDueTime(change: TimerChange, record: TimerUpdated, definition: T
   const { 4: nextAtMs } = record;
   const wasJob = change.state.isJob(change.timerIndex);
   const intent = intentOf(record);
+
   if (!isOneShot(definition)) {
     const { state, atMs, timerIndex, applied } = change;
     if (wasJob) cancelUnstartedRun(change, "replaced");
@@ -304,6 +321,7 @@ function replaceDueTime(change: TimerChange, record: TimerUpdated, definition: T
     const blocked = state.dependencies.isBlocked(timerIndex) ? state.runs.ofTimer(timerIndex) : [];
     return cancelRuns(state, atMs, blocked, { reason: "replaced", abort: false }, applied);
   }
+
   if (!wasJob) return addPendingRun(change, nextAtMs);
   if (intent !== JobIntent.MOVE) return requestRun(change, nextAtMs, intent === JobIntent.COALESCE);
   movePendingRun(change, nextAtMs);
@@ -314,6 +332,7 @@ function inheritOptions(state: State, timerIndex: number, record: TimerOptionsIn
   const [, , definitionField, before] = record;
   const definition = state.definitions.read(definitionField);
   if (definition === undefined) return noDefinition;
+
   const isCurrent = state.timers.definition.get(timerIndex) === before;
   if (!isCurrent || !isSameRecurrence(state.definitionOf(timerIndex), definition)) return scheduleChanged;
   setDefinition(state, timerIndex, definition);
@@ -349,6 +368,7 @@ function changeStatus({ state, timerIndex, applied }: TimerChange, from: number,
   if (isFinishedStatus(status)) return rejected("KRON_TIMER_STATE", "the timer has finished");
   if (status !== from)
     return rejected("KRON_TIMER_STATE", `the timer is ${from === Status.ACTIVE ? "already" : "not"} paused`);
+
   state.timers.status.set(timerIndex, to);
   for (const run of state.isJob(timerIndex) ? state.runs.ofTimer(timerIndex) : []) {
     if (run.state !== "running") applied.runs.push(run);
@@ -365,6 +385,7 @@ function dismiss({ state, atMs, timerIndex }: TimerChange): TimerOutcome | Rejec
   else if (state.isJob(timerIndex) || status === Status.CANCELLED) {
     return rejected("KRON_TIMER_STATE", "there's nothing to dismiss");
   }
+
   timers.dismissedAtMs.set(timerIndex, Math.max(1, atMs));
   return { kind: "timer", timerIndex };
 }
@@ -386,9 +407,11 @@ function cancel(change: TimerChange, mode: CancelMode): TimerOutcome | Rejection
 
   if (state.isJob(timerIndex)) return { kind: "timer", timerIndex, cancelledRuns: cancelJob(change, abort) };
   if (isDue(state, atMs, timerIndex)) return occurrenceStillDue;
+
   timers.status.set(timerIndex, Status.CANCELLED);
   timers.nextAtMs.set(timerIndex, 0);
   markEvictableIfDone(state, timerIndex, applied);
+
   const runs = state.runs.ofTimer(timerIndex);
   const cancelledRuns = cancelRuns(state, atMs, runs, { reason: "timer-cancelled", abort }, applied);
   return { kind: "timer", timerIndex, cancelledRuns };
@@ -403,10 +426,12 @@ function rewind(state: State, atMs: number, timerIndex: number, record: TimerClo
   const isEarlier = recordedMs === 0 ? nextAtMs === 0 : nextAtMs !== 0 && nextAtMs < recordedMs;
   if (!isEarlier && !hasStaleDueTime(state, timerIndex))
     return rejected("KRON_CONFLICT", "the timer is already due earlier");
+
   const lastMs = timers.lastScheduledAtMs.get(timerIndex);
   if (aheadFromMs !== 0 && aheadFromMs <= lastMs) recordAheadSpan(state, timerIndex, nextAtMs, aheadFromMs, lastMs);
   timers.anchorMs.set(timerIndex, anchorMs);
   timers.nextAtMs.set(timerIndex, nextAtMs);
+
   if (state.isJob(timerIndex)) retireDueTimes(state, timerIndex);
   timers.lastScheduledAtMs.set(timerIndex, Math.min(lastMs, atMs, (nextAtMs || atMs + 1) - 1));
   timers.lastDueAtMs.set(timerIndex, Math.min(atMs, timers.lastDueAtMs.get(timerIndex)));
@@ -442,6 +467,7 @@ function skipOccurrences(
 ): TimerOutcome | Rejection {
   const [kind, , firstAtMs, lastAtMs, count, nextAtMs, reason] = record;
   const { timers } = state;
+
   if (firstAtMs !== timers.nextAtMs.get(timerIndex) || firstAtMs === 0) {
     return rejected("KRON_CONFLICT", "the occurrence already has an outcome");
   }
@@ -449,16 +475,19 @@ function skipOccurrences(
   if (!isPossibleCount(firstAtMs, lastAtMs, count)) {
     return rejected("KRON_CONFLICT", "the occurrence count doesn't fit the time range");
   }
+
   const isOneTime = isOneShot(state.definitionOf(timerIndex));
   if (isOneTime && (count > 1 || nextAtMs !== 0))
     return rejected("KRON_CONFLICT", "a one-time timer has only one occurrence");
   if (state.dependencies.isBlocked(timerIndex)) return jobBlocked;
+
   const isMissed = kind === Kind.RUN_MISSED;
   const outcome = isMissed ? "MISSED" : "SKIPPED_OVERLAP";
   (isMissed ? timers.missedCount : timers.skippedCount).add(timerIndex, count);
   timers.nextAtMs.set(timerIndex, nextAtMs);
   timers.lastScheduledAtMs.set(timerIndex, Math.max(lastAtMs, timers.lastScheduledAtMs.get(timerIndex)));
   recordUnstartedOccurrences(state, atMs, timerIndex, { outcome, firstAtMs, lastAtMs, count, reason });
+
   if (isOneTime) {
     setReopenable(state, timerIndex, firstAtMs, timers.pendingKeyRun(timerIndex));
     finishJobIfDone(state, timerIndex, outcome);

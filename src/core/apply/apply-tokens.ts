@@ -18,6 +18,7 @@ export function applyToken(
     const [, tokens] = record;
     return replace(state, tokens.map(fromLoggedToken));
   }
+
   const [, name] = record;
   const remaining = state.tokens?.filter((token) => token.name !== name);
   if (remaining === undefined || remaining.length === state.tokens?.length)
@@ -31,10 +32,12 @@ function create(state: State, atMs: number, [, logged, keepOldMs]: TokenCreated)
   // The request is being repeated because its response was lost.
   if (tokens.some(({ name, digest }) => name === created.name && digest === created.digest))
     return { kind: "accepted" };
+
   const isSuperseded = (token: Token): boolean =>
     token.name === created.name && tokenStateOf(token, atMs) !== "expired";
   if (keepOldMs === undefined && tokens.some(isSuperseded))
     return rejected("KRON_CONFLICT", "a token with this name already exists");
+
   const endMs = atMs + (keepOldMs ?? 0);
   const others = tokens.flatMap((token) => {
     if (isSuperseded(token)) return [{ ...token, expiresAtMs: Math.min(token.expiresAtMs ?? endMs, endMs) }];

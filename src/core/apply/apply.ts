@@ -67,14 +67,17 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
   const applied: Applied = { outcomes: [], timerIndexes: [], runs: [], runsToStop: [], evictable: [] };
   const atMs = entry[0];
   const beforeMs = state.atMs;
+
   assert(index === state.appliedIndex + 1, "entries are applied in order, without gaps");
   assert(term >= state.appliedTerm, "terms never decrease along the log");
   // Do everything that can throw first, so that the entry is applied atomically.
   for (let i = 1; i < entry.length; i++) validateRecord(state, entry[i] as LogRecord);
+
   state.appliedIndex = index;
   state.appliedTerm = term;
   // An empty entry only marks a log position, such as the start of a leader's term. Its timestamp is meaningless.
   if (entry.length > 1) state.atMs = atMs;
+
   for (let i = 1; i < entry.length; i++) {
     const record = entry[i] as LogRecord;
     if (isNumbered(record)) state.recordCount += 1;
@@ -83,6 +86,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
       state.clockHistory.recordStep(beforeMs, atMs);
       state.restarts.recordRuntime(runtimeId, process, atMs, beforeMs, state.isRunning);
     }
+
     const outcome = applyRecord(state, atMs, record, applied);
     applied.outcomes.push(outcome);
     after?.(record, outcome, applied);
@@ -138,6 +142,7 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
   const last = Math.min(at + count, entry.length - 1);
   const rejection =
     checkDuplicate(state, id) ?? checkEnqueues(state, atMs, entry.slice(at + 1, last + 1) as LogRecord[]);
+
   const runs: number[] = [];
   let hasChanged = false;
   for (let i = at + 1; i <= last; i++) {
@@ -154,6 +159,7 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
     // Advancing a retry doesn't start an attempt, and the run's last token may equal its ID, so use this record's number instead.
     runs.push(record[0] === Kind.RUN_RETRY_ADVANCED ? state.recordCount : outcome.token);
   }
+
   if (hasChanged && id !== atomicBatch) state.requests.add(id, { atMs, runs });
   return last;
 }
@@ -190,6 +196,7 @@ function applyRecord(state: State, atMs: number, record: LogRecord, applied: App
   const outcome = changeState(state, atMs, record, applied);
   if (outcome.kind === "run") markIfFinished(outcome, record);
   else if (outcome.kind === "timer") for (const run of outcome.cancelledRuns ?? []) markIfFinished(run, record);
+
   if (state.dependencies.size > 0 && (outcome.kind === "run" || outcome.kind === "timer"))
     updateDependencies({ state, atMs, timerIndex: outcome.timerIndex, applied }, record);
   if (state.untrustedClock !== undefined) trackProvisional(state, state.untrustedClock, atMs, record, outcome);
@@ -386,9 +393,11 @@ export function outlivesRuntime(state: State, run: Run): boolean {
 function transferPreviousLeaderAttempts(state: State, atMs: number): void {
   const runs = [...state.runs.values()].filter((run) => outlivesRuntime(state, run));
   if (runs.length === 0) return;
+
   register(state, atMs, [Kind.WORKER_REGISTERED, state.runtimeId, [], appLeaseMs, [], state.process]);
   const worker = state.workers.withId(state.runtimeId);
   if (worker === undefined) return;
+
   for (const run of runs) {
     state.changes.touch(run.timerIndex, run);
     leaseToWorker(state, run, worker.number);
@@ -399,11 +408,13 @@ function transferPreviousLeaderAttempts(state: State, atMs: number): void {
 function scheduleRebootTimers(state: State, atMs: number, applied: Applied): void {
   const { timers, definitions } = state;
   if (!definitions.hasReboot) return;
+
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
     if (!timers.has(timerIndex) || timers.nextAtMs.get(timerIndex) !== 0) continue;
     if (timers.status.get(timerIndex) === Status.CANCELLED) continue;
     const definition = state.definitionOf(timerIndex);
     if (!isReboot(definition) || atMs < (definition.startsMs ?? 0) || state.runsLeftOf(timerIndex) === 0) continue;
+
     state.changes.touch(timerIndex);
     // Don't repeat an occurrence if the clock was set back.
     timers.nextAtMs.set(timerIndex, Math.max(atMs, timers.lastScheduledAtMs.get(timerIndex) + 1));
@@ -418,9 +429,11 @@ function applyWorker(
   record: WorkerRegistered | WorkerHeartbeat | WorkerLost,
 ): Accepted | Rejection {
   if (record[0] === Kind.WORKER_REGISTERED) return register(state, atMs, record);
+
   const [, number] = record;
   const worker = state.workers.get(number);
   if (worker === undefined || worker.isLost) return unknownWorker();
+
   switch (record[0]) {
     case Kind.WORKER_HEARTBEAT:
       worker.seenAtMs = atMs;
@@ -439,6 +452,7 @@ function register(state: State, atMs: number, record: WorkerRegistered): Accepte
   const process = processName ?? undefined;
   const queues = declaredQueues?.length === 0 ? undefined : declaredQueues;
   if (!isStorableId(id)) return invalidId;
+
   if (isAppId(id) && state.workers.withId(id) === undefined) state.restarts.recordApplication(id, process ?? "", atMs);
   const number = state.recordCount;
   const worker = state.workers.register({
@@ -460,9 +474,11 @@ function claim(state: State, atMs: number, record: RunClaimed): Run | Rejection 
   const [, id, attempt, number, rateWindowMs = 0, waitedFor, queueKey, groupWindowMs = 0] = record;
   const worker = state.workers.get(number);
   if (number !== 0 && (worker === undefined || worker.isLost)) return unknownWorker();
+
   // ID 0 means the run created by the previous record. A run's ID is the number of the record that created it.
   const run = state.runs.get(id === 0 ? state.recordCount - 1 : id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
+
   const { timerIndex } = run;
   const { target, notification } = state.definitionOf(timerIndex);
   const outcome = startAttempt(state, atMs, run, { attempt, worker: number, waitedFor });
@@ -493,6 +509,7 @@ function appendRunLog(state: State, record: RunLogged): Accepted | Rejection {
   const [, id, lines, droppedCount, progress = null] = record;
   const run = state.runs.get(id);
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
+
   state.changes.touch(run.timerIndex, run);
   const hasLog = lines.length > 0 || (droppedCount > 0 && state.format > 1);
   const metadata = {
@@ -508,10 +525,12 @@ function appendRunLog(state: State, record: RunLogged): Accepted | Rejection {
 function advanceRetry(state: State, atMs: number, record: RunRetryAdvanced): Run | Rejection {
   const run = state.runs.get(runOf(record));
   if (run?.state !== "retrying") return rejected("KRON_CONFLICT", "the run isn't waiting to retry");
+
   state.changes.touch(run.timerIndex, run);
   const { 2: retryAtMs } = record;
   run.retryAtMs = Math.max(1, Math.min(retryAtMs ?? atMs, run.retryAtMs));
   if (retryAtMs === undefined) return run;
+
   // Times in the future are how `rewindRecords` recognizes a run that still needs correcting.
   run.startedAtMs = Math.min(atMs, run.startedAtMs);
   const attempts = run.failures?.list() ?? [];

@@ -25,22 +25,26 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   const { outcome, durationUs } = end;
   const { timerIndex } = run;
   const worker = state.workers.displayIdOf(run.worker);
+
   if (run.state === "running") endAttempt(state, run);
   if (run.state === "waiting") timers.waitingRuns.add(timerIndex, -1);
   timers.liveRuns.add(timerIndex, -1);
   run.state = "finished";
   state.runs.remove(run);
+
   // A job's retention counts from this time, so it's dated like its history row.
   const { untrustedClock } = state;
   const isRedated = untrustedClock !== undefined && state.format >= 2 && state.isJob(timerIndex);
   timers.lastFinishedAtMs.set(timerIndex, isRedated ? Math.max(atMs, untrustedClock.untilMs) : atMs);
   if (!run.isManual) timers.busyUntilMs.set(timerIndex, atMs);
   timers.lastTookUs.set(timerIndex, durationUs);
+
   // A job's run only has its own payload if it was superseded. In that case, `retry` should reopen the newer run instead.
   const isSuperseded = run.payload !== null && state.isJob(timerIndex);
   if (!state.isJob(timerIndex) && outcome !== "DEAD") setReopenable(state, timerIndex, 0, 0);
   else if (outcome !== "SUCCEEDED" && !isSuperseded)
     setReopenable(state, timerIndex, run.scheduledAtMs, keyRunOf(run), run.metadata?.cursor);
+
   const detail = run.metadata === undefined ? end.detail : { ...end.detail, ...run.metadata };
   const row: HistoryRow = {
     outcome,
@@ -60,9 +64,11 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
     detail: worker === undefined ? detail : { ...detail, worker, token: run.token },
   };
   addHistory(state, timerIndex, row, run.payload);
+
   if (isOneShot(state.definitionOf(timerIndex))) finishJobIfDone(state, timerIndex, outcome);
   else advanceTimer(state, atMs, run, end.nextAtMs);
   markEvictableIfDone(state, timerIndex, applied);
+
   // A superseded run's history row lacks the job's current payload, so an edit made since the job was last scheduled might not be in any
   // row. Backdating the finish to that point makes the job count as edited after it finished, which keeps it in memory.
   const rank = timers.rank.get(timerIndex);
@@ -94,6 +100,7 @@ function advanceTimer(state: State, atMs: number, run: Run, nextAtMs: number): v
   const { timers } = state;
   const { timerIndex, isManual, startedAtMs } = run;
   if (timers.nextAtMs.get(timerIndex) !== 0 || timers.status.get(timerIndex) === Status.CANCELLED) return;
+
   const { schedule, startsMs = 0 } = state.definitionOf(timerIndex);
   // If the schedule changed during the run, `nextAtMs` may have been computed from the old interval.
   const anchorMs = timers.anchorMs.get(timerIndex);
@@ -162,6 +169,7 @@ export function endAttempt(state: State, run: Run): void {
 
   adjustRunningCount(state, run.timerIndex, -1);
   if (run.worker === 0) return;
+
   state.leasedCount -= 1;
   const worker = state.workers.get(run.worker);
   assert(worker !== undefined, "a worker stays registered while it has runs");
@@ -175,9 +183,11 @@ export function endAttempt(state: State, run: Run): void {
 export function ensureNextDueTime(state: State, timerIndex: number, atMs: number): void {
   const { timers } = state;
   if (timers.nextAtMs.get(timerIndex) !== 0) return;
+
   const { schedule, startsMs = 0 } = state.definitionOf(timerIndex);
   if (schedule.kind !== "every" || state.runsLeftOf(timerIndex) === 0) return;
   if (state.runs.ofTimer(timerIndex).some((run) => !run.isManual)) return;
+
   const fromMs = Math.max(atMs, timers.lastScheduledAtMs.get(timerIndex));
   timers.nextAtMs.set(timerIndex, Math.max(startsMs, fromMs + Math.min(schedule.everyMs, maxDurationMs)));
 }
@@ -243,11 +253,14 @@ function addHistory(state: State, timerIndex: number, row: HistoryRow, ownPayloa
   const failure = row.detail?.failures?.at(-1);
   if (failure !== undefined) timers.lastErrors.set(timerIndex, failure.error);
   else if (row.outcome === "SUCCEEDED" && timers.lastErrors.size > 0) timers.lastErrors.delete(timerIndex);
+
   timers.lastOutcome.set(timerIndex, outcomeCode(row.outcome));
   if (row.outcome !== "SKIPPED_OVERLAP" && row.outcome !== "CANCELLED") timers.dismissedAtMs.set(timerIndex, 0);
+
   timers.historyCount.add(timerIndex, 1);
   state.historyCount += 1;
   timers.lastRow.set(timerIndex, state.historyCount);
+
   // Retention counts from `finishedAtMs`. A row dated 1970 would expire as soon as the clock is corrected.
   const earliestMs = state.untrustedClock?.untilMs ?? 0;
   const dated = row.finishedAtMs < earliestMs ? { ...row, finishedAtMs: earliestMs } : row;

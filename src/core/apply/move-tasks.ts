@@ -47,6 +47,7 @@ export function moveTasks(
       return { tenant, name, key, to, pause, override, groupPauses: [...queues.groupPauses.of(key)] };
     }),
   );
+
   const keyPairs = moves
     .filter(({ from, to }) => from.owner === to.owner && from.key !== to.key)
     .map(({ from, to }) => [from.key, to.key] as const);

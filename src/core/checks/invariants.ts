@@ -18,10 +18,12 @@ export function checkState(state: State): string[] {
   checkWorkers(state, problems);
   checkTable(state, problems);
   checkDefinitions(state, problems);
+
   for (let timerIndex = 0; timerIndex < state.timers.indexCount; timerIndex++) {
     if (state.timers.idOf(timerIndex) === undefined) checkUnusedIndex(state, timerIndex, problems);
     else checkTimer(state, timerIndex, countsByTimer.get(timerIndex), problems);
   }
+
   checkEvictable(state, problems);
   for (const dependent of state.dependencies.values()) checkDependent(state, dependent, problems);
   return problems;
@@ -39,6 +41,7 @@ function checkTable(state: State, problems: string[]): void {
       problems.push(`timer "${id}" can't be found by its reference`);
   }
   if (present !== timers.size) problems.push(`the timer count is ${timers.size}, but should be ${present}`);
+
   for (const name of ["appliedIndex", "appliedTerm", "recordCount", "atMs"] as const) {
     if (!isCount(state[name])) problems.push(`${name} is ${state[name]}`);
   }
@@ -52,6 +55,7 @@ function checkDefinitions(state: State, problems: string[]): void {
     const number = timers.definition.get(timerIndex);
     users.set(number, (users.get(number) ?? 0) + 1);
   }
+
   for (const [number, count] of users) {
     const counted = definitions.referenceCountOf(number);
     if (counted !== count)
@@ -74,6 +78,7 @@ function checkTimer(state: State, timerIndex: number, runCounts: RunCounts | und
   const name = `timer "${timers.idOf(timerIndex)}"`;
   for (const number of timers.numbers(timerIndex))
     if (!isCount(number)) problems.push(`${name} has the invalid column value ${number}`);
+
   const { live, running, waiting } = runCounts ?? { live: 0, running: 0, waiting: 0 };
   for (const [kind, column, actual] of [
     ["live", timers.liveRuns, live],
@@ -83,6 +88,7 @@ function checkTimer(state: State, timerIndex: number, runCounts: RunCounts | und
     if (column.get(timerIndex) !== actual)
       problems.push(`${name} has a ${kind} run count of ${column.get(timerIndex)}, but should have ${actual}`);
   }
+
   if (timers.revision.get(timerIndex) > state.recordCount)
     problems.push(`${name} was defined by a record that doesn't exist yet`);
   if (timers.lastOutcome.get(timerIndex) > 5) problems.push(`${name} has an unknown last outcome`);
@@ -98,6 +104,7 @@ function checkStatus(state: State, timerIndex: number, name: string, problems: s
   if (status < Status.ACTIVE || status > Status.DISMISSED) problems.push(`${name} has the unknown status ${status}`);
   if (isFinishedStatus(status) && timers.nextAtMs.get(timerIndex) !== 0)
     problems.push(`${name} is finished but has a due time`);
+
   const isEvictable = isFinishedStatus(status) && timers.liveRuns.get(timerIndex) === 0;
   if (isEvictable !== state.evictable.has(timerIndex)) {
     problems.push(isEvictable ? `${name} is finished but not evictable` : `${name} is evictable but not finished`);
@@ -111,8 +118,10 @@ function checkJob({ timers, runs }: State, timerIndex: number, name: string, pro
     liveRuns.filter(({ cancellation }) => cancellation === undefined).length +
     Number(timers.nextAtMs.get(timerIndex) !== 0);
   if (currentCount > 1) problems.push(`${name} is a job with ${currentCount} runs that aren't cancelled`);
+
   const status = timers.status.get(timerIndex);
   if (!isFinishedStatus(status)) return;
+
   const outcome = outcomeOf(timers.lastOutcome.get(timerIndex));
   const expected = outcome && statusAfter(outcome);
   const isDismissed = status === Status.DISMISSED && (expected === Status.DEAD || expected === Status.MISSED);
@@ -129,8 +138,10 @@ function checkSchedule(state: State, timerIndex: number, name: string, problems:
   const nextAtMs = timers.nextAtMs.get(timerIndex);
   const isOneTime = isOneShot(definition);
   const isFinished = isFinishedStatus(status) && status !== Status.CANCELLED;
+
   if (isFinished && !isOneTime) problems.push(`${name} is recurring but marked completed or dead`);
   if (isOneTime) checkJob(state, timerIndex, name, problems);
+
   if (nextAtMs === 0) {
     const canLackDueTime =
       isFinishedStatus(status) ||
@@ -140,6 +151,7 @@ function checkSchedule(state: State, timerIndex: number, name: string, problems:
     if (!canLackDueTime) problems.push(`${name} has neither a due time nor a run that would set one`);
     return;
   }
+
   if (state.runsLeftOf(timerIndex) <= 0) problems.push(`${name} is due, but has already run ${definition.times} times`);
   const lastMs = timers.lastScheduledAtMs.get(timerIndex);
   const isUnusedDueTime = isOneTime ? nextAtMs !== lastMs : nextAtMs > lastMs;
@@ -190,6 +202,7 @@ function checkWorkers(state: State, problems: string[]): void {
       problems.push(`run ${run.id} has token ${run.token}, but its timer's last token is ${lastToken}`);
   }
   if (leased !== state.leasedCount) problems.push(`the lease count is ${state.leasedCount}, but should be ${leased}`);
+
   for (const worker of state.workers.values()) {
     const { number, id, runningCount } = worker;
     if (state.workers.withId(id) !== worker) problems.push(`worker "${id}" can't be found by its ID`);
@@ -218,6 +231,7 @@ function checkRuns(state: State, problems: string[]): ReadonlyMap<number, RunCou
       problems.push(`run ${run.id} has no timer`);
       continue;
     }
+
     checkNumbers(state, run, problems);
     checkAttempts(state, run, problems);
     if (run.token !== 0 && tokens.has(run.token)) problems.push(`run ${run.id} shares its fencing token`);
@@ -225,6 +239,7 @@ function checkRuns(state: State, problems: string[]): ReadonlyMap<number, RunCou
     countRun(state, countsByTimer, run);
     if (run.state === "running") running += 1;
   }
+
   if (running !== state.runningCount)
     problems.push(`the running attempt count is ${state.runningCount}, but should be ${running}`);
   for (const [timerIndex, runCounts] of countsByTimer) checkOverlap(state, timerIndex, runCounts, problems);
@@ -249,6 +264,7 @@ function checkAttempts(state: State, run: Run, problems: string[]): void {
   const totalFailed = Math.max(0, run.state === "running" ? run.attempt - 1 : run.attempt);
   const hasExpectedFailures = failed === Math.min(totalFailed, maxStoredFailures);
   const hasToken = run.token !== 0 && run.startedAtMs >= 0;
+
   switch (run.state) {
     case "waiting":
       if (run.attempt !== 0 || failed !== 0 || run.token !== 0 || run.retryAtMs !== 0) {
@@ -268,15 +284,18 @@ function checkAttempts(state: State, run: Run, problems: string[]): void {
     default:
       problems.push(`run ${run.id} is ${run.state} but still listed as live`);
   }
+
   failures.forEach((failure, index) => {
     const isEarly = totalFailed <= maxStoredFailures || index < retainedFirstFailures;
     const expected = isEarly ? index + 1 : totalFailed - maxStoredFailures + index + 1;
     if (failure.attempt !== expected) problems.push(`run ${run.id} has failures out of order`);
   });
+
   const { timers, definitions } = state;
   const number = timers.definition.get(run.timerIndex);
   // An earlier definition may have allowed more attempts.
   if (definitions.referenceCountOf(number) === 0 || timers.revision.get(run.timerIndex) > run.id) return;
+
   const maxAttempts = attemptLimitOf(run, definitions.get(number).retry);
   const committedAttempt = run.state === "retrying" ? run.attempt + 1 : run.attempt;
   if (committedAttempt > maxAttempts) problems.push(`run ${run.id} has attempt ${committedAttempt} of ${maxAttempts}`);
@@ -285,6 +304,7 @@ function checkAttempts(state: State, run: Run, problems: string[]): void {
 function countRun(state: State, countsByTimer: Map<number, RunCounts>, run: Run): void {
   const runCounts = countsByTimer.get(run.timerIndex) ?? { live: 0, running: 0, waiting: 0, runningSinceUpdate: 0 };
   countsByTimer.set(run.timerIndex, runCounts);
+
   runCounts.live += 1;
   if (run.state === "waiting") runCounts.waiting += 1;
   if (run.state !== "running") return;

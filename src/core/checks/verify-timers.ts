@@ -84,6 +84,7 @@ export class TimerVerifier {
     this.#count(record);
     if (this.#state.isJob(timerIndex)) this.#onJobRecord(index, atMs, record, timerIndex);
     else this.#onRecurringRecord(index, atMs, record, timerIndex);
+
     this.#wasJob.set(timerIndex, Number(this.#state.isJob(timerIndex)));
     this.#rowCount.set(timerIndex, timers.historyCount.get(timerIndex));
   }
@@ -94,11 +95,13 @@ export class TimerVerifier {
     const beforeMs = this.#expectedMs.get(timerIndex);
     const afterMs = timers.nextAtMs.get(timerIndex);
     const id = timers.idOf(timerIndex);
+
     if (record[0] === Kind.RUN_DUE || record[0] === Kind.RUN_MISSED || record[0] === Kind.RUN_SKIPPED_OVERLAP) {
       const { 2: firstMs } = record;
       this.#consume(index, timerIndex, { firstMs, lastMs: firstMs, count: 1, nextMs: 0 });
       return;
     }
+
     if ((record[0] === Kind.TIMER_CREATED || record[0] === Kind.TIMER_UPDATED) && nextAtMsOf(record) !== keepDueTime) {
       const [kind, , , anchorMs, nextAtMs] = record;
       const wasRecurring = kind === Kind.TIMER_UPDATED && this.#wasJob.get(timerIndex) === 0;
@@ -114,6 +117,7 @@ export class TimerVerifier {
       else if (!hasRow && !isAbsorbed)
         this.#findings.problem("occurrence-dropped", index, id, "The job's pending run has no outcome");
     }
+
     this.adopt(timerIndex);
   }
 
@@ -174,6 +178,7 @@ export class TimerVerifier {
         // A fixed delay counts from the end of the run, so that record may already have set the next due time.
         if (this.#expectedMs.get(timerIndex) === 0) this.#expect(timerIndex, 0);
     }
+
     if (this.#isUsedUp(timerIndex)) this.#expectedMs.set(timerIndex, 0);
   }
 
@@ -187,6 +192,7 @@ export class TimerVerifier {
     const { timers } = this.#state;
     const nextMs = timers.nextAtMs.get(timerIndex);
     const lastMs = timers.lastScheduledAtMs.get(timerIndex);
+
     this.#expectedMs.set(timerIndex, nextMs);
     this.#runCount.set(timerIndex, timers.runCounts.get(timerIndex) ?? 0);
     this.#wasJob.set(timerIndex, Number(timers.has(timerIndex) && this.#state.isJob(timerIndex)));
@@ -218,12 +224,14 @@ export class TimerVerifier {
     for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
       const id = timers.idOf(timerIndex);
       if (id === undefined) continue;
+
       const nextMs = timers.nextAtMs.get(timerIndex);
       const expectedMs = this.#expectedMs.get(timerIndex);
       if (nextMs !== expectedMs) {
         const message = `The next due time should be ${formatTime(expectedMs)}, but the state has ${formatTime(nextMs)}`;
         this.#findings.problem("state-differs", 0, id, message);
       }
+
       const isIdle = timers.status.get(timerIndex) === Status.ACTIVE && timers.liveRuns.get(timerIndex) === 0;
       if (isIdle && nextMs === 0 && this.#isStuck(timerIndex)) {
         this.#findings.problem(
@@ -240,6 +248,7 @@ export class TimerVerifier {
     const definition = this.#state.definitionOf(timerIndex);
     if (this.#isUsedUp(timerIndex)) return false;
     if (isOneShot(definition) || isFixedDelay(definition)) return true;
+
     const recurrence = this.#recurrence(0, timerIndex);
     const lastMs = this.#lastMs.get(timerIndex) || this.#state.timers.anchorMs.get(timerIndex);
     return recurrence !== undefined && nextOccurrence(recurrence, lastMs) !== undefined;
@@ -251,9 +260,11 @@ export class TimerVerifier {
     // An update that only changes the overlap policy keeps the count.
     if (!this.#state.timers.runCounts.has(timerIndex)) this.#runCount.set(timerIndex, 0);
     this.#lastMs.set(timerIndex, 0);
+
     const definition = this.#state.definitionOf(timerIndex);
     const lastMs = this.#state.timers.lastScheduledAtMs.get(timerIndex);
     this.#expect(timerIndex, nextMs);
+
     // If the clock was set back, the previous schedule has already used the occurrences up to `lastMs`.
     const doneMs = Math.max(anchorMs, lastMs);
     if (!isFixedDelay(definition)) this.#checkNext(index, timerIndex, doneMs, nextMs);
@@ -282,8 +293,10 @@ export class TimerVerifier {
       const message = `The next outcome should be for the occurrence at ${formatTime(expectedMs)}, but is for ${formatTime(firstMs)}`;
       this.#findings.problem("occurrence-out-of-order", index, this.#state.timers.idOf(timerIndex), message);
     }
+
     this.#expect(timerIndex, nextMs);
     this.#lastMs.set(timerIndex, lastMs);
+
     const definition = this.#state.definitionOf(timerIndex);
     // In these cases, the end of the run or `apply` sets the next due time.
     if (isFixedDelay(definition) || (nextMs === 0 && definition.schedule.kind === "every")) return;
@@ -296,6 +309,7 @@ export class TimerVerifier {
     if (recurrence === undefined || this.#zoneMismatches.has(timerIndex)) return;
     const counted = firstMs === lastMs ? 1 : countOccurrences(recurrence, firstMs, lastMs);
     if (counted === count) return;
+
     const message = `The occurrence count from ${formatTime(firstMs)} to ${formatTime(lastMs)} should be ${counted}, but the record has ${count}`;
     this.#findings.problem("wrong-count", index, this.#state.timers.idOf(timerIndex), message);
   }
@@ -304,12 +318,14 @@ export class TimerVerifier {
   #checkNext(index: number, timerIndex: number, afterMs: number, recordedMs: number): void {
     const recurrence = this.#recurrence(index, timerIndex);
     if (recurrence === undefined) return;
+
     let computedMs = nextOccurrence(recurrence, afterMs) ?? 0;
     // The occurrence that the writer's time zone rules put at `afterMs` may be the one that ours put at `computedMs`.
     const isOffSchedule = this.#zoneMismatches.has(timerIndex) && computedMs !== 0 && computedMs !== recordedMs;
     if (isOffSchedule && computedMs - afterMs <= maxZoneShiftMs) {
       computedMs = nextOccurrence(recurrence, computedMs) ?? 0;
     }
+
     if (computedMs === recordedMs) return;
     if (isZoneShift(recurrence, computedMs, recordedMs))
       this.#reportZoneMismatch(index, timerIndex, computedMs, recordedMs);

@@ -38,6 +38,7 @@ export class LogVerifier {
       const message = `The wall clock went back by ${this.state.atMs - atMs} ms`;
       this.findings.note("clock-went-back", index, undefined, message);
     }
+
     // If the start of the log is missing, verify from the first available entry.
     if (this.state.appliedIndex === 0) this.state.appliedIndex = index - 1;
     let wasRunning = this.state.isRunning;
@@ -53,6 +54,7 @@ export class LogVerifier {
         corrections = this.state.clockCorrections;
         for (const [timerIndex] of delayedTimers(this.state)) this.timers.adopt(timerIndex);
       }
+
       this.#verifyRecord(index, atMs, record, outcome);
       for (const timerIndex of movedDependents?.splice(0) ?? []) this.timers.adopt(timerIndex);
     });
@@ -70,6 +72,7 @@ export class LogVerifier {
     const name = kindName(record[0]) as KindName;
     this.records.set(name, (this.records.get(name) ?? 0) + 1);
     if (record[0] === Kind.RUNTIME_STARTED) this.startCount += 1;
+
     switch (outcome.kind) {
       case "rejected":
         this.rejected.set(name, (this.rejected.get(name) ?? 0) + 1);
@@ -197,6 +200,7 @@ export class RunVerifier {
       }
       default:
     }
+
     this.#countIfFinished(record, run);
   }
 
@@ -284,6 +288,7 @@ export class RunVerifier {
         "started an attempt although it was cancelled, paused, or blocked",
       );
     }
+
     this.#lastToken = run.token;
     live.attempt = run.attempt;
     live.token = run.token;

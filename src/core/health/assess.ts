@@ -55,6 +55,7 @@ export function assessHealth(allFacts: HealthFacts, tracked: TrackedIssues, tena
   const { nowMs, workloads = [] } = facts;
   const { checks, findings, issues: ownIssues } = evaluate(facts, tracked);
   const issues = tenant === null ? [...ownIssues, ...summarizeTenants(allFacts, tracked)].sort(byUrgency) : ownIssues;
+
   const failing = findings.filter(({ isSuppressed }) => !isSuppressed);
   const queues = new Set([
     ...facts.queues.map(({ name }) => name),
@@ -66,6 +67,7 @@ export function assessHealth(allFacts: HealthFacts, tracked: TrackedIssues, tena
   const resolved = tracked.resolved.filter(
     (issue) => nowMs - issue.resolvedAtMs < dayMs && (tenant === undefined || issue.tenant === tenant),
   );
+
   return {
     asOfMs: nowMs,
     status: issues[0]?.severity ?? (checks.every(({ status }) => status === "passed") ? "ok" : "unknown"),
@@ -177,6 +179,7 @@ function evaluate(facts: HealthFacts, tracked: TrackedIssues): Evaluation {
     workloads: facts.workloads ?? [],
     openIssue: (kind, subject) => open.get(keyOf({ ...subject, kind })),
   };
+
   // Without a leader, the state may be out of date, so it can show a problem but can't rule one out.
   const isCurrent = facts.workloads !== undefined && facts.runtime.role !== "no-leader";
   const complete = new Set<HealthCheckName>();
@@ -188,6 +191,7 @@ function evaluate(facts: HealthFacts, tracked: TrackedIssues): Evaluation {
       result.findings.map((finding) => [isOutage(finding) ? outageKeyOf(finding) : keyOf(finding), finding]),
     );
     for (const [key, finding] of byKey) findings.push({ ...finding, key, check: name });
+
     const omittedCount = facts.tenants.reduce((total, { omitted }) => total + (omitted.get(name) ?? 0), 0);
     if (result.isComplete && (isCurrent || name === "runtime")) complete.add(name);
     const value = result.value + (name === "retry-storms" ? 0 : omittedCount);
@@ -295,12 +299,14 @@ function collapseTimerIssues(findings: readonly KeyedFinding[], facts: HealthFac
     const row = folded.get(key) ?? { kind: "more-timers", key, tenant, check, severity, sinceMs, count: 0 };
     folded.set(key, { ...row, count: row.count + count, ...(severity === "critical" && { severity }) });
   };
+
   for (const finding of findings.toSorted((a, b) => a.sinceMs - b.sinceMs)) {
     const key = summaryKeyOf(finding.tenant, finding.check);
     if (finding.timerId !== undefined) listedCounts.set(key, (listedCounts.get(key) ?? 0) + 1);
     if (finding.timerId === undefined || (listedCounts.get(key) ?? 0) <= maxTimerIssues) listed.push(finding);
     else fold(finding, 1);
   }
+
   for (const omission of omissionsOf(facts)) fold(omission, omission.count);
   return [...listed, ...folded.values()];
 }

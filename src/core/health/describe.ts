@@ -381,9 +381,11 @@ export function describeHealth(health: Health): { readonly verdict: string; read
       detail: `${checks.length - pendingCount} of ${checks.length} checks passed so far.`,
     };
   if (status === "ok") return { verdict: "No issues.", detail: `All ${checks.length} checks passed.` };
+
   const verdict = `${pluralize(issueCount, "issue needs", "issues need")} attention.`;
   // Nothing can be called healthy while a check is pending.
   if (pendingCount > 0) return { verdict, detail: `${pluralize(pendingCount, "check hasn't", "checks haven't")} run.` };
+
   const share = (total: number, unhealthy: number, noun: string): string[] =>
     total === 0 ? [] : [`${formatCount(total - unhealthy)} of ${pluralize(total, noun)}`];
   const shares = [

@@ -114,6 +114,7 @@ function checkDeadJobs({ workloads, runtime, nowMs, openIssue }: RuleInput): Rul
       sinceMs: Math.min(sinceMs, workload.streak?.sinceMs ?? sinceMs),
     });
   }
+
   const { count = 0, lastAtMs: sinceMs = 0 } = runtime.droppedDeadJobs ?? {};
   if (count > 0 && nowMs - sinceMs < thresholds.droppedDeadJobsMs)
     findings.push({ kind: "dead-jobs-dropped", tenant: null, severity: "warning", sinceMs, count });
@@ -132,6 +133,7 @@ function checkFailureRate({ workloads, nowMs, areDeathsKnown, openIssue }: RuleI
   for (const workload of workloads) {
     const { recent, dead } = workload;
     if (workload.timerId !== undefined || !hasRecentDeaths(workload, nowMs)) continue;
+
     result.isComplete &&= recent !== undefined;
     const jobs = recent?.runs.filter(({ isJob }) => isJob) ?? [];
     const { rate, failedCount, sampleCount, sinceMs } = failureShareOf(jobs.map(resultOf), nowMs, windowMs);
@@ -172,6 +174,7 @@ function checkRetryStorms({ workloads, nowMs, openIssue }: RuleInput): RuleResul
       result.isComplete = false;
       continue;
     }
+
     const { count, unfinishedCount, sinceMs, stuckSinceMs, group, error } = retrying;
     const unfinished = retrying.failedAtMs.map((atMs) => ({ atMs, failingSinceMs: atMs }));
     const results = [...(recent?.runs.map(resultOf) ?? []), ...unfinished].sort((a, b) => b.atMs - a.atMs);
@@ -189,6 +192,7 @@ function checkRetryStorms({ workloads, nowMs, openIssue }: RuleInput): RuleResul
       nowMs - Math.min(stormSinceMs, open?.sinceMs ?? nowMs) >= thresholds.stall.failingMs;
     const isCritical = isStorm && (open?.severity === "critical" ? rate >= raiseAt : isLasting && rate >= criticalAt);
     const isStuck = stuckSinceMs > workload.lastSuccessMs;
+
     result.value = Math.max(result.value, rate);
     if (!isStorm && !isStuck) continue;
     result.findings.push({
@@ -215,8 +219,10 @@ function checkHungRuns({ workloads, nowMs, runtime }: RuleInput): RuleResult {
       if (limit === undefined) result.isComplete = false;
       else if (nowMs - attempt.startedAtMs > limit.afterMs) hung.push({ attempt, limit });
     }
+
     const [oldest] = hung.sort((a, b) => a.attempt.startedAtMs - b.attempt.startedAtMs);
     if (oldest === undefined) continue;
+
     const { jobId, runId, startedAtMs, process } = oldest.attempt;
     result.value += hung.length;
     result.findings.push({
@@ -249,6 +255,7 @@ function hungLimitOf(attempt: LongAttempt, recent: RecentRuns | undefined): Hung
   if (expectMs !== undefined && expectMs < killAfterMs)
     return { limit: "expect", limitMs: expectMs, afterMs: expectMs };
   if (timeoutMs > 0) return { limit: "timeout", limitMs: timeoutMs, afterMs: killAfterMs };
+
   if (recent === undefined) return undefined;
   const { longestMs } = recent;
   const afterMs = attempt.activeAtMs - attempt.startedAtMs + usualLimitMs(recent);
@@ -273,6 +280,7 @@ function checkBacklogAge({ workloads, nowMs, runtime, openIssue }: RuleInput): R
     queues.set(key, queues.get(key) ?? []);
     queues.get(key)?.push(workload);
   }
+
   for (const tasks of queues.values()) {
     const { tenant, queue = "" } = tasks[0] as Workload;
     const dueMsOf = ({ waiting }: Workload): number => waiting?.sinceMs ?? nowMs;
@@ -282,9 +290,11 @@ function checkBacklogAge({ workloads, nowMs, runtime, openIssue }: RuleInput): R
     const behind = tasks.filter((task) => nowMs - dueMsOf(task) >= share * backlogLimitMs(task));
     behind.sort((a, b) => dueMsOf(a) - dueMsOf(b));
     for (const task of tasks.filter(canStart)) result.value = Math.max(result.value, nowMs - dueMsOf(task));
+
     const startable = behind.filter(canStart);
     const oldest = startable[0] ?? behind[0];
     if (oldest === undefined) continue;
+
     const isTrendKnown = startable.every(({ recent }) => recent !== undefined);
     // A rate limit's starts come in bursts, which the trend window may miss entirely.
     const ratePerMs = oldest.waiting?.ratePerMs;
@@ -395,6 +405,7 @@ function checkRuntime({ runtime, nowMs, openIssue }: RuleInput): RuleResult {
     const subject = { ...details, tenant };
     findings.push({ ...subject, severity, sinceMs: sinceMs ?? openIssue(details.kind, subject)?.sinceMs ?? nowMs });
   };
+
   if (role === "stopped") add("critical", { kind: "stopped" }, runtime.sinceMs);
   else if (role === "no-leader") add("critical", { kind: "no-leader" });
   if (isDiskFull) add("critical", { kind: "disk-full" });
@@ -403,6 +414,7 @@ function checkRuntime({ runtime, nowMs, openIssue }: RuleInput): RuleResult {
     const isFull = backlog.usedBytes >= thresholds.fullBacklogShare * backlog.limitBytes;
     add(isFull ? "critical" : "warning", { kind: "backlog-limit", ...backlog });
   }
+
   if (role === "leading") {
     if (runtime.isClockBehind) add("critical", { kind: "clock-behind" });
     for (const issue of runtime.outbox === undefined ? [] : checkOutbox(runtime.outbox)) add("warning", issue);
@@ -414,6 +426,7 @@ function checkRuntime({ runtime, nowMs, openIssue }: RuleInput): RuleResult {
         add("warning", { kind: "notifications-failing", rule }, sinceMs);
     }
   }
+
   const value = role === "leading" ? Math.max(1, nowMs - runtime.sinceMs) : 0;
   return { findings, value, isComplete: role === "leading" };
 }

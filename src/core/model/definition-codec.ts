@@ -50,6 +50,7 @@ export function definitionKey(definition: TimerDefinition): string {
 export function ownDefinition(definition: TimerDefinition): TimerDefinition {
   const { target } = definition;
   if (target.kind !== "task") return definition;
+
   const stripped = {
     ...definition,
     target: { kind: target.kind, task: target.task },
@@ -57,6 +58,7 @@ export function ownDefinition(definition: TimerDefinition): TimerDefinition {
     ...(isInherited(definition, policyOptions.timeout) && { timeoutMs: 0 }),
     ...(isInherited(definition, policyOptions.grace) && { graceMs: 0 }),
   };
+
   for (const policy of optionalPolicies) {
     if (isInherited(definition, policy)) delete stripped[policy.field];
   }
@@ -154,6 +156,7 @@ function encodeOptionalFields(definition: TimerDefinition): unknown[] | undefine
   for (const { field, logIndex } of optionalPolicies) {
     if (definition[field] !== undefined) values[logIndex] = definition[field];
   }
+
   if (values.length === 0) return undefined;
   return Array.from({ length: Math.max(values.length, notificationIndex + 1) }, (_, index) => values[index] ?? null);
 }

@@ -34,16 +34,20 @@ export function parseName(name: unknown): string {
 
 function parseId(id: unknown, label: string, maxBytes: number): string {
   if (typeof id === "string" && id.length <= maxBytes && printableAscii.test(id)) return id;
+
   const invalid = (got: string): KronError =>
     new KronError("KRON_ID_INVALID", `Expected ${label} to be a string of 1 to ${maxBytes} bytes, ${got}`, {
       hint: 'Use a short, readable name such as "reports:daily"',
     });
+
   if (typeof id !== "string") throw invalid(`got ${describe(id)}`);
   if (id === "") throw invalid("got an empty string");
+
   // Don't bother measuring a string that's obviously too long.
   const bytes = id.length > maxBytes ? id.length : utf8Length(id);
   if (bytes < 0) throw invalid(`got ${describe(id)}, which contains a lone surrogate`);
   if (bytes > maxBytes) throw invalid(`got ${describe(id)}, which is too long`);
+
   const unsafeAt = unsafeCharacterAt(id);
   if (unsafeAt >= 0) throw invalid(`got ${describe(id)}, which contains ${codePointName(id.charCodeAt(unsafeAt))}`);
   if (id.includes(tenantSeparator)) throw invalid(`got ${describe(id)}, which contains the tenant separator`);

@@ -33,6 +33,7 @@ export const retryInstruction = Symbol.for("kron.retryInstruction");
 export function toLoggedError(thrown: unknown): LoggedError {
   try {
     if (!isError(thrown)) return ["Error", truncate(describe(thrown), maxMessageChars), null, null];
+
     const { code, [retryInstruction]: instruction } = thrown as { code?: unknown; [retryInstruction]?: unknown };
     const details = detailsOf(thrown);
     const base = [
@@ -112,6 +113,7 @@ export function fromLoggedError([name, message, stack, code, details]: LoggedErr
   const isKronCode = code !== null && isKronErrorCode(code);
   const options = details === undefined ? {} : { details };
   const error = isKronCode ? new KronError(code, message, options) : new Error(message);
+
   error.name = name;
   Object.defineProperty(error, "stack", { value: stack ?? undefined, configurable: true, writable: true });
   if (!isKronCode) Object.assign(error, { ...(code !== null && { code }), ...(details !== undefined && { details }) });

@@ -65,6 +65,7 @@ export function retryCommands(facts: NotificationFacts): string[] {
   const { timers } = facts;
   const query = errorQuery(facts);
   const isSeveralJobs = ({ isTask, count = 1 }: NotifiedTimer): boolean => isTask === true && count > 1;
+
   const byId = (noun: "job" | "timer"): string[][] => {
     const ids = timers
       .filter((timer) => !isSeveralJobs(timer) && noun === (timer.isTask ? "job" : "timer"))
@@ -72,6 +73,7 @@ export function retryCommands(facts: NotificationFacts): string[] {
     if (ids.length === 0) return [];
     return [[noun, "retry", ...(ids.some((id) => id.startsWith("-")) ? ["--"] : []), ...ids]];
   };
+
   const byTask = timers.filter(isSeveralJobs).map(({ task = "", tenant }) => {
     const flags = Object.entries({ task, state: "dead", query, tenant });
     return ["job", "retry", ...flags.flatMap(([name, value]) => (value === undefined ? [] : [`--${name}`, value]))];

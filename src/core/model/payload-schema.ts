@@ -42,6 +42,7 @@ export function parseSchemaOption(schema: unknown): StandardSchema {
   const isObject = (typeof schema === "object" && schema !== null) || typeof schema === "function";
   const standard = isObject ? (schema as Partial<StandardSchema>)["~standard"] : undefined;
   if (typeof standard?.validate === "function") return schema as StandardSchema;
+
   const got = isPlainObject(schema) ? "an object without ~standard" : describe(schema);
   const hint =
     "Use schema: z.object({ to: z.string() }), or the equivalent in valibot, arktype, or another Standard Schema library";

@@ -341,12 +341,14 @@ function checkRecord(data: unknown, format: number, where: string, position: num
   const kind: unknown = data[0];
   const shape = typeof kind === "number" ? shapesOf(format)[kind] : undefined;
   if (shape === undefined) throw newerVersionError(`a record of kind ${describe(data[0])} at ${where}`);
+
   const { fields, validators } = shape;
   const count = data.length - 1;
   if (count > fields.length) throw newerVersionError(`${kindName(data[0] as number)} with ${count} fields at ${where}`);
   if (count < fields.length && fields[count]?.[2] !== true) {
     throw corrupt(where, `record ${position} has ${count} fields, expected ${fields.length}`);
   }
+
   for (let i = 0; i < count; i++) {
     if ((validators[i] as FieldRule["isValid"])(data[i + 1], format)) continue;
     const [field, type] = fields[i] as Field;
@@ -371,6 +373,7 @@ export function isNotifyRule(value: unknown): value is NotifyRule {
 /** Whether a value from disk or from another process is a valid `LoggedToken`. */
 export function isLoggedToken(value: unknown): boolean {
   if (!Array.isArray(value) || value.length !== 6) return false;
+
   const [name, digest, role, tenant, ...limits] = value as unknown[];
   const isDigest = typeof digest === "string" && /^[0-9a-f]{64}$/.test(digest);
   const isRole = roles.some((known) => known === role);

@@ -80,6 +80,7 @@ type ZoneOf = NotificationContext["zoneOf"];
 function formatNotification(facts: NotificationFacts, zoneOf: ZoneOf): string {
   const { event, name = "Kron", count, timers, error, reason } = facts;
   if (event === "test") return `${name}: this is a test. Notifications are working.`;
+
   const [headline, ...details] =
     timers.length > 1
       ? listLines(event, count, timers, zoneOf)
@@ -89,6 +90,7 @@ function formatNotification(facts: NotificationFacts, zoneOf: ZoneOf): string {
     lines.push(`${facts.hasOtherErrors && count > 1 ? "First of several errors: " : ""}${formatError(error)}`);
   lines.push(...details);
   if (facts.hasMoreTimers) lines.push("and more");
+
   if (reason !== undefined) lines.push(`Reason: ${missReasons[reason]}`);
   if (reason === "orphaned")
     lines.push("If you removed the timer from your code, stop these alerts with: kron timer cancel <id>");
@@ -117,6 +119,7 @@ function listLines(event: NotifyEvent, count: number, timers: readonly NotifiedT
         ? ""
         : `, ${truncateWithEllipsis(formatError(error).replace(/\s+/g, " "), maxInlineErrorChars)}`;
     const detail = `${detailOf(event, timer, zoneOf)}${ownError}`;
+
     if (timerCount === 1) return `${labelOf(event, timer)}: ${detail}`;
     if (isTask) return `${jobsLabel(timer, timerCount)}, first: ${timer.timerId}, ${detail}`;
     return `${labelOf(event, timer)}, ${formatCount(timerCount)} times, first: ${detail}`;

@@ -59,13 +59,16 @@ export const allRetryInheritBits: number = Object.values(retryInheritBits).reduc
  */
 export function inheritRetry(own: RetryPolicy, task: RetryPolicy, inheritedOptions = 0): RetryPolicy {
   if ((inheritedOptions & allRetryInheritBits) === allRetryInheritBits) return task;
+
   const sourceOf = (name: keyof typeof retryInheritBits) => (inheritedOptions & retryInheritBits[name] ? task : own);
   const source = sourceOf("maxInterruptions");
   // With one attempt, leaving the limit unset would mean at most once.
   const needsLimit = sourceOf("maxAttempts") === own && own.maxAttempts === 1 && own.maxInterruptions !== undefined;
   const maxInterruptions = needsLimit ? maxInterruptionsOf(source) : source.maxInterruptions;
+
   const { baseMs } = sourceOf("base");
   const maxDelayMs = sourceOf("maxDelay") === own ? own.maxDelayMs : Math.max(task.maxDelayMs, baseMs);
+
   return {
     maxAttempts: sourceOf("maxAttempts").maxAttempts,
     ...(maxInterruptions !== undefined && { maxInterruptions }),

@@ -110,9 +110,11 @@ const prefixCache = { firstId: Number.NaN, prefix: "" };
 export function formatRunId(id: number): string {
   const digit = id - prefixCache.firstId;
   if (digit >= 0 && digit < 36) return prefixCache.prefix + digits.charAt(digit);
+
   // With PostgreSQL, IDs have 51 bits, and `toString(36)` is several times slower than this.
   const high = Math.floor(id / lowIdCount);
   if (high >= lowIdCount) return `run_${id.toString(36)}`;
+
   const low = (id - high * lowIdCount) | 0;
   writeDigits(high, 4, 5);
   writeDigits(low / 36, 9, 4);

@@ -29,12 +29,14 @@ export function parseTags(value: unknown, label = "tags"): readonly string[] {
   if (!Array.isArray(value))
     throw optionError("tags", `Expected ${label} to be an array, got ${describe(value)}`, hint);
   if (value.length > maxTags) throw optionError("tags", `Expected at most ${maxTags} tags, got ${value.length}`);
+
   for (const tag of value) {
     if (typeof tag === "string" && tag.length <= maxTagChars && tagPattern.test(tag) && unsafeCharacterAt(tag) < 0)
       continue;
     const expected = `a string of 1 to ${maxTagChars} characters with no spaces, commas, or quotes`;
     throw optionError("tags", `Expected each item in ${label} to be ${expected}, got ${describe(tag)}`, hint);
   }
+
   return [...new Set<string>(value)];
 }
 

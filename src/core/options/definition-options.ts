@@ -58,6 +58,7 @@ export function createOptionsFormatter(): (
       options = frozenCopy(scheduleOptionsOf(definition, anchorMs)) as ScheduleOptions;
       cache.set(definition, options);
     }
+
     if (options.at === undefined && payload === undefined && tags.length === 0 && group === undefined) return options;
     const at = options.at !== undefined && { at: formatInstant(anchorMs) };
     const tagged = tags.length > 0 && { tags: Object.freeze([...tags]) };

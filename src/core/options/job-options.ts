@@ -145,6 +145,7 @@ export function parseTaskOptions(options: unknown, isForWorker = false): TaskSet
   const { schema, queue, concurrency, rate, ...rest } = raw;
   const attempts = Object.fromEntries(Object.entries(rest).filter(([name]) => !moduleNames.includes(name)));
   const target = parseTarget(raw);
+
   return {
     module: target.kind === "module" ? target : undefined,
     schema: schema === undefined ? undefined : parseSchemaOption(schema),
@@ -180,6 +181,7 @@ export function parseTaskArguments(
 ): { readonly task: string; readonly options: unknown; readonly callback: unknown } {
   const [options, callback] = args.length > 1 || isPlainObject(args[0]) ? args : [{}, args[0]];
   const task = parseTaskName(nameOf(name), "the task name");
+
   const hasModule = isPlainObject(options) && options.module !== undefined;
   if (hasModule && callback !== undefined) {
     throw optionError("module", `Task "${task}" has both a module and a handler`, "Remove one of them");
@@ -251,6 +253,7 @@ function validateJobOptions(options: unknown, label: string, names: ReadonlySet<
     const hint = unsupportedOptionHints.get(name.toLowerCase());
     if (hint !== undefined) throw optionError(name, `enqueue() doesn't support the ${name} option`, hint);
   }
+
   const raw = validateOptions(options, label, "", names);
   if (raw.after !== undefined && raw.at !== undefined) throw optionError("at", "Pass either after or at, not both");
   requireIdIfUnique(raw);
@@ -286,6 +289,7 @@ export function jobIdPrefix(task: string): string {
 function generateId(task: string, random: RandomBytes): string {
   const prefix = jobIdPrefix(task);
   const bytes = random.bytes(randomIdLength);
+
   const units = new Array<number>(prefix.length + 1 + randomIdLength);
   for (let at = 0; at < prefix.length; at++) units[at] = prefix.charCodeAt(at);
   units[prefix.length] = colon;

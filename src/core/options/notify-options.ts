@@ -74,6 +74,7 @@ function parseRule(value: unknown, label: string): NotifyRule {
     throw optionError(label, `Expected ${label} to be a plain object, got ${describeSafely(value)}`, example);
   const raw = validateOptions(value, label, `${label}.`, names);
   const { on = defaultNotifyEvents, batchWindow = 10_000, repeat = 900_000, match, name, format, dashboardUrl } = raw;
+
   const target = parseChannel(raw, label);
   const definition = encodeDefinition({
     schedule: { kind: "at" },
@@ -91,6 +92,7 @@ function parseRule(value: unknown, label: string): NotifyRule {
         ? "auto"
         : parseChoice(format, `${label}.format`, ["json", "slack", "teams", "discord", "google-chat"]),
   });
+
   const patterns = match === undefined ? [] : parseArray(match, `${label}.match`, 1, maxPatterns);
   const rule = [
     definition,
@@ -125,12 +127,14 @@ function parseChannel(raw: RawOptions, label: string): TargetSpec {
       isUnset ? `${label}.http is undefined. Is its environment variable set?` : example,
     );
   }
+
   const { http, headers = {}, command, task } = raw;
   if (http !== undefined) {
     const url = parseWebhookUrl(http, `${label}.http`);
     const parsedHeaders = parseHeaders(headers, `${label}.headers`);
     return { kind: "http", method: "POST", url, headers: parsedHeaders, body: undefined, success: [[200, 299]] };
   }
+
   const misplaced = ["format", "headers"].find((name) => raw[name] !== undefined);
   if (misplaced !== undefined) {
     throw optionError(label, `${label}.${misplaced} requires http, and can't be used with ${provided[0]}`);

@@ -85,16 +85,19 @@ export function parseScheduleOptions(
   if (isPlainObject(options) && isPlainObject(options.schedule))
     throw optionError("schedule", "Expected options, got a timer definition", "Pass its `options` property instead");
   const raw = validateOptions(options, "the options", "", timerOptionNames);
+
   const atMs = raw.at === undefined ? undefined : instant.parse(raw.at, "at", labelFor);
   const schedule = parseSchedule(raw, labelFor);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
   const context = { schedule, intervalMs: intervalMs(schedule, cron), labelFor };
+
   const fields: Record<string, unknown> = { schedule, target: parseTarget(raw, labelFor) };
   for (const policy of policies) parsePolicy(policy, raw, context, fields);
   // A job's runs never overlap.
   if (isOneTimeSchedule(schedule)) Object.assign(fields, { overlap: "delay", concurrency: 0 });
   const inheritedOptions = raw.task === undefined ? 0 : inheritedBits(raw);
   if (inheritedOptions !== 0) fields.inheritedOptions = inheritedOptions;
+
   // Every required field has a row with a default or a parser.
   const definition = fields as unknown as TimerDefinition;
   const payload = encodePayload(raw.payload, labelFor("payload"));
@@ -142,6 +145,7 @@ export function withTaskOptions(
   const tags = parseTags(options.tags);
   const cron = schedule.kind === "cron" ? compile(schedule) : undefined;
   const context = { schedule, intervalMs: intervalMs(schedule, cron), labelFor: identityLabel };
+
   const filled = {
     ...withLazyInheritBits(ownDefinition(definition), options),
     ...(definition.isScheduled && { isScheduled: definition.isScheduled }),
@@ -149,6 +153,7 @@ export function withTaskOptions(
       target: { kind: target.kind, task: target.task, ...(tags.length > 0 && { tags: Object.freeze(tags) }) },
     }),
   };
+
   for (const policy of inheritedPolicies) {
     if (isInherited(filled, policy)) parsePolicy(policy, options, context, filled);
   }
@@ -175,6 +180,7 @@ function parseSchedule(raw: RawOptions, labelFor: OptionLabeler): ScheduleSpec {
     );
   }
   if (kind === "cron") return parseCronSchedule(raw, labelFor);
+
   const misplaced = cronOnlyNames.find((name) => raw[name] !== undefined);
   if (misplaced !== undefined)
     throw optionError(
@@ -187,6 +193,7 @@ function parseSchedule(raw: RawOptions, labelFor: OptionLabeler): ScheduleSpec {
       recurringOnly,
       `${labelFor(recurringOnly)} requires ${labelFor("cron")} or ${labelFor("every")}, and can't be used with ${labelFor(kind)}`,
     );
+
   switch (kind) {
     case "every":
       return { kind, everyMs: parseDuration(raw.every, labelFor(kind), { minMs: minEveryMs }) };

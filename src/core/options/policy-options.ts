@@ -141,6 +141,7 @@ function parseRetryPolicy(value: unknown, intervalMs: number, labelFor: OptionLa
   if (value === undefined)
     return defaultBaseMs === defaultRetry.baseMs ? defaultRetry : { ...defaultRetry, baseMs: defaultBaseMs };
   if (value === false) return noRetry;
+
   if (!isPlainObject(value))
     throw optionError(
       "retry",
@@ -148,10 +149,12 @@ function parseRetryPolicy(value: unknown, intervalMs: number, labelFor: OptionLa
       "Use retry: { maxAttempts: 5 }, or omit it for the default",
     );
   rejectRetryWhen(value);
+
   const { when: _, ...policy } = value;
   const raw = validateOptions(policy, "retry", "retry.", retryNames);
   const { maxAttempts = defaultRetry.maxAttempts, maxInterruptions, base, maxDelay } = raw;
   const { backoff = defaultRetry.backoff, jitter = defaultRetry.jitter } = raw;
+
   const baseMs = durationOr(base, labelFor("retry.base"), defaultBaseMs);
   const maxDelayMs = durationOr(maxDelay, labelFor("retry.maxDelay"), Math.max(defaultRetry.maxDelayMs, baseMs));
   if (base !== undefined && baseMs > maxDelayMs)
@@ -159,6 +162,7 @@ function parseRetryPolicy(value: unknown, intervalMs: number, labelFor: OptionLa
       "retry.maxDelay",
       `Expected ${labelFor("retry.maxDelay")} to be at least ${labelFor("retry.base")} (${formatDuration(baseMs)}), got ${formatDuration(maxDelayMs)}`,
     );
+
   return {
     maxAttempts: parseInteger(maxAttempts, labelFor("retry.maxAttempts"), 1, maxAttemptsLimit),
     ...(maxInterruptions !== undefined && {
@@ -247,10 +251,12 @@ function parseJitter(
   const raw = isPlainObject(value) ? validateOptions(value, "jitter", "jitter.", jitterNames) : undefined;
   if (raw !== undefined && raw.maxDelay === undefined)
     throw optionError("jitter.maxDelay", `Expected ${labelFor("jitter.maxDelay")} to be a duration, got undefined`);
+
   const label = labelFor(raw === undefined ? "jitter" : "jitter.maxDelay");
   const ms = durationOr(raw === undefined ? value : raw.maxDelay, label, 0);
   const { mode: rawMode = "stable" } = raw ?? {};
   const mode = parseChoice(rawMode, "jitter.mode", jitterModes);
+
   if (schedule.kind === "every" && ms > schedule.everyMs)
     throw optionError(
       label,

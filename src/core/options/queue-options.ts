@@ -144,6 +144,7 @@ export class QueueDefinitions {
     if (this.#byName.size >= maxQueues && this.declarations.length >= maxQueues) {
       throw optionError("queue", `Too many queues (limit: ${maxQueues})`, "To limit each customer, use groups instead");
     }
+
     this.#byName.set(name, { settings, tasks: [] });
     this.#ownSettings.set(name, settings);
     return [name, [], ...settings.limits];
@@ -157,6 +158,7 @@ export class QueueDefinitions {
       return { ...defaults, ...(retry !== undefined && own.maxAttempts === undefined && { retry }), ...own };
     }
     if (own.retry !== undefined && !isPlainObject(own.retry)) return own;
+
     // `maxAttempts` is short for `retry.maxAttempts`, and setting both is an error.
     const { maxAttempts, ...backoff } = retry;
     const inherited = own.maxAttempts === undefined ? retry : backoff;
@@ -173,6 +175,7 @@ export class QueueDefinitions {
       const hint = `Define it first, as in queue(${quote(name)}, { concurrency: 4 })`;
       throw optionError("queue", `Unknown queue ${quote(name)} for task ${quote(task)}`, hint);
     }
+
     if (limits !== undefined) {
       const existing = this.#byName.get(name);
       if (name !== task || existing?.settings !== undefined || (existing?.tasks.length ?? 0) > 0) {
@@ -182,6 +185,7 @@ export class QueueDefinitions {
       this.define(name, { limits, defaults: {} });
       this.#ownSettings.delete(name);
     }
+
     this.ensureRegistered(name);
     this.#byName.get(name)?.tasks.push(task);
     if (defaultConcurrency !== undefined) this.#setDefaultConcurrency(name, defaultConcurrency);

@@ -188,12 +188,14 @@ export function parseTarget(raw: RawOptions, labelFor = identityLabel): TargetSp
   if (kind !== undefined && provided.length > 1) {
     throw optionError(kind, `Expected at most one of module, command, http, or task, got ${provided.join(" and ")}`);
   }
+
   for (const [name, required] of dependentOptions) {
     if (raw[name] !== undefined && required !== kind) {
       const got = kind === undefined ? "" : `, and can't be used with ${labelFor(kind)}`;
       throw optionError(name, `${labelFor(name)} requires ${labelFor(required)}${got}`);
     }
   }
+
   if (kind === undefined) return callbackTarget;
   const target = parsers[kind](raw, labelFor);
   checkSize(target, labelFor(kind));
@@ -314,6 +316,7 @@ function parseEnv(value: unknown, label: string): Record<string, string> {
   const names = Object.keys(value).sort();
   if (names.length > maxEnvVariables)
     throw optionError(label, `Expected at most ${maxEnvVariables} variables in ${label}, got ${names.length}`);
+
   const variables = names.map((name): [string, string] => {
     if (!/^[A-Za-z_][A-Za-z0-9_]{0,255}$/.test(name) || name === "__proto__")
       throw optionError(label, `Invalid environment variable name in ${label}: ${describe(name)}`);
@@ -361,6 +364,7 @@ export function parseUrl(value: unknown, label: string): string {
       `${label} can't contain a username or password`,
       'Use headers: { authorization: "Basic …" } instead',
     );
+
   const [, host, port = ""] = /^(\[[\d.:A-Fa-f]+\]|[^:[\]<>^|%]+)(?::(\d{0,5}))?$/.exec(authority) ?? [];
   if (host === undefined || Number(port) > 65_535)
     throw optionError(label, `Expected ${label} to have a valid host, got ${describe(authority)}`);
@@ -378,6 +382,7 @@ export function parseHeaders(value: unknown, label: string): [string, string][] 
   const provided = Object.entries(value);
   if (provided.length > maxHeaders)
     throw optionError(label, `Expected at most ${maxHeaders} headers in ${label}, got ${provided.length}`);
+
   const headers = new Map<string, string>();
   for (const [name, text] of provided) {
     const key = name.toLowerCase();
@@ -417,10 +422,12 @@ function parseStatusRange(value: unknown, label: string): [number, number] {
   const text = typeof value === "number" || typeof value === "string" ? String(value) : "";
   const [, family] = /^([1-5])xx$/.exec(text) ?? [];
   if (family !== undefined) return [Number(family) * 100, Number(family) * 100 + 99];
+
   const [, from = "", to = from] = /^(\d{3})(?:-(\d{3}))?$/.exec(text) ?? [];
   const low = Number(from);
   const high = Number(to);
   if (low >= 100 && low <= high && high <= 599) return [low, high];
+
   throw optionError(
     label,
     `Expected ${label} to be status codes such as 200, "2xx", or "200-204", got ${describe(value)}`,

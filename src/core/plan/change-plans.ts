@@ -102,6 +102,7 @@ export function planPrioritize(priority: number): ChangePlan {
     }
     requireUnfinished(state, timerIndex, "prioritize");
     if (before.priority === priority && !isInherited(before, policyOptions.priority)) return [];
+
     const definition = encodeDefinition(withOwnPriority(before, priority));
     const { timers } = state;
     const payload = timers.payloads.get(timerIndex) ?? null;
@@ -119,6 +120,7 @@ export function planDismiss(by = ""): ChangePlan {
     if (status === Status.DEAD || status === Status.MISSED) return [record];
     if (state.isJob(timerIndex)) throw stateError(state, timerIndex, "dismiss", "it isn't dead or missed");
     requireUnfinished(state, timerIndex, "dismiss");
+
     const hasFailed = (outcomeOf(timers.lastOutcome.get(timerIndex)) ?? "SUCCEEDED") !== "SUCCEEDED";
     const nextAtMs = timers.nextAtMs.get(timerIndex);
     // Lateness has no history row to reset an earlier dismissal, so a timer that may be late can always be dismissed again.

@@ -66,9 +66,11 @@ export class DueQueue {
   remove(item: number): boolean {
     const position = this.#positions[item] ?? 0;
     if (position === 0) return false;
+
     this.#positions[item] = 0;
     this.#end -= 1;
     const end = this.#end;
+
     // The last item fills the hole, and may need to move either up or down.
     if (position < end) {
       this.#sift(position, this.#itemAt(end), msAt(this.#dueMs, end), this.#rankAt(end));
@@ -137,6 +139,7 @@ export class DueQueue {
     const times = this.#dueMs;
     const words = this.#words;
     const end = this.#end;
+
     let position = from;
     for (let first = 4 * position - 8; first < end; first = 4 * position - 8) {
       const afterLast = Math.min(first + 4, end);
@@ -151,6 +154,7 @@ export class DueQueue {
       this.#write(position, wordAt(words, 2 * child + 1), msAt(times, child), wordAt(words, 2 * child));
       position = child;
     }
+
     this.#siftUp(position, item, dueMs, rank);
   }
 
@@ -195,6 +199,7 @@ export class DueQueue {
     const length = root + (this.#dueMs.length - root) * 2;
     const dueMs = new Float64Array(length);
     const words = new Uint32Array(2 * length);
+
     dueMs.set(this.#dueMs);
     words.set(this.#words);
     this.#dueMs = dueMs;
@@ -253,6 +258,7 @@ export class TimedSet<T> {
   /** Removes and returns the earliest item if it's due by `nowMs`. */
   takeDue(nowMs: number): T | undefined {
     if (this.#queue.size === 0 || this.#queue.peekDueMs() > nowMs) return undefined;
+
     const handle = this.#queue.pop();
     const item = this.#items[handle];
     this.#items[handle] = undefined;

@@ -36,11 +36,13 @@ export function planMisfires(recurrence: Recurrence, firstMs: number, nowMs: num
     if (firstMs >= oldestMs) return { missed: undefined, runAtMs: firstMs, nextAtMs: secondMs };
     return { missed: { firstAtMs: firstMs, lastAtMs: firstMs, count: 1 }, runAtMs: undefined, nextAtMs: secondMs };
   }
+
   const lastMs = previousOccurrence(recurrence, nowMs + 1, firstMs);
   const runAtMs = firstToRunMs(recurrence, firstMs, nowMs, lastMs);
   if (runAtMs === undefined) {
     return { missed: occurrenceRange(recurrence, firstMs, lastMs), runAtMs, nextAtMs: after(recurrence, lastMs) };
   }
+
   const missed = runAtMs > firstMs ? occurrencesBefore(recurrence, firstMs, runAtMs) : undefined;
   return { missed, runAtMs, nextAtMs: after(recurrence, runAtMs) };
 }
@@ -108,6 +110,7 @@ function firstCatchUpMs(
     for (let i = 0; i < surplus; i++) atMs = after(recurrence, atMs);
     return atMs;
   }
+
   atMs = lastMs;
   for (let i = 1; i < policy.max; i++) atMs = previousOccurrence(recurrence, atMs, firstMs);
   return atMs;

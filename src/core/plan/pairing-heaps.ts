@@ -41,6 +41,7 @@ export class PairingHeaps {
       heap.root = successor;
       return;
     }
+
     // The children sort after the node's parent too, so they can take its place among its siblings.
     const previous = this.#previous.get(node);
     const next = this.#nextSibling.get(node);
@@ -49,6 +50,7 @@ export class PairingHeaps {
     links.set(previous, replacement);
     this.#previous.set(replacement, previous);
     this.#nextSibling.set(node, 0);
+
     if (successor === 0) return;
     this.#nextSibling.set(successor, next);
     this.#previous.set(next, successor);
@@ -58,6 +60,7 @@ export class PairingHeaps {
   #meldChildren(parent: number): number {
     let child = this.#firstChild.get(parent);
     this.#firstChild.set(parent, 0);
+
     let pairs = 0;
     while (child !== 0) {
       const second = this.#takeNextSibling(child);
@@ -67,6 +70,7 @@ export class PairingHeaps {
       pairs = pair;
       child = third;
     }
+
     let root = 0;
     while (pairs !== 0) {
       const pair = pairs;

@@ -38,11 +38,13 @@ export function findPending(state: State, nowMs: number, recurrenceOf: Recurrenc
     dueTimerCount += 1;
     if (due.length < limit) due.push(describeDue(state, timerIndex, timerId, nowMs, recurrenceOf));
   }
+
   const runs: Run[] = [];
   for (const run of state.runs.values()) {
     if (runs.length === limit) break;
     runs.push(run);
   }
+
   return { due, runs, dueTimerCount, runCount: state.runs.size };
 }
 
@@ -65,6 +67,7 @@ function describeDue(
   const untilMs = nowMs - jitterOf(state, timerIndex, firstAtMs);
   const isPaused = timers.status.get(timerIndex) === Status.PAUSED;
   const hasLiveRun = timers.liveRuns.get(timerIndex) > 0;
+
   const single = { firstAtMs, lastAtMs: firstAtMs, count: 1 };
   const passed = isFixedDelay(definition) ? single : (tryCountOccurrences() ?? single);
   return { timerIndex, timerId, ...passed, isPaused, hasLiveRun };

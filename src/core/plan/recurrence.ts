@@ -76,6 +76,7 @@ function previousBySchedule(recurrence: Recurrence, beforeMs: number, firstMs: n
   const { schedule } = recurrence.definition;
   if (recurrence.cron !== undefined) return Math.max(firstMs, recurrence.cron.prev(beforeMs) ?? firstMs);
   if (schedule.kind !== "every" || isFixedDelay(recurrence.definition)) return firstMs;
+
   const originMs = originOf(recurrence, schedule.everyMs);
   const periods = Math.ceil((beforeMs - originMs) / schedule.everyMs) - 1;
   return periods < 1 ? firstMs : Math.max(firstMs, originMs + periods * schedule.everyMs);
@@ -88,6 +89,7 @@ export function countOccurrences(recurrence: Recurrence, firstMs: number, lastMs
   const { ahead } = recurrence;
   const count = countBySchedule(recurrence, firstMs, lastMs);
   if (ahead === undefined || lastMs <= ahead.toMs) return count;
+
   const passedMs = nextBySchedule(recurrence, Math.max(firstMs, ahead.fromMs - 1)) ?? lastMs;
   if (passedMs > ahead.toMs) return count;
   return count - countBySchedule(recurrence, passedMs, previousBySchedule(recurrence, ahead.toMs + 1, passedMs));

@@ -104,6 +104,7 @@ export function planSchedule(
   const plan = planChange(context, request, definitionField);
   const { traceparent, definition, tags = noTags, group = "" } = request;
   if (plan === undefined || traceparent === undefined || !isOneShot(definition)) return plan;
+
   // `traceparent` is positional, so the optional fields before it must be present.
   const { change } = plan;
   const before = change.slice(0, change[0] === Kind.TIMER_CREATED ? 6 : 7);
@@ -119,6 +120,7 @@ function planChange(context: PlanContext, request: TimerRequest, definitionField
   if (timerIndex !== undefined && isEdit(state, timerIndex, request)) {
     return planEdit(context, timerIndex, request, definitionField);
   }
+
   if (timerIndex === undefined || (intent !== "move" && state.isIdFree(timerIndex))) {
     const [anchorMs, nextAtMs] = anchorAndFirstDueMs(context, request, previousDueMs(context, timerIndex));
     const created = [Kind.TIMER_CREATED, id, definitionField, anchorMs, nextAtMs, payload] as const;
@@ -126,15 +128,18 @@ function planChange(context: PlanContext, request: TimerRequest, definitionField
     const change: TimerCreated = hasLabels ? [...created, ...labelFields(request)] : created;
     return withMissedIfLate(context, request, { change, missed: undefined });
   }
+
   if (intent === "move" && state.isJob(timerIndex) && !hasPendingRun(state, timerIndex)) {
     const message = `Cannot move "${splitScopedId(id).name}": it has no pending run`;
     throw new KronError("KRON_TIMER_STATE", message, { hint: "Use schedule to request another run" });
   }
+
   const missed = planMissedOccurrences(context, timerIndex, "updated");
   const lastMs = Math.max(timers.lastScheduledAtMs.get(timerIndex), missed?.[3] ?? 0);
   const [anchorMs, nextAtMs] = anchorAndFirstDueMs(context, request, lastMs, timers.aheadOf(timerIndex));
   const waitsForFinish =
     isFixedDelay(definition) && state.runs.ofTimer(timerIndex).some((run) => !run.isManual && !run.cancellation);
+
   const change: TimerUpdated = [
     Kind.TIMER_UPDATED,
     timers.reference(timerIndex),
@@ -145,6 +150,7 @@ function planChange(context: PlanContext, request: TimerRequest, definitionField
     jobIntentOf(request),
     ...changedLabels(state, timerIndex, request),
   ];
+
   const correction = planStaleDueTime(state, context.recurrences, timerIndex);
   return withMissedIfLate(context, request, { correction, change, missed });
 }
@@ -162,8 +168,10 @@ function isEdit(state: State, timerIndex: number, request: TimerRequest): boolea
   if (intent === "edit") return true;
   if (!isOneShot(definition)) return !state.isIdFree(timerIndex) && isSameSchedule();
   if (intent !== undefined || !state.isJob(timerIndex)) return false;
+
   const anchorMs = timers.anchorMs.get(timerIndex);
   if (isDeclared !== true) return atMs === anchorMs && isSameSchedule() && !state.isIdFree(timerIndex);
+
   // Rolling back to a declaration or repeating an import must not repeat a run, and a restart must not undo an operator's move.
   const { schedule } = definition;
   const fixedMs = schedule.kind === "after" ? imported?.fromMs : atMs;
@@ -197,6 +205,7 @@ function planEdit(
   const labels = changedLabels(state, timerIndex, request);
   // A declaration may bring back the kind of schedule that the job had before it was moved.
   const anchorMs = atMs ?? (before.schedule.kind === definition.schedule.kind ? 0 : nowMs);
+
   const isSameDefinition =
     state.definitions.keyOf(timers.definition.get(timerIndex)) === key || isSameExceptInherited(before, definition);
   const isSameAnchor = anchorMs === 0 || anchorMs === timers.anchorMs.get(timerIndex);
@@ -208,6 +217,7 @@ function planEdit(
   ) {
     return undefined;
   }
+
   const timer = timers.reference(timerIndex);
   return {
     change: [Kind.TIMER_UPDATED, timer, definitionField, anchorMs, keepDueTime, payload, JobIntent.MOVE, ...labels],
@@ -238,6 +248,7 @@ function previousDueMs({ state, nowMs }: PlanContext, timerIndex: number | undef
 function withMissedIfLate({ state, nowMs }: PlanContext, request: TimerRequest, plan: SchedulePlan): SchedulePlan {
   const { definition, atMs, isDeclared } = request;
   if (atMs === undefined) return plan;
+
   const dueMs = nextAtMsOf(plan.change);
   const isOverLimit = dueMs !== atMs && atMs < oldestToRunMs(definition, nowMs);
   // An app may still declare a job from last year. It mustn't run on every machine that the app is installed on.
@@ -246,6 +257,7 @@ function withMissedIfLate({ state, nowMs }: PlanContext, request: TimerRequest, 
     request.imported === undefined &&
     definition.misfire.withinMs === oneShotMisfire.withinMs &&
     atMs < state.clockHistory.trustedNowMs(state.atMs, nowMs) - defaultMisfire.withinMs;
+
   // A coalesced request may leave the due time as it is.
   if (!(isOverLimit || isOutdated) || request.intent === "coalesce") return plan;
 
@@ -290,12 +302,14 @@ export function planMissedOccurrences(
   const { timers } = state;
   const { 3: firstMs = timers.nextAtMs.get(timerIndex) } = planStaleDueTime(state, recurrences, timerIndex) ?? [];
   if (firstMs === 0 || firstMs > nowMs || state.isJob(timerIndex)) return undefined;
+
   const id = timers.idOf(timerIndex);
   assert(id !== undefined, "the timer exists");
   const definition = state.definitionOf(timerIndex);
   // Jitter may push an occurrence that fell within the pause past its end.
   const untilMs = nowMs - (reason === "paused" ? jitterMs(definition, id, firstMs) : 0);
   if (firstMs > untilMs) return undefined;
+
   return missedOrSkippedRecord(
     timers.reference(timerIndex),
     recurrences.of(state, timerIndex),
@@ -317,6 +331,7 @@ function anchorAndFirstDueMs(
     const dueMs = unusedDueMs(requestedAtMs + schedule.afterMs, lastMs, nowMs);
     return [dueMs - schedule.afterMs, dueMs];
   }
+
   const fromMs = imported?.fromMs ?? nowMs;
   const usedThroughMs = Math.max(fromMs, lastMs);
   const recurrence = { ...recurrences.create(id, definition, fromMs), ahead };

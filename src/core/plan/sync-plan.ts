@@ -128,6 +128,7 @@ function stepFor(declared: DeclaredTimer, { recorded, marks, otherMarks, adopt }
   const { id } = declared;
   const source = otherMarks.get(id);
   if (source !== undefined && !adopt) return { kind: "reject", id, reason: "other-source", source };
+
   const stored = recorded.get(id);
   const mark = marks.get(id);
   if (stored === undefined || stored.isCancelled) {
@@ -135,11 +136,13 @@ function stepFor(declared: DeclaredTimer, { recorded, marks, otherMarks, adopt }
     return { kind: isFinished ? "finished" : "create", id, declared };
   }
   if (stored.definition.target.kind === "callback") return { kind: "reject", id, reason: "callback", source: "" };
+
   const adopts = !isMarked(mark, stored);
   const isRedacted = stored.hasRedactedSecrets === true;
   const comparable = isRedacted ? { ...declared, definition: redactDefinition(declared.definition) } : declared;
   if (!isUpToDate(comparable, stored))
     return { kind: "update", id, declared, changes: optionChanges(stored, comparable), adopts };
+
   const isUncertain =
     isRedacted && redactedOptions(comparable.definition.target, comparable.definition.heartbeat).length > 0;
   return { kind: "unchanged", id, declared, adopts, isUncertain };
@@ -210,6 +213,7 @@ function flattenOptions(
       else options.set(`${prefix}${name}`, value);
     }
   };
+
   add("", scheduleOptionsOf(definition, anchorMs));
   if (tags.length > 0) options.set("tags", tags);
   if (group !== undefined) options.set("group", group);

@@ -101,9 +101,11 @@ export class Alerts {
   declare(source: string, rules: readonly NotifyRule[]): void {
     if (rules.length === 0) this.#bySource.delete(source);
     else this.#bySource.set(source, rules);
+
     const all = [...this.#bySource.values()].flat();
     this.#rules = all.map((rule) => [channelOf(decodeDefinition(rule[0])), rule, hashOf(rule)]);
     this.#events = new Set(all.flatMap(([, on]) => on));
+
     for (const channel of this.#failingSinceMs.keys())
       if (!this.#hasChannel(channel)) this.#failingSinceMs.delete(channel);
   }

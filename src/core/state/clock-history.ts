@@ -114,6 +114,7 @@ export class ClockHistory {
   get isStepUndone(): boolean {
     const current = this.#spans.at(-1);
     if (current === undefined || current.toMs > current.fromMs) return false;
+
     let expectedMs: number | undefined;
     for (const { fromMs, toMs } of this.#spans.slice(0, -1)) {
       if (fromMs > current.fromMs) expectedMs = (expectedMs ?? Number.POSITIVE_INFINITY) + toMs - fromMs;
@@ -131,6 +132,7 @@ export class ClockHistory {
     if (current === undefined) return nowMs;
     if (nowMs - latestMs >= minSuspectStepMs) return latestMs;
     if (nowMs - current.fromMs >= stepConfirmMs) return nowMs;
+
     const trusted = this.#spans.filter((span, at) => span.toMs < current.fromMs && !this.#isErroneousSpan(at));
     const beforeMs = Math.max(0, ...trusted.map(({ toMs }) => toMs));
     return beforeMs > 0 && current.fromMs - beforeMs >= minSuspectStepMs ? beforeMs : nowMs;
@@ -148,6 +150,7 @@ export class ClockHistory {
     const spans = this.#spans.sort((a, b) => a.fromMs - b.fromMs);
     const gaps = spans.slice(1).map(({ fromMs }, index) => fromMs - (spans[index] as Span).toMs);
     const at = gaps.indexOf(Math.min(...gaps));
+
     const [earlier, later] = spans.slice(at, at + 2) as [Span, Span];
     spans.splice(at, 2, { fromMs: earlier.fromMs, toMs: Math.max(earlier.toMs, later.toMs) });
     spans.push(...latest);

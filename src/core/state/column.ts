@@ -59,6 +59,7 @@ export class Column {
     const first = index & chunkMask;
     const last = first + to - from - 1;
     assert(last < chunkLength, "the cells are in one chunk");
+
     const old = this.#chunks[at] ?? this.#empty;
     const chunk = last < old.length ? old : this.#extend(at, last);
     for (let i = from; i < to; i++) chunk[first + i - from] = values[i] as number;
@@ -71,6 +72,7 @@ export class Column {
     const doubled = Math.max(firstLength, old.length * 2);
     const isFirst = at === 0 && cell < chunkLength / 2;
     const chunk = new this.#arrayType(isFirst ? lengthFor(cell, doubled) : chunkLength);
+
     chunk.set(old);
     this.#chunks[at] = chunk;
     return chunk;

@@ -84,6 +84,7 @@ export class DefinitionTable {
     const key = definitionKey(definition);
     const existing = this.#byKey.get(key);
     if (existing !== undefined) return existing;
+
     this.#lastNumber += 1;
     this.#added.add(this.#lastNumber);
     return this.#insert({ number: this.#lastNumber, definition, key, referenceCount: 0 });
@@ -94,6 +95,7 @@ export class DefinitionTable {
     this.#byKey.set(entry.key, entry);
     this.#keyChars += entry.key.length;
     this.#byDefinition.set(entry.definition, entry);
+
     if (isReboot(entry.definition)) this.#rebootCount += 1;
     if (entry.definition.target.kind === "task") this.#taskCount += 1;
     if (usesAlerts(entry.definition)) this.#alertCount += 1;
@@ -105,11 +107,13 @@ export class DefinitionTable {
     assert(entry !== undefined && entry.referenceCount > 0, "the definition is referenced");
     entry.referenceCount -= 1;
     if (entry.referenceCount > 0) return;
+
     this.#latest = undefined;
     this.#byNumber.delete(number);
     this.#byKey.delete(entry.key);
     this.#keyChars -= entry.key.length;
     this.#byDefinition.delete(entry.definition);
+
     if (isReboot(entry.definition)) this.#rebootCount -= 1;
     if (entry.definition.target.kind === "task") this.#taskCount -= 1;
     if (usesAlerts(entry.definition)) this.#alertCount -= 1;
@@ -120,6 +124,7 @@ export class DefinitionTable {
   takeChanges(): DefinitionChanges {
     const added = [...this.#added].map((number) => [number, this.get(number)] as const);
     const changes: DefinitionChanges = { added, removed: this.#removed };
+
     this.#added = new Set();
     this.#removed = [];
     this.#lastTakenNumber = this.#lastNumber;

@@ -24,6 +24,7 @@ export function digest(state: State): string {
   hasher.text(state.process);
   hasher.number(state.isRunning ? 1 : 0);
   if (state.isUnsynced) hasher.value({ isUnsynced: true });
+
   hashDefinitions(hasher, state);
   hashTimers(hasher, state);
   hashRuns(hasher, state);
@@ -31,12 +32,14 @@ export function digest(state: State): string {
   hasher.value(state.alerts.lists());
   const queues = state.queues.lists();
   if (queues !== undefined) hasher.value(queues);
+
   // This order determines which timer is evicted next and which index is reused next, so it's part of the state.
   hasher.value([...state.evictable.keys()]);
   hasher.value(state.tombstones.head);
   for (const part of state.tombstones.parts()) hasher.value(part);
   hasher.number(state.format);
   hasher.value(state.timers.freeIndexes);
+
   if (state.untrustedClock !== undefined) hasher.value(untrustedClockFields(state.untrustedClock));
   const adminLists = adminListsOf(state);
   if (adminLists !== undefined) hasher.value(adminLists);
@@ -63,11 +66,13 @@ function hashTimers(hasher: Hasher, state: State): void {
     // An unused index still has a generation counter.
     hasher.number(timers.reference(timerIndex));
     if (id === undefined) continue;
+
     hasher.text(id);
     for (const number of timers.numbers(timerIndex)) hasher.number(number);
     hasher.value(timers.retryNumbers(timerIndex));
     hasher.value(toStoredField(timers.payloads.peek(timerIndex) ?? null, state.format));
     hasher.value(timers.lastErrors.get(timerIndex));
+
     if (timers.reopenCursors.has(timerIndex)) hasher.value(timers.reopenCursors.get(timerIndex));
     if (timers.runCounts.has(timerIndex)) hasher.value(timers.runCounts.get(timerIndex));
     if (timers.traceparents.has(timerIndex)) hasher.value(timers.traceparents.get(timerIndex));

@@ -46,10 +46,12 @@ export class IdSlab {
     assert(length > 0 && length <= maxEntryBytes, "an entry has 1 to 1,024 bytes");
     const size = entryBytes(length);
     while (this.#end + size > this.#blockOf(this.#last).byteLength) this.#grow();
+
     const block = this.#blockOf(this.#last);
     const offset = this.#end;
     block.setUint16(offset, length, true);
     copyBytes(bytes, from, block, offset + lengthBytes, length);
+
     this.#end += size;
     this.#addLive(this.#last, size);
     return this.#last * positionsPerBlock + offset / 2;
@@ -115,6 +117,7 @@ export class IdSlab {
       this.#blocks[this.#last] = longer;
       return;
     }
+
     const before = this.#last;
     this.#last = this.#released.pop() ?? this.#blocks.length;
     assert(this.#last < maxBlocks, "the slab has room for another block");

@@ -69,10 +69,12 @@ export class IdTable {
     if (id === this.#lastMiss) return undefined;
     this.#lastMiss = undefined;
     if (id.length > maxIdLength) return undefined;
+
     const end = writeUtf8(id, this.#scratch, 0);
     const hash = idHash(this.#scratch, 0, end);
     const timerIndex = this.#find(this.#scratch, 0, end, hash);
     if (timerIndex >= 0) return timerIndex;
+
     this.#lastMiss = id;
     this.#lastMissHash = hash;
     this.#lastMissEnd = end;
@@ -84,6 +86,7 @@ export class IdTable {
     const cell = timerIndex % cacheSize;
     if (this.#cachedIndexes[cell] === timerIndex + 1) return this.#cachedIds[cell];
     if (!this.has(timerIndex)) return undefined;
+
     const id = this.read(timerIndex);
     this.#cachedIndexes[cell] = timerIndex + 1;
     this.#cachedIds[cell] = id;
@@ -104,10 +107,12 @@ export class IdTable {
   prefixBefore(timerIndex: number, separator: DataView): string | undefined {
     const position = this.#positionOf(timerIndex);
     if (position === 0) return undefined;
+
     const bytes = this.#slab.bytesAt(position);
     const from = this.#slab.offsetAt(position);
     const to = from + this.#slab.lengthAt(position);
     if (isAscii(bytes, from, to)) return undefined;
+
     const last = to - separator.byteLength;
     for (let at = from; at <= last; at++) if (matchesAt(separator, bytes, at)) return readUtf8(bytes, from, at);
     return undefined;
@@ -150,11 +155,13 @@ export class IdTable {
   linkRestored(indexCount: number): boolean {
     this.#bucketCount = Math.max(minBuckets, this.#size);
     while (this.#bucketMask < this.#bucketCount - 1) this.#bucketMask = this.#bucketMask * 2 + 1;
+
     const ends = new Uint32Array((this.#bucketCount >>> partitionShift) + 2);
     for (let timerIndex = 0; timerIndex < indexCount; timerIndex++) {
       if (this.has(timerIndex)) (ends[this.#partitionOf(this.#nextOf(timerIndex)) + 1] as number) += 1;
     }
     for (let part = 1; part < ends.length; part++) (ends[part] as number) += ends[part - 1] as number;
+
     const timerIndexes = new Uint32Array(this.#size);
     const hashes = new Uint32Array(this.#size);
     for (let timerIndex = 0; timerIndex < indexCount; timerIndex++) {
@@ -166,6 +173,7 @@ export class IdTable {
       timerIndexes[at] = timerIndex;
       hashes[at] = hash;
     }
+
     for (let i = 0; i < timerIndexes.length; i++) {
       if (!this.#linkNew(timerIndexes[i] as number, hashes[i] as number)) return false;
     }
@@ -184,6 +192,7 @@ export class IdTable {
   #removeOne(timerIndex: number, bucket: number): void {
     const position = this.#positionOf(timerIndex);
     assert(position !== 0, "the index is in use");
+
     this.#unlink(timerIndex, bucket);
     this.#positions.set(timerIndex, 0);
     this.#next.set(timerIndex, 0);
@@ -265,6 +274,7 @@ export class IdTable {
       this.#heads.set(bucket, next);
       return;
     }
+
     while ((this.#nextOf(before) & indexMask) !== timerIndex) before = this.#nextOf(before) & indexMask;
     this.#next.set(before, next);
   }
@@ -274,6 +284,7 @@ export class IdTable {
     if (this.#bucketCount > this.#bucketMask) this.#bucketMask = this.#bucketMask * 2 + 1;
     const from = this.#bucketCount & (this.#bucketMask >>> 1);
     this.#bucketCount += 1;
+
     let link = this.#heads.get(from);
     this.#heads.set(from, 0);
     while (link !== 0) {
@@ -296,6 +307,7 @@ export class IdTable {
     const bytes = this.#slab.bytesAt(position);
     const from = this.#slab.offsetAt(position);
     const to = from + this.#slab.lengthAt(position);
+
     let link = this.#heads.get(this.#bucketOf(idHash(bytes, from, to)));
     while (link !== 0 && this.#positionOf(link & indexMask) !== position) link = this.#nextOf(link & indexMask);
     if (link !== 0) this.#positions.set(link & indexMask, this.#slab.put(bytes, from, to));
@@ -346,6 +358,7 @@ export function idHash(bytes: DataView, from: number, to: number): number {
     b = Math.imul((b + word) | 0, 0x3c6ef373) ^ a;
     b = (b << 17) | (b >>> 15);
   }
+
   let hash = a ^ Math.imul(b, 0x9e3779b1);
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);

@@ -63,6 +63,7 @@ export class RunTable {
     this.#byId.set(run.id, run);
     this.#idByTimer.set(run.timerIndex, id === 0 ? run.id : multiple);
     if (id === 0) return;
+
     const runs = this.#multiple.get(run.timerIndex) ?? new ChurnSet<Run>();
     if (id !== multiple) runs.add(this.#byId.get(id) as Run);
     runs.add(run);
@@ -89,6 +90,7 @@ export class RunTable {
   remove(run: Run): void {
     this.#count(run, -1);
     this.#byId.delete(run.id);
+
     const runs = this.#multiple.get(run.timerIndex);
     runs?.delete(run);
     const isLast = runs === undefined ? this.#idByTimer.get(run.timerIndex) === run.id : runs.size === 0;

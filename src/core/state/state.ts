@@ -267,6 +267,7 @@ export class EvictableTimers {
       after = before;
       before = this.#previous.get(before - 1);
     }
+
     this.#records.set(timerIndex, record);
     this.#previous.set(timerIndex, before);
     this.#next.set(timerIndex, after);
@@ -274,18 +275,21 @@ export class EvictableTimers {
     else this.#next.set(before - 1, timerIndex + 1);
     if (after === 0) this.#last = timerIndex + 1;
     else this.#previous.set(after - 1, timerIndex + 1);
+
     this.#size += 1;
     this.recount(timerIndex);
   }
 
   delete(timerIndex: number): void {
     if (!this.has(timerIndex)) return;
+
     const before = this.#previous.get(timerIndex);
     const after = this.#next.get(timerIndex);
     if (before === 0) this.#first = after;
     else this.#next.set(before - 1, after);
     if (after === 0) this.#last = before;
     else this.#previous.set(after - 1, before);
+
     this.#records.set(timerIndex, 0);
     this.#next.set(timerIndex, 0);
     this.#size -= 1;
@@ -358,6 +362,7 @@ export class RequestTable {
   add(id: string, request: AppliedRequest): void {
     this.#byId.set(id, request);
     this.#numberCount += request.runs.length;
+
     const { maxRequests, maxNumbers, retentionMs } = this.#limits;
     for (let oldest = this.#byId.first(); oldest !== undefined; oldest = this.#byId.first()) {
       const { atMs, runs } = this.#byId.get(oldest) as AppliedRequest;
@@ -403,9 +408,11 @@ export class QueueStarts {
     // Times in the future come from a clock that was ahead.
     for (let i = timesMs.length - 1; i >= 0 && (timesMs[i] as number) > atMs; i--) timesMs[i] = atMs;
     timesMs.push(atMs);
+
     const expiredCount = timesMs.findIndex((timeMs) => timeMs > atMs - withinMs);
     timesMs.splice(0, Math.max(expiredCount, timesMs.length - maxQueueLimit));
     this.restore(queueKey, { withinMs, timesMs });
+
     for (const [oldest, starts] of this.#byQueue) {
       if ((starts.timesMs.at(-1) as number) > atMs - starts.withinMs) return;
       this.#byQueue.delete(oldest);

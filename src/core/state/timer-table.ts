@@ -209,6 +209,7 @@ export class TimerTable {
     this.setReopenCursor(timerIndex, undefined);
     if (this.runCounts.size > 0) this.runCounts.delete(timerIndex);
     if (this.traceparents.size > 0) this.traceparents.delete(timerIndex);
+
     if (this.#generation.get(timerIndex) >= this.#maxGeneration) return;
     this.#generation.add(timerIndex, 1);
     this.#free.push(timerIndex);

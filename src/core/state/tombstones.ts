@@ -158,6 +158,7 @@ export class Tombstones {
         if (stateOfTombstone(tombstone) === "dead") deadCount += 1;
       } else retained.push(tombstone);
     }
+
     if (this.#size === 0 && retained.length > 0) this.#key.set([stableHash(secret, 1), stableHash(secret, 2)]);
     for (let from = 0; from < retained.length; from += batchSize)
       this.#addBatch(retained.slice(from, from + batchSize), sumsRows);
@@ -177,9 +178,11 @@ export class Tombstones {
       scratch.firstWords[i] = hash[0] as number;
       scratch.secondWords[i] = hash[1] as number;
     }
+
     for (let i = 0; i < batch.length; i++) {
       scratch.fetched[i] = this.#parts[scratch.numbers[i] as number]?.prefetch(scratch.firstWords[i] as number) ?? 0;
     }
+
     for (let i = 0; i < batch.length; i++) {
       hash[0] = scratch.firstWords[i] as number;
       hash[1] = scratch.secondWords[i] as number;
@@ -221,14 +224,17 @@ export class Tombstones {
     const deadCount = this.counts.dead;
     this.#jobsThrough = Math.max(this.#jobsThrough, jobsThrough);
     this.#deadThrough = Math.max(this.#deadThrough, deadThrough);
+
     const through = Math.max(this.#jobsThrough, this.#deadThrough);
     const isDropped = (part: Entries, at: number): boolean =>
       part.lastRowAt(at) <= through && this.#isDropped(part.read(at));
+
     for (const [number, existing] of this.#parts.entries()) {
       if (existing === undefined) continue;
       let writeAt = 0;
       while (writeAt < existing.length && !isDropped(existing, writeAt)) writeAt += entryBytes;
       if (writeAt === existing.length) continue;
+
       const part = this.#writablePart(number);
       for (let at = writeAt; at < part.length; at += entryBytes) {
         if (isDropped(part, at)) this.#count(part.read(at), -1);
@@ -239,6 +245,7 @@ export class Tombstones {
       }
       part.truncate(writeAt);
     }
+
     return deadCount - this.counts.dead;
   }
 
@@ -270,10 +277,12 @@ export class Tombstones {
     this.#key.set([key0, key1]);
     this.#jobsThrough = jobsThrough;
     this.#deadThrough = deadThrough;
+
     if (size > 0) this.#parts = Array.from({ length: partCount });
     // Preallocate two standard deviations above the mean, which is enough for nearly every part.
     const capacity = Math.ceil(size / partCount + 2 * Math.sqrt(size / partCount)) * entryBytes;
     const countsByStateByte = new Uint32Array(256);
+
     visitGroups((group, bytes) => {
       const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
       const highRow = Math.floor((group * rowsPerGroup) / 2 ** 32);
@@ -284,6 +293,7 @@ export class Tombstones {
         (countsByStateByte[view.getUint8(at + 14)] as number) += 1;
       }
     });
+
     for (const [stateByte, count] of countsByStateByte.entries()) {
       if (count > 0) this.counts[finishedStateOf(statusOf(stateByte))] += count;
       this.#size += count;
@@ -303,6 +313,7 @@ export class Tombstones {
   #writablePart(number: number): Entries {
     const existing = this.#parts[number];
     if (existing !== undefined && !existing.isFrozen) return existing;
+
     const bytes = existing?.bytes ?? noBytes;
     const part = new Entries(bytes, grownCapacity(bytes.length));
     part.isSorted = existing?.isSorted ?? true;
@@ -330,6 +341,7 @@ export class Tombstones {
 export function* buildGroups({ groups, parts }: TombstoneChanges): Generator<number, NumberedBytes[]> {
   const entriesByGroup = new Map(groups.map((group) => [group, new Entries(noBytes, 0)]));
   const minRow = groups.reduce((a, b) => Math.min(a, b), Number.POSITIVE_INFINITY) * rowsPerGroup;
+
   for (const [number, part] of groups.length === 0 ? [] : parts.entries()) {
     if (part === undefined) continue;
     part.sorted();
@@ -339,6 +351,7 @@ export function* buildGroups({ groups, parts }: TombstoneChanges): Generator<num
     }
     yield part.length;
   }
+
   return Array.from(entriesByGroup, ([group, { bytes }]) => [group, bytes]);
 }
 
@@ -487,6 +500,7 @@ class Entries {
       (ends[this.#estimateIndex(source.getUint32(at, true)) + 1] as number) += entryBytes;
     }
     for (let bucket = 1; bucket < ends.length; bucket++) (ends[bucket] as number) += ends[bucket - 1] as number;
+
     // Zeroed entries sort before every hash.
     this.#bytes.fill(0);
     const hash = new Uint32Array(2);

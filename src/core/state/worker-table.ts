@@ -124,6 +124,7 @@ export class WorkerTable {
     const isNew = existing === undefined || existing.isLost;
     if (isNew && !isAppId(worker.id) && !this.#hasRoomFor(tenantOf(worker.id))) return undefined;
     if (existing === undefined) return this.#insert({ ...worker, isLost: false, runningCount: 0 });
+
     existing.tasks = worker.tasks;
     existing.queues = worker.queues;
     existing.tags = worker.tags;
@@ -139,6 +140,7 @@ export class WorkerTable {
     worker.isLost = true;
     this.#lost.add(worker);
     if (this.#apps.has(worker.number) && worker.runningCount === 0) this.#evict(worker);
+
     if (this.#lost.size <= this.#limits.maxLost) return;
     for (const oldest of this.#lost) {
       if (oldest.runningCount > 0) continue;
@@ -159,6 +161,7 @@ export class WorkerTable {
     const free = this.#limits.maxAlive - aliveCount;
     // Skip the count if the tenant would have room even if all workers were its own.
     if (isWithinQuota(tenant, aliveCount, free)) return true;
+
     let held = 0;
     for (const { id, isLost } of this.#byNumber.values()) if (!isLost && tenantOf(id) === tenant) held += 1;
     return isWithinQuota(tenant, held, free);

@@ -49,6 +49,7 @@ export function effectOf(
   const count = local.count(beforeMs, beforeMs + Math.abs(offsetAfterMs - offsetBeforeMs));
   const firstLocalMs = local.next(beforeMs);
   if (firstLocalMs === undefined || count === 0) return undefined;
+
   const rule = resolveDstPolicy(expression, inUtc.dst);
   if (kind === "gap") return { ...change, count, firstLocalMs, effect: rule === "fixed" ? "shifted" : "skipped" };
   return { ...change, count, firstLocalMs, effect: rule === "wildcard" ? "run twice" : "run once" };

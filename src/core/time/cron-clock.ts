@@ -127,6 +127,7 @@ export class CronClock {
     const { seconds, minutes, hours } = this.#fields;
     const hour = Math.floor(second / 3600);
     const minute = Math.floor(second / 60) - hour * 60;
+
     if (hours.has(hour)) {
       if (minutes.has(minute)) {
         const found = seconds.next(second % 60);
@@ -135,6 +136,7 @@ export class CronClock {
       const found = minutes.next(minute + 1);
       if (found >= 0) return hour * 3600 + found * 60 + seconds.next(0);
     }
+
     const found = hours.next(hour + 1);
     return found < 0 ? -1 : found * 3600 + minutes.next(0) * 60 + seconds.next(0);
   }
@@ -143,6 +145,7 @@ export class CronClock {
     const { seconds, minutes, hours } = this.#fields;
     const hour = Math.floor(second / 3600);
     const minute = Math.floor(second / 60) - hour * 60;
+
     if (hours.has(hour)) {
       if (minutes.has(minute)) {
         const found = seconds.prev(second % 60);
@@ -151,6 +154,7 @@ export class CronClock {
       const found = minutes.prev(minute - 1);
       if (found >= 0) return hour * 3600 + found * 60 + seconds.prev(59);
     }
+
     const found = hours.prev(hour - 1);
     return found < 0 ? -1 : found * 3600 + minutes.prev(59) * 60 + seconds.prev(59);
   }
@@ -160,6 +164,7 @@ export class CronClock {
     const { seconds, minutes, hours } = this.#fields;
     const hour = Math.floor(second / 3600);
     const minute = Math.floor(second / 60) - hour * 60;
+
     let count = hours.countBelow(hour) * minutes.size * seconds.size;
     if (!hours.has(hour)) return count;
     count += minutes.countBelow(minute) * seconds.size;
@@ -249,6 +254,7 @@ export function needsBothDays(fields: CronFields, dayMatch: "or" | "and"): boole
 export function hasAnyDay(fields: CronFields, rule: DayRule): boolean {
   const consecutive = fields.years.length === 1 && fields.years[0]?.step === 1;
   const yearsToTry = consecutive ? calendarCycleYears : maxYear - minYear + 1;
+
   let year = nextYear(fields.years, minYear);
   for (let tried = 0; tried < yearsToTry && Number.isFinite(year); tried += 1) {
     for (let month = fields.months.next(1); month >= 0; month = fields.months.next(month + 1)) {

@@ -45,16 +45,20 @@ export function parseCron(expression: string, hashSeed: number): ParsedCron {
     const location = { offset: maxExpressionLength, length: length - maxExpressionLength };
     throw cronError(expression, location, `Expected at most ${maxExpressionLength} characters, got ${length}`);
   }
+
   const words = splitWords(expression);
   const nickname = words[0];
   if (nickname?.text.startsWith("@") !== true) return parseFields(expression, words, hashSeed);
+
   const location = { offset: nickname.offset, length: nickname.text.length };
   if (words.length > 1) {
     throw cronError(expression, location, `Expected ${quoteAscii(nickname.text)} alone, got ${words.length} words`);
   }
+
   if (nickname.text === "@reboot") return { kind: "reboot" };
   const expansion = nicknames.get(nickname.text);
   if (expansion !== undefined) return parseFields(expansion, splitWords(expansion), hashSeed);
+
   const names = [...nicknames.keys(), "@reboot"];
   const hint = didYouMean(nickname.text, names) ?? `Valid nicknames: ${names.join(", ")}`;
   throw cronError(expression, location, `Expected a nickname such as @daily, got ${quoteAscii(nickname.text)}`, hint);
@@ -69,6 +73,7 @@ export function rejectOpenWeekdayStep(expression: string): void {
   const { text, offset } = words[words.length === 5 ? 4 : 5] ?? { text: "", offset: 0 };
   const open = /(?<![\w/-])(?!0+\/|SUN\/)(\w+)\/(\d+)/i.exec(text);
   if (open === null || /^H/i.test(open[0])) return;
+
   const [match, from, step] = open;
   const hint = `Use ${from}-SAT/${step}, or ${from}-7/${step} to include Sunday as cron-parser does`;
   const location = { field: "dayOfWeek", offset: offset + open.index, length: match.length } as const;
@@ -86,6 +91,7 @@ function splitWords(expression: string): Word[] {
 
 function parseFields(expression: string, words: readonly Word[], hashSeed: number): ParsedCron {
   if (words.length < 5 || words.length > 7) throw fieldCountError(expression, words);
+
   const absent: Word = { text: "0", offset: 0 };
   const [second = absent, minute = absent, hour = absent, monthDay = absent, month = absent, weekDay = absent] =
     words.length === 5 ? [absent, ...words] : words;
@@ -93,6 +99,7 @@ function parseFields(expression: string, words: readonly Word[], hashSeed: numbe
   const field = (word: Word, name: CronFieldName): CronField => new CronField(expression, word, name, hashSeed);
   const hasPlus = weekDay.text.startsWith("+");
   const plainWeekDay = hasPlus ? { text: weekDay.text.slice(1), offset: weekDay.offset + 1 } : weekDay;
+
   const fields: CronFields = {
     seconds: field(second, "second").numbers(),
     minutes: field(minute, "minute").numbers(),
@@ -103,6 +110,7 @@ function parseFields(expression: string, words: readonly Word[], hashSeed: numbe
     years: field(year, "year").years(),
     wildcard: /^[*?]/.test(minute.text) || /^[*?]/.test(hour.text),
   };
+
   const { offset } = monthDay;
   return { kind: "fields", fields, dates: { field: "dayOfMonth", offset, length: expression.length - offset } };
 }
@@ -205,6 +213,7 @@ class CronField {
     this.#expression = expression;
     this.#name = name;
     this.#hashSeed = hashSeed;
+
     let at = offset;
     this.#items = text.split(",").map((item) => {
       at += item.length + 1;
@@ -223,6 +232,7 @@ class CronField {
     const fromLast: number[] = [];
     const nearWeekdays: number[] = [];
     let lastWeekday = false;
+
     for (const item of this.#items) {
       const [, back = 0, near = ""] = /^L-(\d{1,4})$|^(\d{1,4})W$/i.exec(item.text) ?? [];
       if (/^LW$/i.test(item.text)) lastWeekday = true;
@@ -235,6 +245,7 @@ class CronField {
         }
       }
     }
+
     const sets = { days: BitSet.of(days), fromLast: BitSet.of(fromLast), nearWeekdays: BitSet.of(nearWeekdays) };
     return { ...sets, lastWeekday, star: this.isStar };
   }
@@ -244,6 +255,7 @@ class CronField {
     const days: number[] = [];
     const nth: number[] = [];
     const last: number[] = [];
+
     for (const item of this.#items) {
       const { values, week } = this.#parseItem({ ...item, text: item.text.replace(/#L$/i, "L") });
       for (const value of values) {
@@ -253,6 +265,7 @@ class CronField {
         else days.push(day);
       }
     }
+
     return { days: BitSet.of(days), nth: BitSet.of(nth), last: BitSet.of(last), star: this.isStar, plus };
   }
 
@@ -270,6 +283,7 @@ class CronField {
   #parseItem(item: Word): ParsedItem {
     const cached = itemCache.get(`${this.#name} ${item.text}`);
     if (cached !== undefined) return cached;
+
     const [range, step] = splitStep(item.text);
     const isHash = /^H/i.test(range);
     let parsedItem: ParsedItem | undefined;
@@ -287,6 +301,7 @@ class CronField {
     const fullRange = [min, this.#name === "dayOfMonth" ? 28 : min + this.#size - 1] as const;
     const [from, to] = range.length === 1 ? fullRange : this.#endpointsOf(/^H\((.+)\)$/i.exec(range)?.[1] ?? "");
     if (from === undefined || to === undefined) return undefined;
+
     const until = to < from ? to + this.#size : to;
     const hash = stableHash(this.#name, this.#hashSeed);
     const first = from + (hash % Math.min(Number(step ?? Number.POSITIVE_INFINITY), until - from + 1));
@@ -347,13 +362,16 @@ class CronField {
       if (sign === "#") return !/^[1-5L]$/i.test(part);
       return this.#valueOf(part) === undefined && !/^(?:[*?HL]|\w+[LW])$/i.test(part);
     };
+
     const invalidAt = pieces.findIndex(isInvalid);
     const start = pieces.slice(0, Math.max(invalidAt, 0)).join("").length;
     const sign = pieces[invalidAt - 1];
+
     let expected = `${title} from ${min} to ${max}${names === undefined ? "" : ` or ${names[0]} to ${names.at(-1)}`}`;
     if (sign === "/") expected = `a step from 1 to ${this.#size}`;
     else if (sign === "#") expected = "L or a week from 1 to 5";
     const got = start < text.length ? quoteAscii(text.slice(start)) : "nothing";
+
     const word = pieces[invalidAt] ?? "";
     const suggestion = didYouMean(word, names ?? []) ?? didYouMean(word.slice(0, 3), names ?? []);
     const location = { field: this.#name, offset: offset + start, length: Math.max(text.length - start, 1) };
@@ -380,11 +398,13 @@ const itemCache = new Map<string, ParsedItem>();
 /** Parses an item with cron-parser, or returns undefined if it's invalid. The fixed date and seed make the result deterministic. */
 function parseWithLibrary(name: CronFieldName, text: string): ParsedItem | undefined {
   if (!parserItem.test(text)) return undefined;
+
   // cron-parser doesn't accept `05L`.
   const item = text.toUpperCase().replace(/^0+(?=\d)/, "");
   const key = `${name} ${item}`;
   const cached = itemCache.get(key);
   if (cached !== undefined) return cached;
+
   const expression = parserFields.map((field) => (field === name ? item : "*")).join(" ");
   const { CronExpressionParser } = loadCronParser();
   try {

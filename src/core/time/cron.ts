@@ -97,6 +97,7 @@ class FieldsCron implements Cron {
       const hint = "Check the day against the month, weekday, and year fields. For example, February 30 doesn't exist";
       throw cronError(expression, dates, `No date from ${minYear} to ${maxYear} matches the fields`, hint);
     }
+
     this.expression = expression;
     this.#fields = fields;
     this.#clock = new CronClock(fields, days);
@@ -173,6 +174,7 @@ const maxSpansPerSearch = 200;
 /** Returns the first due second at or after `from`, or undefined if there's none before the year 10000. */
 function nextDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): number | undefined {
   if (from > maxSecond) return undefined;
+
   const first = Math.max(from, minSecond);
   let span = zone.spanAt(first);
   let low = first + span.offset;
@@ -180,6 +182,7 @@ function nextDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
     if (rule.runsAfterGap && span.start >= first && hasDueTimeInGap(clock, span)) return span.start;
     const due = clock.next(rule.runsTwiceInOverlap ? low : Math.max(low, span.reached));
     if (due < span.end + span.offset) return due - span.offset;
+
     // Close to `first`, an overlap may repeat local seconds from before the search began, so visit every span. Further on, an overlap can
     // only repeat seconds that we've already seen.
     const near = span.start < first + maxOffsetSpread;
@@ -193,6 +196,7 @@ function nextDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
 /** Returns the last due second at or before `from`, or undefined if there's none since 1970. */
 function prevDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): number | undefined {
   if (from < minSecond) return undefined;
+
   const last = Math.min(from, maxSecond);
   let span = zone.spanAt(last);
   let high = last + span.offset;
@@ -201,6 +205,7 @@ function prevDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
     const localStart = span.start + span.offset;
     if (due >= (rule.runsTwiceInOverlap ? localStart : Math.max(localStart, span.reached))) return due - span.offset;
     if (rule.runsAfterGap && hasDueTimeInGap(clock, span)) return span.start;
+
     const near = span.end > last - maxOffsetSpread;
     if (!near && due === Number.NEGATIVE_INFINITY) return undefined;
     span = zone.spanAt(near ? span.start - 1 : Math.min(span.start - 1, due + maxOffsetSpread));
@@ -222,6 +227,7 @@ function countDue(clock: CronClock, zone: Zone, rule: DstRule, from: number, unt
     // Don't count it twice if the end of the gap is itself a due time.
     const hasGapRun = rule.runsAfterGap && span.start === at && hasDueTimeInGap(clock, span) && !clock.isDue(low);
     if (hasGapRun) count += 1;
+
     assert(end > at, "a span ends after every second it contains");
     at = end;
   }
@@ -247,8 +253,10 @@ export class CronCache {
     const baseKey = `${zone.name}\n${dst}\n${dayMatch}\n${expression}`;
     // `H` resolves differently for each timer, so those schedules are also keyed by their resolved fields.
     const key = usesHash(expression) ? `${baseKey}\n${resolvedKey(expression, hashSeed)}` : baseKey;
+
     const cached = this.#cache.get(key);
     if (cached !== undefined) return cached;
+
     const cron = compileCron(expression, options);
     this.#cache.set(key, cron);
     for (const oldest of this.#cache.keys()) {

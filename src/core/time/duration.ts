@@ -68,6 +68,7 @@ export function parseDuration(value: unknown, label: string, limits: DurationLim
 export function formatDuration(ms: number): string {
   let rest = Math.round(Math.abs(ms));
   if (rest === 0) return "0ms";
+
   const parts: string[] = [];
   for (const [name, unitMs] of compactUnits) {
     if (name === "w" || rest < unitMs) continue;
@@ -86,9 +87,11 @@ function checkNumber(value: number, label: string): number {
 function parseString(value: unknown, label: string): number {
   if (typeof value !== "string") throw invalid(value, label, "it must be a string or a number");
   if (value.length > maxInputLength) throw invalid(value, label, `it's longer than ${maxInputLength} characters`);
+
   const text = value.trim();
   if (text === "") throw invalid(value, label, "it's empty");
   if (text.startsWith("-")) throw invalid(value, label, "it can't be negative");
+
   if (/^\d+$/.test(text)) return Number(text);
   if (text.startsWith("P")) return parseIso(text, label);
   if (/,\d{3}(?!\d)/.test(text))
@@ -103,6 +106,7 @@ function parseIso(text: string, label: string): number {
   if (/\s/.test(text)) throw invalid(text, label, "ISO 8601 durations can't contain spaces");
   if (date === "" && time === undefined) throw invalid(text, label, "nothing follows the P");
   if (time === "") throw invalid(text, label, "nothing follows the T");
+
   const days = date === "" ? { ms: 0, hasFraction: false } : sumParts(date, text, isoDateUnits, label);
   if (time === undefined) return days.ms;
   if (days.hasFraction) throw invalid(text, label, "only the last part may have a fraction");
@@ -115,15 +119,18 @@ function sumParts(part: string, input: string, units: Units, label: string): { m
   let ms = 0;
   let lastUnitMs = Number.POSITIVE_INFINITY;
   let hasFraction = false;
+
   while (pattern.lastIndex < part.length) {
     const at = pattern.lastIndex;
     const match = pattern.exec(part);
     if (match === null) throw invalid(input, label, `expected a number at ${quote(part.slice(at, at + 10))}`);
+
     const [, digits = "", fraction = "", name = ""] = match;
     const unitMs = units.get(name);
     if (unitMs === undefined) throw invalid(input, label, explainInvalidUnit(name, digits, units));
     if (unitMs >= lastUnitMs) throw invalid(input, label, `"${name}" is out of order or repeated`);
     if (hasFraction) throw invalid(input, label, "only the last part may have a fraction");
+
     lastUnitMs = unitMs;
     hasFraction = fraction !== "";
     ms += Number(`${digits}.${fraction}`) * unitMs;

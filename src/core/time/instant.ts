@@ -42,6 +42,7 @@ export function formatInstant(ms: number): string {
   const time = ms - days * dayMs;
   const { year, month, day } = dateOfDay(days);
   const date = `${formatYear(year)}-${padded(month, 2)}-${padded(day, 2)}`;
+
   const hour = Math.floor(time / 3_600_000);
   const minute = Math.floor(time / 60_000) % 60;
   const second = Math.floor(time / 1_000) % 60;
@@ -76,24 +77,28 @@ function checkRange(ms: number, value: unknown, label: string): number {
 function parseString(text: string, label: string): number {
   const match = instantPattern.exec(text);
   if (match === null) throw invalid(text, label, explainParseFailure(text));
+
   const field = (index: number): number => Number(match[index] ?? 0);
   const year = field(1);
   const month = field(2);
   const day = field(3);
   if (month < 1 || month > 12) throw invalid(text, label, `there is no month ${month}`);
   if (day < 1 || day > daysInMonth(year, month)) throw invalid(text, label, `${year}-${month} has no day ${day}`);
+
   const hour = field(4);
   const minute = field(5);
   const second = field(6);
   if (hour > 23) throw invalid(text, label, "hours must be from 00 to 23");
   if (minute > 59) throw invalid(text, label, "minutes must be from 00 to 59");
   if (second > 59) throw invalid(text, label, "seconds must be from 00 to 59; leap seconds aren't supported");
+
   const { 7: fraction = "", 8: utc, 9: sign } = match;
   if (utc === undefined && sign === undefined) throw invalid(text, label, "it has no offset");
   const offsetHour = field(10);
   const offsetMinute = field(11);
   if (offsetHour > 23 || offsetMinute > 59) throw invalid(text, label, "the offset must be from -23:59 to +23:59");
   const offsetMinutes = (sign === "-" ? -1 : 1) * (offsetHour * 60 + offsetMinute);
+
   const milliseconds = Number(fraction.slice(0, 3).padEnd(3, "0"));
   const minutes = hour * 60 + minute - offsetMinutes;
   return dayOfDate(year, month, day) * dayMs + minutes * 60_000 + second * 1_000 + milliseconds;

@@ -40,6 +40,7 @@ export class Zones {
   get(name: string, label = "timezone"): Zone {
     const cached = this.#zones.get(name);
     if (cached !== undefined) return cached;
+
     const canonical = this.#source.canonicalName(name, label);
     // An alias keeps its name, so users who write Asia/Kolkata don't see Asia/Calcutta.
     const displayName = canonical.toLowerCase() === name.toLowerCase() ? canonical : name;
@@ -108,6 +109,7 @@ class ZoneTable {
   spanAt(second: number): ZoneSpan {
     const recent = this.#recent;
     if (recent !== undefined && second >= recent.start && second < recent.end) return recent;
+
     const block = Math.floor(second / blockSeconds);
     let spans = this.#blocks.get(block);
     if (spans === undefined) {
@@ -115,6 +117,7 @@ class ZoneTable {
       if (this.#blocks.size === maxCachedBlocks) this.#blocks.clear();
       this.#blocks.set(block, spans);
     }
+
     const span = lastStartingBy(spans, second);
     this.#recent = span;
     return span;
@@ -125,6 +128,7 @@ class ZoneTable {
     let start = blockStart - lookBackSeconds;
     let offset = this.#offsetAt(start);
     let reached = start + offset;
+
     while (start < blockEnd) {
       const end = this.#endOfOffset(start, blockEnd, offset);
       // A span before the block only matters for the local time at its end.
@@ -137,6 +141,7 @@ class ZoneTable {
           reached: start < blockStart ? Math.max(reached, cutStart + offset) : reached,
         });
       }
+
       reached = Math.max(reached, end + offset);
       start = end;
       offset = this.#offsetAt(start);

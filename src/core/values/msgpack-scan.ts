@@ -107,12 +107,14 @@ export function scanMsgpack(
   depthLimit = maxDepth,
 ): ScanFault | undefined {
   if (start >= end) return "empty";
+
   foundByteOrderMark = false;
   let containers = 0;
   let at = start;
   let depth = 0;
   itemsLeft[0] = 1;
   isMap[0] = 0;
+
   for (;;) {
     // Pop finished containers. We're done when the outermost value is complete.
     while (itemsLeft[depth] === 0) {
@@ -120,6 +122,7 @@ export function scanMsgpack(
       largeKeys[depth] = undefined;
       depth -= 1;
     }
+
     if (at >= end) return "truncated";
     const remaining = (itemsLeft[depth] as number) - 1;
     itemsLeft[depth] = remaining;
@@ -134,6 +137,7 @@ export function scanMsgpack(
       if (at > end) return "truncated";
       continue;
     }
+
     if (action >= timestamp4) {
       if (action === reserved) return "reserved byte 0xc1";
       if (expectsKey) return "key is not a string";
@@ -146,6 +150,7 @@ export function scanMsgpack(
       at += timestampBytes(action);
       continue;
     }
+
     const width = lengthWidths[action] as number;
     if (at + width > end) return "truncated";
     const fixLengthMask = action === fixString ? 0x1f : 0x0f;
@@ -159,18 +164,21 @@ export function scanMsgpack(
       at += length;
       continue;
     }
+
     if (expectsKey) return "key is not a string";
     if (action >= binary8 && action <= binary32) {
       if (length > end - at) return "truncated";
       at += length;
       continue;
     }
+
     const isMapHeader = action === fixMap || action === map16 || action === map32;
     const items = isMapHeader ? length * 2 : length;
     if (items > end - at) return "truncated";
     if (depth === depthLimit) return "nested too deeply";
     containers += 1;
     if (containers > maxContainers) return "too many arrays and maps";
+
     depth += 1;
     itemsLeft[depth] = items;
     isMap[depth] = isMapHeader ? 1 : 0;
@@ -219,12 +227,14 @@ function scanKey(bytes: Uint8Array, start: number, end: number, depth: number): 
   if (fault !== undefined) return fault;
   const length = end - start;
   if (length === forbiddenKey.length && bytesEqual(bytes, start, forbiddenKey, 0, length)) return "forbidden key";
+
   const seen = largeKeys[depth];
   if (seen !== undefined) {
     const before = seen.size;
     seen.add(toLatin1(bytes, start, end));
     return seen.size === before ? "duplicate key" : undefined;
   }
+
   const base = depth * maxPairwiseKeys;
   const count = keyCount[depth] as number;
   for (let keyIndex = base; keyIndex < base + count; keyIndex += 1) {
@@ -233,6 +243,7 @@ function scanKey(bytes: Uint8Array, start: number, end: number, depth: number): 
       return "duplicate key";
     }
   }
+
   keyStart[base + count] = start;
   keyEnd[base + count] = end;
   keyCount[depth] = count + 1;
@@ -271,6 +282,7 @@ function scanUtf8(bytes: Uint8Array, start: number, end: number): ScanFault | un
 
     const continuationBytes = continuationBytesAfter(first);
     if (first < 0xc2 || first > 0xf4 || at + continuationBytes > end) return "invalid UTF-8";
+
     const second = bytes[at] as number;
     if (first === 0xef && second === 0xbb && bytes[at + 1] === 0xbf && at === start + 1) foundByteOrderMark = true;
     const isOverlong = (first === 0xe0 && second < 0xa0) || (first === 0xf0 && second < 0x90);

@@ -57,10 +57,12 @@ function hideNamedValues(text: string, namePattern: RegExp, valuePattern: RegExp
   let copiedTo = 0;
   for (const { 0: prefix, 1: name, index } of text.matchAll(namePattern)) {
     if (index < copiedTo || !isSecretName(name as string)) continue;
+
     const start = index + prefix.length;
     valuePattern.lastIndex = start;
     const [value] = valuePattern.exec(text) ?? [];
     if (value === undefined || isVariableReference(value)) continue;
+
     redacted += text.slice(copiedTo, start) + redactedPlaceholder;
     copiedTo = start + value.length;
   }

@@ -51,6 +51,7 @@ export function redactValue(value: unknown, name = ""): unknown {
   if (isSecretName(name) && value !== undefined && value !== null) {
     return typeof value === "string" ? hide(value) : redactedPlaceholder;
   }
+
   if (typeof value === "string") return redactText(value);
   if (Array.isArray(value)) return value.map((item, index) => redactValue(item, flagBefore(value, index)));
   if (!isPlainObject(value)) return value;

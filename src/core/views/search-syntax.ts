@@ -112,6 +112,7 @@ function parseTerm(word: string, context: TimeContext): SearchFilter {
     if (parseRunId(word) !== undefined) return { runId: word };
     return kinds.get(kind.toLowerCase()) ?? (text === "" ? {} : { text: [text] });
   }
+
   const value = text.slice(name.length + 1);
   if (value !== "") return parse(value, context);
   const hint = `Remove the space after the colon, or use quotes to search for this text: "${word}"`;
