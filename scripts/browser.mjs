@@ -1,7 +1,7 @@
 // Builds the dashboard in browser/ into dist/src/ui/assets.js (see src/ui/assets.d.ts), and lists the packages that it contains.
 
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
-import { relative, resolve } from "node:path";
+import { basename, relative, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 
@@ -21,13 +21,19 @@ const compiledCommonJs = {
  * the bundle. cron-parser is pinned, and the cron tester's browser test fails if an upgrade needs the stubbed modules.
  */
 const stubs = {
-  luxon: "",
-  "./CronExpression": "exports.CronExpression = class { constructor(fields) { this.fields = fields; } };",
+  CronDate: "exports.DAYS_IN_MONTH = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];",
+  CronFileParser: "",
+  // This formats expressions and checks fields against each other, but Kron parses one field at a time.
+  CronFieldCollection: "exports.CronFieldCollection = class { constructor(fields) { return fields; } };",
+  CronExpression: "exports.CronExpression = class { constructor(fields) { this.fields = fields; } };",
 };
 const parserOnly = {
   name: "parser-only",
   setup({ onResolve, onLoad }) {
-    onResolve({ filter: /^(luxon|\.\/CronExpression)$/ }, ({ path }) => ({ path, namespace: "stub" }));
+    onResolve({ filter: /^\.\.?\/Cron(Date|FileParser|FieldCollection|Expression)$/ }, ({ path }) => ({
+      path: basename(path),
+      namespace: "stub",
+    }));
     onLoad({ filter: /./, namespace: "stub" }, ({ path }) => ({ contents: stubs[path] }));
   },
 };

@@ -682,9 +682,12 @@ export type Entry = readonly [atMs: number, ...records: LogRecord[]];
 
 type NameOf<Value> = { [Name in KindName]: (typeof Kind)[Name] extends Value ? Name : never }[KindName];
 
-const kindNames = new Map<number, KindName>(
-  (Object.keys(Kind) as KindName[]).map((name) => [Kind[name], name] as const),
-);
+// Marked as pure so that the dashboard's bundle can leave out `Kind`.
+const kindNames = /* @__PURE__ */ indexKindNames();
+
+function indexKindNames(): ReadonlyMap<number, KindName> {
+  return new Map((Object.keys(Kind) as KindName[]).map((name) => [Kind[name], name]));
+}
 
 /** Returns the name for a kind number, or undefined for an unknown kind. */
 export function kindName<Value extends (typeof Kind)[KindName]>(kind: Value): NameOf<Value>;
