@@ -26,6 +26,7 @@ import type { QueueClearResult } from "../contract/queue-schemas.ts";
 import { getQueue } from "../queues/queue-handlers.ts";
 import { changesFinishedTimer, createPlanner, predictOutcome, toBulkItem, validateAction } from "./bulk-plans.ts";
 import { BulkProgress, type Cutoff, changedSinceSelected } from "./bulk-progress.ts";
+import { DependentsFirst } from "./dependents-first.ts";
 import { type EvictedJob, JobMatcher, withExplicitTenant } from "./job-filter.ts";
 
 type Input = InputOf<"timer.change">;
@@ -157,18 +158,22 @@ class BulkChange {
   readonly #options: BulkChangeOptions;
   /** The finished matches in memory, which wait their turn if the change starts runs. */
   readonly #deferred: { readonly match: Match; readonly bytes: number; readonly row: number }[] = [];
+  readonly #dependentsFirst: DependentsFirst;
+  readonly #ids: ReadonlySet<string> | undefined;
   #batch: Match[] = [];
   #batchBytes = 0;
 
   constructor(context: QueryContext, options: BulkChangeOptions) {
     this.#context = context;
     this.#options = options;
+    this.#dependentsFirst = new DependentsFirst(context.engine.state);
+    this.#ids = options.matcher.ids && new Set(options.matcher.ids);
   }
 
   async apply(): Promise<BulkResult> {
     const { matcher, input, progress } = this.#options;
     await matcher.scanAll(
-      (timerIndex, status) => this.#addTimer(timerIndex, status),
+      (timerIndex, status) => this.#visit(timerIndex, status),
       (job) => this.#addEvicted(job),
       { isOldestFirst: this.#startsRuns },
     );
@@ -208,6 +213,36 @@ class BulkChange {
       ? timers.lastRow.get(timerIndex) > row
       : timers.rank.get(timerIndex) > record;
     return !isNew && (atMs === never || enteredAtMs(engine, timerIndex, status) <= atMs);
+  }
+
+  #visit(timerIndex: number, status: TimerStatus): Promise<void> | undefined {
+    const { dependencies, timers } = this.#context.engine.state;
+    const { action } = this.#options.input;
+    const endsJobs = action === "cancel" || action === "remove";
+    if (!endsJobs || dependencies.size === 0) return this.#addTimer(timerIndex, status);
+    if (!this.#dependentsFirst.visit(timerIndex)) return undefined;
+
+    const id = timers.ids.read(timerIndex);
+    if (dependencies.dependentsOf(id).size === 0) return this.#addTimer(timerIndex, status);
+    return this.#addWithDependents(id, timerIndex, status);
+  }
+
+  async #addWithDependents(id: string, timerIndex: number, status: TimerStatus): Promise<void> {
+    for (const dependentId of this.#dependentsFirst.blockedBy(id)) await this.#addIfMatching(dependentId);
+
+    // The job may have been evicted or removed in the meantime.
+    if (this.#context.engine.state.timers.indexOf(id) === timerIndex) await this.#addTimer(timerIndex, status);
+  }
+
+  /** Adds a job without advancing the scan's position. */
+  #addIfMatching(id: string): Promise<void> | undefined {
+    const { engine } = this.#context;
+    const timerIndex = engine.state.timers.indexOf(id);
+    if (timerIndex === undefined || this.#ids?.has(id) === false) return undefined;
+
+    const status = this.#options.matcher.match(timerIndex, engine.clock.nowMs());
+    if (status === undefined || !this.#isBeforeCutoff(timerIndex, status)) return undefined;
+    return this.#add({ id, state: status[0] }, engine.state.historyBytesOf(timerIndex));
   }
 
   #addTimer(timerIndex: number, status: TimerStatus): Promise<void> | undefined {
