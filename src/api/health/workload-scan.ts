@@ -68,12 +68,17 @@ export class WorkloadScan {
   }
 
   visit(timerIndex: number): void {
-    // Whatever is wrong with such a job is reported for the job that it depends on.
-    const { dependencies, timers } = this.#state;
-    const isHeldUp = dependencies.isBlocked(timerIndex) || dependencies.hasFailed(timerIndex);
-    if (isHeldUp && timers.liveRuns.get(timerIndex) === 0) return;
-
+    if (this.#isCoveredByDependency(timerIndex)) return;
     if (!this.#visitNewJob(timerIndex)) this.#visitFully(timerIndex);
+  }
+
+  /** Whether anything that's wrong with a job is reported for the job that it depends on. A critical job's death is always an issue. */
+  #isCoveredByDependency(timerIndex: number): boolean {
+    const { dependencies, timers } = this.#state;
+    if (dependencies.isBlocked(timerIndex)) return timers.liveRuns.get(timerIndex) === 0;
+    if (dependencies.causeOf(timerIndex) === undefined) return false;
+
+    return this.#engine.taskDefaults.of(timerIndex).definition.severity !== "critical";
   }
 
   #visitFully(timerIndex: number): void {

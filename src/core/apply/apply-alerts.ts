@@ -34,6 +34,7 @@ import { defaultRetry } from "../model/retry.ts";
 import { formatRunId, type Run } from "../model/run.ts";
 import { policyOptions } from "../options/option-table.ts";
 import { isOneShot } from "../plan/recurrence.ts";
+import type { ChannelRule } from "../state/alerts.ts";
 import { type State, payloadOfRun } from "../state/state.ts";
 import { decodeValue, encodeValue } from "../values/encoded-value.ts";
 import type { Outcome } from "./applied.ts";
@@ -43,6 +44,7 @@ import {
   cancelRecovering,
   createJob,
   markRecovering,
+  matchesRule,
   onDeliveryAttempt,
   report,
   reportRecoveries,
@@ -108,17 +110,31 @@ function onRunDead(context: ApplyContext, run: Run, logged: LoggedError): void {
   const { timer, isOneOff } = alertSubjectOf(state, run.timerIndex, run.scheduledAtMs);
   if (onDead !== undefined) createOnDeadJob(context, run, onDead, error);
 
-  // A failed dependency is reported once, rather than for each job that it takes down.
-  if (state.alerts.rules.length === 0 || state.dependencies.hasFailed(run.timerIndex)) return;
+  const rules = rulesForDeath(state, run.timerIndex);
+  if (rules.length === 0) return;
+
   const hasFingerprint = state.format >= 2;
   const shorten = hasFingerprint && message.length > maxErrorChars ? summarizeMessage : truncateWithEllipsis;
-  report(context, {
+  const alert: AlertEvent = {
     event: "dead",
     timer: { ...timer, runId: formatRunId(run.id) },
     isOneOff,
     error: { ...error, message: shorten(message, maxErrorChars) },
     ...(hasFingerprint && { fingerprint: fingerprintOf(logged) }),
-  });
+  };
+  report(context, alert, rules);
+}
+
+/** A rule that covers a failed dependency hears about it once, rather than for each job that it takes down. */
+function rulesForDeath(state: State, timerIndex: number): readonly ChannelRule[] {
+  const { rules } = state.alerts;
+  const cause = state.dependencies.causeOf(timerIndex);
+  if (cause === undefined) return rules;
+
+  const causeIndex = state.timers.indexOf(cause.id);
+  const subject = causeIndex === undefined ? { timerId: splitScopedId(cause.id).name } : describeTimer(state, causeIndex, 0);
+  const event = cause.status === Status.MISSED ? "missed" : "dead";
+  return rules.filter(([, { 1: on, 4: match }]) => !(on.includes(event) && matchesRule(match, subject)));
 }
 
 /** Creates the `onDead` job. It doesn't inherit `onDead` from its own task, which rules out endless chains. */

@@ -38,6 +38,7 @@ export interface Dependent {
 
 /** The approximate heap size of a dependency and its index entry, without its ID. */
 const dependencyBytes = 320;
+const failureStatuses: readonly number[] = [Status.DEAD, Status.MISSED, Status.DISMISSED];
 const noDependents: ReadonlyMap<Dependent, Dependency> = new Map();
 
 /** Dependents by timer index. Only `apply` and snapshot loading modify this. */
@@ -70,6 +71,12 @@ export class DependencyTable {
   /** Whether the job is dead because of a dependency. */
   hasFailed(timerIndex: number): boolean {
     return this.get(timerIndex)?.phase === "failed";
+  }
+
+  /** For a job that `hasFailed`, returns a dependency whose own failure accounts for that. One that was cancelled or has since run doesn't. */
+  causeOf(timerIndex: number): Dependency | undefined {
+    if (!this.hasFailed(timerIndex)) return undefined;
+    return this.get(timerIndex)?.dependencies.find(({ status }) => failureStatuses.includes(status));
   }
 
   /** Returns the dependents of a job. Their order isn't part of the replicated state. */

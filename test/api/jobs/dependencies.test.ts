@@ -11,7 +11,7 @@ const collect = ({ dependencies }: RunContext) => dependencies();
 
 function scenario(title: string, run: (kron: TestKron) => Promise<void>): void {
   test(title, async () => {
-    const kron = await createTestKron({ logger: false, notify: [{ on: ["dead", "late"], task: "alert" }] });
+    const kron = await createTestKron({ logger: false, notify: [{ on: ["dead", "late"], task: "alert" }, { on: ["dead"], match: "payout", task: "page" }] });
     kron.task("echo", ({ payload }) => payload);
     kron.task("collect", collect);
     kron.task("states", async ({ dependencies }) => (await dependencies()).map(({ state }) => state));
@@ -154,6 +154,34 @@ scenario("health and alerts ignore blocked jobs, and only report the root of a f
   );
   assert.equal(alerts.length, 1);
   assert.doesNotMatch(JSON.stringify(alerts), /echo/);
+});
+
+scenario("if a dependency is cancelled, health and alerts report the first job that dies", async (kron) => {
+  const alerts: unknown[] = [];
+  kron.task("alert", ({ payload }) => void alerts.push(payload));
+  await kron.enqueueMany([
+    { task: "fail", id: "root", after: "1h" },
+    { task: "echo", id: "first", dependsOn: ["root"] },
+    { task: "states", dependsOn: ["first"] },
+  ]);
+  await kron.cancel("root");
+  await kron.clock.advance("2m");
+
+  assert.deepEqual((await kron.health()).issues.map(({ task }) => task), ["echo"]);
+  assert.equal(alerts.length, 1);
+  assert.doesNotMatch(JSON.stringify(alerts), /states/);
+});
+
+scenario("a dependent's own severity and notify rule apply when its dependency dies", async (kron) => {
+  let pageCount = 0;
+  kron.task("alert", () => undefined);
+  kron.task("page", () => void pageCount++);
+  kron.task("payout", { severity: "critical" }, () => undefined);
+  await kron.enqueue("payout", null, { dependsOn: [await kron.enqueue("fail")] });
+  await kron.clock.advance("2m");
+
+  const issues = (await kron.health()).issues.map(({ task, severity }) => `${task} ${severity}`);
+  assert.deepEqual([issues, pageCount], [["payout critical", "fail warning"], 1]);
 });
 
 test.run();
