@@ -52,7 +52,7 @@ export const jobView = object({
 const dependencyResult = object({
   index: integer("Its position in `depends_on`"),
   id: string(),
-  state: oneOf(["completed", "dead", "cancelled", "missed"]),
+  state: oneOf(["completed", "dead", "cancelled", "missed", "unfinished"]),
   result: optional(anything()),
   resultOmittedReason: optional(string()),
   error: optional(errorInfo),

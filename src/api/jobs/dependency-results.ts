@@ -63,6 +63,7 @@ function createRowReader(history: HistorySource, minSeq: number): (seq: number) 
 }
 
 function outcomeOf(status: number, row: FinishedRun | undefined): Omit<DependencyResult, "id"> {
+  if (status === Status.ACTIVE) return { state: "unfinished" };
   if (status === Status.CANCELLED) return { state: "cancelled" };
   if (row !== undefined) {
     const { outcome, ...result } = toRunResult(viewRow(row.timerId, row));

@@ -5,8 +5,11 @@ import type { ErrorInfo } from "../views/views.ts";
 /** How one of the jobs in `dependsOn` ended. */
 export interface DependencyResult<Result = unknown> {
   readonly id: string;
-  /** Only `completed` releases a job, unless it has `on: "finished"`. A dependency that was removed before it ran is `cancelled`. */
-  readonly state: "completed" | "dead" | "cancelled" | "missed";
+  /**
+   * Only `completed` releases a job, unless it has `on: "finished"`. A dependency that was removed before it ran is `cancelled`. One can
+   * only be `unfinished` if you forced the job to run with `trigger`.
+   */
+  readonly state: "completed" | "dead" | "cancelled" | "missed" | "unfinished";
   /** Its handler's return value, if it completed. */
   readonly result?: Result;
   /** Why there's no result, if it couldn't be stored or has been lost. */

@@ -184,4 +184,11 @@ scenario("a dependent's own severity and notify rule apply when its dependency d
   assert.deepEqual([issues, pageCount], [["payout critical", "fail warning"], 1]);
 });
 
+scenario("a job that's forced to run doesn't mistake an unfinished dependency for a dead one", async (kron) => {
+  const job = await kron.enqueue("states", null, { dependsOn: [await kron.enqueue("echo", 1, { after: "1h" })] });
+  await kron.cancel(job.id);
+  await kron.trigger(job.id);
+  assert.deepEqual(await job.result(), ["unfinished"]);
+});
+
 test.run();
