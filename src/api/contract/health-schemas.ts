@@ -41,7 +41,7 @@ const issue = object({
   reason: optional(string()),
   drainsInMs: optional(integer("Set if a backlog is shrinking")),
   by: optional(string("Who paused the queue")),
-  names: optional(array(string(), "The processes or nodes involved")),
+  names: optional(array(string(), "The processes, nodes or groups involved")),
   freeBytes: optional(integer()),
   resource: optional(string("What limits the backlog: `payloads`, `heap`, `memory` or `disk`")),
   usedBytes: optional(integer()),

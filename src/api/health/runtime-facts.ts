@@ -67,13 +67,18 @@ function lowFreeBytes({ dataDir, disk }: HealthContext): number | undefined {
   return freeBytes < journalBytes + snapshotBytes + spareBytes ? freeBytes : undefined;
 }
 
-/** Lists the `pauseAll` pauses, then the queues' pauses. */
+/** Lists the `pauseAll` pauses, then the queues' and the groups'. */
 export function pauseFactsOf({ state }: Engine): PauseFacts[] {
   const queuePauses = Array.from(state.queues.pauses, ([key, pause]) => {
     const { tenant, name: queue } = splitScopedId(key);
     return { ...pause, tenant, queue };
   });
-  return [...state.pauses.all, ...queuePauses];
+  const groupPauses = Array.from(state.queues.groupPauses, ([key, group, pause]) => {
+    const { tenant, name: queue } = splitScopedId(key);
+    return { ...pause, tenant, queue, group };
+  });
+
+  return [...state.pauses.all, ...queuePauses, ...groupPauses];
 }
 
 /** Lists the queues that are declared, or that a live process has a handler for. */

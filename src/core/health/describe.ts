@@ -138,6 +138,16 @@ export function describeIssue(issue: DescribedIssue, nowMs: number): IssueText {
         nextStep: "Resume it if the pause is no longer needed.",
       };
     }
+    case "groups-paused": {
+      const { count, names } = issue;
+      const rest = count > names.length ? `, and ${formatCount(count - names.length)} more` : "";
+      return {
+        label: "Paused groups",
+        title: `${name} has ${pluralize(count, "paused group")}`,
+        cause: `Paused with no end time: ${names.join(", ")}${rest}.`,
+        nextStep: `Resume ${count === 1 ? "it" : "them"} if the pause is no longer needed.`,
+      };
+    }
     case "no-process": {
       const { count, names, task } = issue;
       const holders = names.length === 1 ? "the only process that registers" : "the processes that register";
@@ -351,6 +361,7 @@ export function describeResolved(issue: ResolvedIssue): string {
     hung: `Hung ${name} run ended`,
     backlog: `${name} caught up`,
     paused: `${issue.queue === undefined ? "The" : `${name}'s`} open-ended pause ended`,
+    "groups-paused": `${name}'s open-ended group pauses ended`,
     "no-process": `${name} stopped waiting for a process`,
     late: `${name} was back on schedule`,
     missed: `Missed ${name} runs were cleared`,

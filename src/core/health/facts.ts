@@ -58,10 +58,11 @@ export interface UnresponsiveProcess {
   readonly sinceMs: number;
 }
 
-/** A queue's pause or, without `queue`, a `pauseAll`. A null tenant covers every tenant. */
+/** A queue's or a group's pause or, without `queue`, a `pauseAll`. A null tenant covers every tenant. */
 export interface PauseFacts {
   readonly tenant: Tenant;
   readonly queue?: string | undefined;
+  readonly group?: string | undefined;
   readonly sinceMs: number;
   readonly untilMs?: number | undefined;
   readonly reason?: string | undefined;
@@ -204,12 +205,14 @@ export interface RecentRun {
 export function factsOfTenant(facts: HealthFacts, tenant: Tenant): HealthFacts {
   const isOwn = (item: { readonly tenant: Tenant }): boolean => item.tenant === tenant;
   const isShared = (item: { readonly tenant: Tenant }): boolean => item.tenant === null || isOwn(item);
+  // A group's name may identify another customer.
+  const isVisible = (pause: PauseFacts): boolean => (pause.group === undefined ? isShared(pause) : isOwn(pause));
   const { role, sinceMs, isDiskFull, unresponsive } = facts.runtime;
   const runtime = tenant === null ? facts.runtime : { role, sinceMs, isDiskFull, downNodes: [], failingRules: [] };
   return {
     ...facts,
     runtime: { ...runtime, unresponsive: unresponsive.filter(isOwn) },
-    pauses: facts.pauses.filter(isShared).map((pause) => asSeenBy(tenant, pause.tenant, pause)),
+    pauses: facts.pauses.filter(isVisible).map((pause) => asSeenBy(tenant, pause.tenant, pause)),
     workloads: facts.workloads?.filter(isOwn),
     tenants: facts.tenants.filter(isOwn),
     queues: facts.queues.filter(isShared),

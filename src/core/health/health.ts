@@ -130,6 +130,8 @@ export type IssueDetails =
   | { readonly kind: "backlog"; readonly count: number; readonly reason?: string; readonly drainsInMs?: number }
   /** A queue is paused or, without `queue`, everything is. */
   | { readonly kind: "paused"; readonly count: number; readonly reason?: string; readonly by?: string }
+  /** `count` of a queue's groups are paused with no end time. `names` lists the first few. */
+  | { readonly kind: "groups-paused"; readonly count: number; readonly names: readonly string[] }
   /** No process can run the task or timer. `names` lists the unresponsive processes that have the task. `hint` suggests a similar name. */
   | { readonly kind: "no-process"; readonly count: number; readonly names: readonly string[]; readonly hint?: string }
   /** A timer hasn't succeeded within `limitMs` of its due time or, without `expect`, hasn't started. */

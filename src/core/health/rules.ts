@@ -340,7 +340,10 @@ function backlogDecrease({ waiting, recent }: Workload, nowMs: number): number {
 function checkPauses({ pauses, workloads, nowMs }: RuleInput): RuleResult {
   const isForgotten = ({ sinceMs, untilMs }: PauseFacts): boolean =>
     untilMs === undefined && nowMs - sinceMs >= thresholds.openEndedPauseMs;
-  const findings = pauses.filter(isForgotten).map(({ tenant, queue, sinceMs, reason, by }): Finding => {
+  const forgotten = pauses.filter(isForgotten);
+
+  const wholePauses = forgotten.filter(({ group }) => group === undefined);
+  const findings = wholePauses.map(({ tenant, queue, sinceMs, reason, by }): Finding => {
     const covered = workloads.filter(
       (workload) => (tenant === null || workload.tenant === tenant) && (queue ?? workload.queue) === workload.queue,
     );
@@ -355,7 +358,29 @@ function checkPauses({ pauses, workloads, nowMs }: RuleInput): RuleResult {
       ...(by && { by }),
     };
   });
-  return { findings, value: pauses.length, isComplete: true };
+  return { findings: [...findings, ...pausedGroupFindings(forgotten)], value: pauses.length, isComplete: true };
+}
+
+/** Thousands of groups may be paused, so there's one finding for each queue and tenant. */
+function pausedGroupFindings(pauses: readonly PauseFacts[]): Iterable<Finding> {
+  const byQueue = new Map<string, Finding & { readonly kind: "groups-paused" }>();
+  for (const { tenant, queue, group, sinceMs } of pauses) {
+    if (queue === undefined || group === undefined) continue;
+
+    const key = JSON.stringify([tenant, queue]);
+    const earlier = byQueue.get(key) ?? { count: 0, names: [], sinceMs };
+    byQueue.set(key, {
+      kind: "groups-paused",
+      tenant,
+      queue,
+      filter: { queue, state: "waiting" },
+      severity: "warning",
+      sinceMs: Math.min(sinceMs, earlier.sinceMs),
+      count: earlier.count + 1,
+      names: [...earlier.names, group].slice(0, maxNames),
+    });
+  }
+  return byQueue.values();
 }
 
 function checkTaskCoverage(input: RuleInput): RuleResult {

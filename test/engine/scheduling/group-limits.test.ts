@@ -127,7 +127,7 @@ test("health doesn't mistake either wait for an outage", async () => {
     return (await kron.health()).issues.map(({ kind, severity }) => [kind, severity]);
   };
 
-  await queue.pause({ group: "a" });
+  await queue.pause({ group: "a", for: "1d" });
   await kron.enqueueMany(jobsIn("aa"));
   await kron.schedule("poll", { task: "fetch", every: "10m", group: "a" });
   equal(await issuesLater(), []);
@@ -173,6 +173,23 @@ test("nothing is kept for a group once its window has passed", () => {
   logged.expire(clock.nowMs() + 1_000);
   rates.advance(clock.monotonicMs() + 60_000);
   equal([logged.lists(), rates.nextCheckMs], [[], Number.POSITIVE_INFINITY]);
+});
+
+test("a queue's forgotten group pauses are one warning, which other tenants can't see", async () => {
+  const { clock, deploy } = createCrawler();
+  const { kron, queue } = await deploy({});
+  for (const group of "ab") await queue.pause({ group });
+  await queue.pause({ group: "c", for: "1d" });
+  await clock.advance("61m");
+
+  const { issues } = await kron.health();
+  equal(issues.map((issue) => issue.kind === "groups-paused" && issue.names), [["a", "b"]]);
+  equal((await kron.tenant("acme").health()).issues, []);
+
+  for (const group of "ab") await queue.resume({ group });
+  await clock.advance("1m");
+  equal((await kron.health()).issues, []);
+  await kron.shutdown();
 });
 
 test.run();
