@@ -84,10 +84,13 @@ test("a job can depend on jobs from its own transaction, or from one that just c
     const first = await kron.within(tx).enqueue("note", "first", { after: 50 });
     await kron.within(tx).enqueue("note", "never", { dependsOn: ["unknown"] });
     await kron.within(tx).enqueue("note", "second", { id: "second", after: 0, dependsOn: [first] });
-  });
-  await (await kron.enqueue("note", "third", { dependsOn: ["second"] })).result();
 
-  equal(payloads, ["first", "second", "third"]);
+    const row = { task: "note", payload: "raw", id: "raw", after: 0, dependsOn: ["second"] };
+    await tx.query(`insert into ${schema}.outbox (job) values ('${JSON.stringify(row)}')`);
+  });
+  await (await kron.enqueue("note", "third", { dependsOn: ["raw"] })).result();
+
+  equal(payloads, ["first", "second", "raw", "third"]);
   const rejected = `select 1 from ${schema}.outbox where error is not null`;
   await until(async () => (await pool.query(rejected)).rows.length === 1, "the unknown dependency is rejected");
   await kron.shutdown();

@@ -42,6 +42,7 @@ export function parseRowOptions({ settings, recurrences }: RowContext, row: RawO
 /** Whether a row stands for `schedule`. A delayed `enqueue` with an ID would look the same, so its row always sets `unique`. */
 export function isScheduleRow(row: RawOptions): boolean {
   if (row.cron !== undefined || row.every !== undefined) return true;
+  if (row.dependsOn !== undefined) return false;
   return (row.after ?? row.at) !== undefined && row.id !== undefined && row.unique === undefined;
 }
 
