@@ -297,19 +297,19 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * await remind.enqueue({ to: "ada" });
    * ```
    */
-  task<Payload, Declared, Parsed, Result>(
+  task<Payload, Declared, Parsed, Result, Cursor = unknown>(
     definition: TaskDefinition<Payload, Declared, Parsed>,
-    callback: DefinedCallback<Parsed, Declared, Result>,
+    callback: DefinedCallback<Parsed, Declared, Result, Cursor>,
   ): Task<Payload, Received<unknown extends Declared ? Awaited<Result> : Declared>>;
-  task<Payload, Declared, Parsed, Result>(
+  task<Payload, Declared, Parsed, Result, Cursor = unknown>(
     definition: TaskDefinition<Payload, Declared, Parsed>,
     options: Omit<TaskOptions, "schema">,
-    callback: DefinedCallback<Parsed, Declared, Result>,
+    callback: DefinedCallback<Parsed, Declared, Result, Cursor>,
   ): Task<Payload, Received<unknown extends Declared ? Awaited<Result> : Declared>>;
-  task<Schema extends StandardSchema, Result = unknown>(
+  task<Schema extends StandardSchema, Result = unknown, Cursor = unknown>(
     name: string,
     options: Omit<TaskOptions, "schema"> & { readonly schema: Schema },
-    callback: Callback<SchemaOutput<Schema>, Result>,
+    callback: Callback<SchemaOutput<Schema>, Result, Cursor>,
   ): Task<SchemaInput<Schema>, Received<Awaited<Result>>>;
   task<Payload, Declared>(
     definition: TaskDefinition<Payload, Declared>,
@@ -323,14 +323,14 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     name: string,
     options: TaskOptions & TaskModuleOptions,
   ): Task<Payload, Received<Result>>;
-  task<Payload = unknown, Result = unknown>(
+  task<Payload = unknown, Result = unknown, Cursor = unknown>(
     name: string,
     options: TaskOptions,
-    callback: Callback<Received<Payload>, Result>,
+    callback: Callback<Received<Payload>, Result, Cursor>,
   ): Task<Payload, Received<Awaited<Result>>>;
-  task<Payload = unknown, Result = unknown>(
+  task<Payload = unknown, Result = unknown, Cursor = unknown>(
     name: string,
-    callback: Callback<Received<Payload>, Result>,
+    callback: Callback<Received<Payload>, Result, Cursor>,
   ): Task<Payload, Received<Awaited<Result>>>;
   task(name: unknown, ...args: readonly unknown[]): Task {
     const { task, schema, queue } = this.#tasks.add(name, args, this.#lifecycle.taskRuntime);

@@ -112,8 +112,8 @@ export async function createTestKron(options: TestKronOptions = {}): Promise<Tes
  * const receipt = await runTask(charge, { cents: 500 }, { attempt: 3 });
  * ```
  */
-export async function runTask<Payload, Result>(
-  task: Task<Payload, Result> | ((context: RunContext<Payload>) => Result),
+export async function runTask<Payload, Result, Cursor = unknown>(
+  task: Task<Payload, Result> | ((context: RunContext<Payload, Cursor>) => Result),
   ...args: undefined extends Payload
     ? [payload?: NoInfer<Payload>, context?: ContextOverrides]
     : [payload: NoInfer<Payload>, context?: ContextOverrides]

@@ -163,23 +163,23 @@ export class Worker implements AsyncDisposable {
    * Pass `module` instead of a handler to run the task in a thread or process. A missing file throws `KRON_MODULE_UNUSABLE`, and `run()`
    * rejects with that code if the module doesn't load.
    */
-  task<Declared, Parsed>(
+  task<Declared, Parsed, Cursor = unknown>(
     definition: TaskDefinition<unknown, Declared, Parsed>,
-    callback: DefinedCallback<Parsed, Declared>,
+    callback: DefinedCallback<Parsed, Declared, unknown, Cursor>,
   ): this;
-  task<Declared, Parsed>(
+  task<Declared, Parsed, Cursor = unknown>(
     definition: TaskDefinition<unknown, Declared, Parsed>,
     options: Omit<WorkerTaskOptions, "schema">,
-    callback: DefinedCallback<Parsed, Declared>,
+    callback: DefinedCallback<Parsed, Declared, unknown, Cursor>,
   ): this;
-  task<Schema extends StandardSchema>(
+  task<Schema extends StandardSchema, Cursor = unknown>(
     name: string,
     options: Omit<WorkerTaskOptions, "schema"> & { readonly schema: Schema },
-    callback: Callback<SchemaOutput<Schema>>,
+    callback: Callback<SchemaOutput<Schema>, unknown, Cursor>,
   ): this;
   task(name: string | TaskDefinition, options: WorkerTaskOptions & TaskModuleOptions): this;
-  task<Payload = unknown>(name: string, options: WorkerTaskOptions, callback: Callback<Received<Payload>>): this;
-  task<Payload = unknown>(name: string, callback: Callback<Received<Payload>>): this;
+  task<Payload = unknown, Cursor = unknown>(name: string, options: WorkerTaskOptions, callback: Callback<Received<Payload>, unknown, Cursor>): this;
+  task<Payload = unknown, Cursor = unknown>(name: string, callback: Callback<Received<Payload>, unknown, Cursor>): this;
   task(name: unknown, ...args: readonly unknown[]): this {
     const { task, options, callback } = parseTaskArguments(name, args, this.#tasks);
     if (this.#opening !== undefined) {

@@ -18,7 +18,7 @@ import { CursorSaver } from "./cursor-saver.ts";
 import { type DependencyReader, readDependencies } from "./dependencies.ts";
 
 /** The argument passed to a handler. You can destructure it (`({ signal, progress }) => …`) or spread it (`{ ...context, database }`). */
-export interface RunContext<Payload = unknown> extends AttemptInfo<Payload> {
+export interface RunContext<Payload = unknown, Cursor = unknown> extends AttemptInfo<Payload> {
   /** The time this occurrence was scheduled for. */
   readonly scheduledAt: ReturnType<ToDate>;
   /** When Kron recorded the occurrence as due. */
@@ -52,8 +52,10 @@ export interface RunContext<Payload = unknown> extends AttemptInfo<Payload> {
   /**
    * The last value that an earlier attempt of this run passed to `saveCursor`, or undefined if there's none. It survives retries, snoozes,
    * crashes, and `retry` of a dead job. A follow-up request and a timer's next occurrence start without one.
+   *
+   * To give it a type, annotate the task's context, as in `RunContext<Payload, number>`.
    */
-  readonly cursor: unknown;
+  readonly cursor: Cursor | undefined;
   /**
    * Saves the position that the next attempt should resume from, and resolves once it's durable. A cursor can hold the same types as a
    * payload, up to 64 KiB. Saving a new position resets the count toward `retry.maxInterruptions`. If there's no leader, it waits for one.
@@ -64,7 +66,7 @@ export interface RunContext<Payload = unknown> extends AttemptInfo<Payload> {
    * @throws `KRON_PAYLOAD_INVALID` if the cursor is undefined, too large, or can't be stored, `KRON_LEASE_LOST` if the attempt has ended, or
    * `signal.reason` if it has been aborted.
    */
-  readonly saveCursor: (cursor: unknown) => Promise<void>;
+  saveCursor(cursor: Cursor): Promise<void>;
   /**
    * Loads the state and result of each job in `dependsOn`, in that order and without duplicates. The list is empty if there are none. If
    * there's no leader, it waits for one. See [Job dependencies](docs/guide/dependencies.md).
@@ -86,8 +88,8 @@ export interface RunLog {
 export type LogLevel = keyof RunLog;
 
 /** A handler: the function that a timer or task runs. Its return value is stored in the history, up to 256 KiB. */
-export type Callback<Payload = unknown, Result = unknown> = (
-  context: RunContext<Payload>,
+export type Callback<Payload = unknown, Result = unknown, Cursor = unknown> = (
+  context: RunContext<Payload, Cursor>,
 ) => Result | PromiseLike<NoInfer<Result>>;
 
 /** Receives log lines and progress from handlers, and converts timestamps to dates. */

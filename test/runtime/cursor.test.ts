@@ -123,4 +123,14 @@ test("a handler can still save after its signal is aborted", async () => {
   assert.equal((await kron.jobs.get(job.id))?.cursor, 1);
 });
 
+test("an annotation gives the cursor a type", async () => {
+  const kron = await start();
+  const task = kron.task("scan", async ({ payload, cursor = 1, saveCursor }: RunContext<number, number>) => {
+    // @ts-expect-error: The cursor is a number.
+    await saveCursor("2");
+    return payload + cursor;
+  });
+  assert.equal(await (await task.enqueue(2)).result(), 3);
+});
+
 test.run();

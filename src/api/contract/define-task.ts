@@ -63,9 +63,9 @@ export function defineTask(name: string, options: object = {}): TaskDefinition {
 }
 
 /** A definition's handler. It must return the `Declared` result if there is one, and otherwise its `Result` is inferred. */
-export type DefinedCallback<Parsed, Declared, Result = unknown> = unknown extends Declared
-  ? Callback<Parsed, Result>
-  : Callback<Parsed, NoInfer<Declared>>;
+export type DefinedCallback<Parsed, Declared, Result = unknown, Cursor = unknown> = unknown extends Declared
+  ? Callback<Parsed, Result, Cursor>
+  : Callback<Parsed, NoInfer<Declared>, Cursor>;
 
 /** The payload and options of a typed `enqueue`. The payload is optional if the task accepts `undefined`. */
 export type EnqueueArguments<Payload> = undefined extends Payload
