@@ -16,7 +16,7 @@ const test = suite("moving a deployment", 180_000);
 test.skipRest(postgresMissing);
 
 const kinds = ["directory", "postgres", "cluster"] as const;
-const ids = ["completed", "dead", "snoozed", "retrying", "delayed"];
+const ids = ["completed", "dead", "snoozed", "retrying", "delayed", "blocked", "failed-dependent"];
 
 let server: PostgresServer;
 let databaseCount = 0;
@@ -55,14 +55,19 @@ async function start({ kron, otherNodes }: Place) {
   kron.task(
     "charge",
     { retry: { base: "1d" } },
-    async ({ timerId: id, idempotencyKey, attempt, fencingToken, signal }) => {
+    async ({ timerId: id, idempotencyKey, attempt, fencingToken, signal, cursor, saveCursor }) => {
       attempts.push({ id, key: idempotencyKey, attempt, token: fencingToken });
       if (id === "cancelled") await once(signal, "abort");
       if (id === "snoozed") throw new SnoozeError("30d");
-      if (id !== "completed" && attempt === 1) throw new Error("Declined");
-      return 42n;
+      if (id === "completed") return 42n;
+      if (cursor !== undefined) return cursor;
+
+      await saveCursor(`${id} cursor`);
+      throw new Error("Declined");
     },
   );
+  kron.task("collect", async ({ dependencies }) => (await dependencies()).map(({ result }) => result));
+  kron.task("crawl", { groupRate: "1/1d" }, () => undefined);
 
   started.push(kron, ...otherNodes);
   await Promise.all([kron, ...otherNodes].map((node) => node.start()));
@@ -84,6 +89,27 @@ async function populate({ kron }: Place): Promise<void> {
   await kron.enqueue("charge", "x".repeat(100_000), { id: "delayed", after: "7d" });
   for (const id of ["snoozed", "retrying"]) await kron.enqueue("charge", null, { id });
   await until(async () => (await kron.runs()).filter(({ retryAtMs }) => retryAtMs).length === 2, "both jobs wait");
+}
+
+/** Adds dependents to the jobs of `populate`, pauses one group, and uses up another's rate. */
+async function addWaits({ kron }: Place): Promise<void> {
+  await kron.enqueue("collect", null, { id: "blocked", dependsOn: ["completed", "retrying"] });
+  await (await kron.enqueue("collect", null, { id: "failed-dependent", dependsOn: ["dead"] })).finished();
+
+  await kron.queue("crawl").pause({ group: "paused" });
+  await (await kron.enqueue("crawl", null, { group: "paced" })).finished();
+}
+
+/** Checks that what `addWaits` left has survived, along with the cursors. */
+async function checkWaits({ kron }: Place): Promise<void> {
+  deepEqual((await kron.finished("blocked")).result, [42n, "retrying cursor"]);
+  await kron.retry("dead");
+  deepEqual((await kron.finished("failed-dependent")).result, ["dead cursor"]);
+
+  await kron.enqueueMany(["paused", "paced", "free"].map((group) => ({ task: "crawl", id: group, group })));
+  await kron.finished("free");
+  match(String((await kron.jobs.get("paused"))?.delayedBy), /paused/);
+  match(String((await kron.jobs.get("paced"))?.delayedBy), /groupRate/);
 }
 
 function describeJobs({ kron }: Place): Promise<unknown> {
@@ -120,6 +146,7 @@ for (const from of kinds) {
       const source = await createPlace(from);
       const before = await start(source);
       await populate(source);
+      await addWaits(source);
       await source.kron.enqueue("charge", null, { id: "cancelled" });
       await until(() => before.some(({ id }) => id === "cancelled"), "the job is running");
       // Outside a directory, an attempt is leased to its process, and the destination would wait for this one to exit.
@@ -156,6 +183,7 @@ for (const from of kinds) {
       );
       ok(after.every(({ token }) => before.every((earlier) => token > earlier.token)));
       ok(!warnings.includes("KRON_CHANGES_LOST"));
+      await checkWaits(target);
 
       await kron.checkpoint();
       await run(target, "doctor");
