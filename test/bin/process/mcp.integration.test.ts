@@ -192,4 +192,24 @@ test("a null condition doesn't widen a bulk change, whether or not Kron is runni
   }
 });
 
+test("creates a pipeline, and limits and pauses a group", async () => {
+  const dataDir = freshDirectory();
+  await using kron = createKron({ dataDir });
+  kron.task("mail", () => undefined);
+  await kron.start();
+  await using agent = await connectAgent(dataDir, "--allow-changes");
+  const { call } = agent;
+
+  is((await call("queue_update", { queue: "mail", limits: { groupRate: "1/1s" } })).changed, true);
+  ok((await call("queue_pause", { queue: "mail", group: "acme" })).groupPause);
+
+  const last = { task: "mail", id: "last", dependsOn: ["first"] };
+  is((await call("job_enqueue", { jobs: [last] })).error.code, "KRON_DEPENDENCY_INVALID");
+  await call("job_enqueue", { jobs: [{ task: "mail", id: "first", group: "acme" }, last] });
+  is((await call("job_get", { id: "last" })).state, "blocked");
+
+  await call("queue_resume", { queue: "mail", group: "acme" });
+  is((await kron.finished("last")).state, "completed");
+});
+
 test.run();
