@@ -184,7 +184,7 @@ export class Engine implements LogWriterListener {
       },
     });
     this.clockMonitor = new ClockMonitor(options.clock, this.logWriter, options.recurrences, options.logger);
-    this.backPressure = new BackPressure(options.state, options.backlogLimits);
+    this.backPressure = new BackPressure(options.state, options.backlogLimits, () => this.scheduler.groupRateBytes);
     this.output = new RunOutput(this.logWriter, options.clock, this.backPressure);
     this.results = new ResultRecorder(
       options.state,

@@ -39,6 +39,21 @@ export class GroupStarts {
     return count;
   }
 
+  /** Counts the starts that `expire(nowMs)` would keep. */
+  countUnexpired(nowMs: number): number {
+    let count = 0;
+    for (const { withinMs, timesMs, first } of this.#byQueue.values()) {
+      let low = first;
+      for (let high = timesMs.length; low < high; ) {
+        const middle = (low + high) >>> 1;
+        if ((timesMs[middle] as number) + withinMs <= nowMs) low = middle + 1;
+        else high = middle;
+      }
+      count += timesMs.length - low;
+    }
+    return count;
+  }
+
   /** Records a start. From now on, all of the queue's starts count for `withinMs`. */
   add(queueKey: string, groupKey: string, atMs: number, withinMs: number): void {
     let starts = this.#byQueue.get(queueKey);

@@ -56,11 +56,13 @@ const copiesOnDisk = 6;
 export class BackPressure {
   readonly #state: State;
   readonly #limits: BacklogLimits;
+  readonly #groupRateBytes: () => number;
   readonly #inFlight = noGrowth();
 
-  constructor(state: State, limits: BacklogLimits = noBacklogLimits) {
+  constructor(state: State, limits: BacklogLimits = noBacklogLimits, groupRateBytes = (): number => 0) {
     this.#state = state;
     this.#limits = limits;
+    this.#groupRateBytes = groupRateBytes;
   }
 
   /** Reserves room for records that are about to be proposed. Pass the result to `release` once they settle. Throws `KRON_QUEUE_FULL`. */
@@ -161,7 +163,7 @@ export class BackPressure {
     );
 
     const dependencyBytes = dependencies.unfinishedBytes + inFlight.dependencyBytes;
-    const heap = runBytes + dependencyBytes + objectBytes + timerCount * timerHeapBytes;
+    const heap = runBytes + dependencyBytes + objectBytes + timerCount * timerHeapBytes + this.#groupRateBytes();
     return {
       payloads: payloadBytes + runs.payloadBytes + inFlight.runPayloadBytes,
       heap,

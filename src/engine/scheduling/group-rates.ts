@@ -14,6 +14,9 @@ import { type ConfirmStart, RateWindow } from "./rate-window.ts";
 const sweepIntervalMs = 1_000;
 /** How many windows `advance` checks before it yields to the event loop. */
 const maxChecksPerAdvance = 2_000;
+/** The approximate heap size of a window, and of a start along with its copy in the state. */
+const windowBytes = 400;
+const startBytes = 64;
 
 interface RatedQueue {
   readonly key: string;
@@ -56,6 +59,14 @@ export class GroupRates {
   /** When `advance` next has work, or Infinity. */
   get nextCheckMs(): number {
     return this.#checks.first?.checkAtMs ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** The approximate memory that recent starts take. It falls as they expire, even if nothing is written to the log. */
+  get bytes(): number {
+    const windowCount = this.#checks.size;
+    if (windowCount === 0) return 0;
+
+    return windowCount * windowBytes + this.#logged.countUnexpired(this.#clock.nowMs()) * startBytes;
   }
 
   /** Whether a group has used up its queue's `groupRate`. */

@@ -234,6 +234,11 @@ export class Scheduler implements SchedulerParts {
     return this.#canStart() ? Math.min(this.#gateOpensAtMs, this.#groupRates.nextCheckMs) : Number.POSITIVE_INFINITY;
   }
 
+  /** See `GroupRates.bytes`. */
+  get groupRateBytes(): number {
+    return this.#groupRates.bytes;
+  }
+
   /** Describes every closed gate between the timer's due work and its processes. Undefined if there's none, or no such work. */
   delayedBy(timerIndex: number): string | undefined {
     const dependent = this.#state.dependencies.get(timerIndex);

@@ -2,6 +2,8 @@
 
 import { equal, is, ok } from "uvu/assert";
 import { GroupStarts } from "../../../src/core/state/group-starts.ts";
+import { State } from "../../../src/core/state/state.ts";
+import { BackPressure } from "../../../src/engine/commands/back-pressure.ts";
 import { GroupRates } from "../../../src/engine/scheduling/group-rates.ts";
 import { type QueueOptions, SnoozeError } from "../../../src/index.ts";
 import { createTestKron, VirtualClock } from "../../../src/testing.ts";
@@ -190,6 +192,31 @@ test("a queue's forgotten group pauses are one warning, which other tenants can'
   await clock.advance("1m");
   equal((await kron.health()).issues, []);
   await kron.shutdown();
+});
+
+test("recent starts count toward the backlog until they expire, even if the log is idle", async () => {
+  const clock = new VirtualClock();
+  const state = new State();
+  const rates = new GroupRates(state.queues.groupStarts, clock, noop);
+  const backPressure = new BackPressure(state, undefined, () => rates.bytes);
+  const heapBytesAfter = async (ms: number): Promise<number> => {
+    await clock.advance(ms);
+    rates.advance(clock.monotonicMs());
+    return Number(backPressure.usage().find(({ resource }) => resource === "heap")?.usedBytes);
+  };
+
+  const groupRate = { count: 2, withinMs: 60_000 };
+  const start = (): void => {
+    rates.reserve({ key: "crawl", groupRate }, "a")?.(clock.monotonicMs());
+    state.queues.groupStarts.add("crawl", "a", clock.nowMs(), groupRate.withinMs);
+  };
+
+  start();
+  const oneStartBytes = await heapBytesAfter(30_000);
+  start();
+  ok((await heapBytesAfter(0)) > oneStartBytes);
+  is(await heapBytesAfter(40_000), oneStartBytes);
+  is(await heapBytesAfter(60_000), 0);
 });
 
 test.run();
