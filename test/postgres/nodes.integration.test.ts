@@ -18,6 +18,7 @@ import { RelayTables } from "../../src/postgres/tables/relay-tables.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
+import { module } from "../runners/module/task-handlers.ts";
 import { Relay } from "../support/link.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
@@ -165,6 +166,33 @@ test("a leader on another machine is replaced before its lease expires, once its
 
   relay.target = stores.server.port;
   await echo(leader, 2);
+  for (const kron of [leader, follower]) await kron.shutdown();
+  relay.close();
+});
+
+test("a timer's module keeps saving its cursor after its engine is replaced", async () => {
+  const relay = await Relay.to(stores.server.port);
+  const leader = node("saving", { url: stores.url.replace(`${stores.server.port}`, `${relay.port}`) });
+  const follower = node("saving");
+  for (const kron of [leader, follower]) await kron.start();
+  const published = "select from saving.head where address::json ->> 'backend' is not null";
+  await until(async () => (await stores.pool.query(published)).rowCount === 1, "the leader has named its connection");
+
+  const stopPath = freshDirectory();
+  const savedPage = async () => Number((await follower.runs())[0]?.cursor);
+  await leader.schedule("scan", { after: 0, module, export: "saveUntil", payload: stopPath });
+  await until(async () => (await savedPage()) > 0, "the first save");
+
+  relay.target = await freePort();
+  relay.link.close();
+  await echo(follower, 1);
+  const page = await savedPage();
+  relay.target = stores.server.port;
+  await until(async () => (await savedPage()) > page, "the new leader has a save");
+
+  mkdirSync(stopPath);
+  const { state } = await follower.finished("scan");
+  equal([state, (await follower.history("scan"))[0]?.attempts], ["completed", 1]);
   for (const kron of [leader, follower]) await kron.shutdown();
   relay.close();
 });

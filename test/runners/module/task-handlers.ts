@@ -64,3 +64,8 @@ export async function resumable({ attempt, cursor, saveCursor }: RunContext): Pr
 
   for (;;) await saveCursor([cursor]);
 }
+
+/** Keeps saving until the file in its payload exists. */
+export async function saveUntil({ payload, saveCursor }: RunContext<string>): Promise<void> {
+  for (let page = 1; !existsSync(payload); page++) await saveCursor(page);
+}
