@@ -197,6 +197,22 @@ test("a timer's module keeps saving its cursor after its engine is replaced", as
   relay.close();
 });
 
+test("saveCursor rejects if the database refuses the write", async () => {
+  const kron = node("refusing");
+  let code: unknown;
+  kron.task("scan", async ({ saveCursor }) => {
+    await stores.pool.query("alter table refusing.log add constraint refuse check (false) not valid");
+    code = await codeOf(() => saveCursor(1));
+  });
+  await kron.start();
+  await kron.enqueue("scan");
+  await until(() => code !== undefined, "the save has settled");
+
+  await stores.pool.query("alter table refusing.log drop constraint refuse");
+  is(code, "KRON_WRITE_FAILED");
+  await kron.shutdown();
+});
+
 test("a role that can only read can't send anything to the leader", async () => {
   const [leader, follower] = [node("guarded"), node("guarded")];
   for (const kron of [leader, follower]) await kron.start();

@@ -12,6 +12,7 @@ export const cursorRejectionCodes: readonly KronErrorCode[] = [
   "KRON_LEASE_LOST",
   "KRON_PAYLOAD_INVALID",
   "KRON_DISK_FULL",
+  "KRON_WRITE_FAILED",
   "KRON_BACKLOG_FULL",
 ];
 
