@@ -178,7 +178,11 @@ export class Worker implements AsyncDisposable {
     callback: Callback<SchemaOutput<Schema>, unknown, Cursor>,
   ): this;
   task(name: string | TaskDefinition, options: WorkerTaskOptions & TaskModuleOptions): this;
-  task<Payload = unknown, Cursor = unknown>(name: string, options: WorkerTaskOptions, callback: Callback<Received<Payload>, unknown, Cursor>): this;
+  task<Payload = unknown, Cursor = unknown>(
+    name: string,
+    options: WorkerTaskOptions,
+    callback: Callback<Received<Payload>, unknown, Cursor>,
+  ): this;
   task<Payload = unknown, Cursor = unknown>(name: string, callback: Callback<Received<Payload>, unknown, Cursor>): this;
   task(name: unknown, ...args: readonly unknown[]): this {
     const { task, options, callback } = parseTaskArguments(name, args, this.#tasks);

@@ -132,7 +132,8 @@ function rulesForDeath(state: State, timerIndex: number): readonly ChannelRule[]
   if (cause === undefined) return rules;
 
   const causeIndex = state.timers.indexOf(cause.id);
-  const subject = causeIndex === undefined ? { timerId: splitScopedId(cause.id).name } : describeTimer(state, causeIndex, 0);
+  const subject =
+    causeIndex === undefined ? { timerId: splitScopedId(cause.id).name } : describeTimer(state, causeIndex, 0);
   const event = cause.status === Status.MISSED ? "missed" : "dead";
   return rules.filter(([, { 1: on, 4: match }]) => !(on.includes(event) && matchesRule(match, subject)));
 }

@@ -11,7 +11,13 @@ const collect = ({ dependencies }: RunContext) => dependencies();
 
 function scenario(title: string, run: (kron: TestKron) => Promise<void>): void {
   test(title, async () => {
-    const kron = await createTestKron({ logger: false, notify: [{ on: ["dead", "late"], task: "alert" }, { on: ["dead"], match: "payout", task: "page" }] });
+    const kron = await createTestKron({
+      logger: false,
+      notify: [
+        { on: ["dead", "late"], task: "alert" },
+        { on: ["dead"], match: "payout", task: "page" },
+      ],
+    });
     kron.task("echo", ({ payload }) => payload);
     kron.task("collect", collect);
     kron.task("states", async ({ dependencies }) => (await dependencies()).map(({ state }) => state));
@@ -167,7 +173,10 @@ scenario("if a dependency is cancelled, health and alerts report the first job t
   await kron.cancel("root");
   await kron.clock.advance("2m");
 
-  assert.deepEqual((await kron.health()).issues.map(({ task }) => task), ["echo"]);
+  assert.deepEqual(
+    (await kron.health()).issues.map(({ task }) => task),
+    ["echo"],
+  );
   assert.equal(alerts.length, 1);
   assert.doesNotMatch(JSON.stringify(alerts), /states/);
 });

@@ -185,22 +185,25 @@ scenario(
 );
 
 for (const action of ["cancel", "remove"] as const) {
-  scenario(`a bulk ${action} stops a whole pipeline, without killing or releasing any of it`, async ({ kron, clock, ran }) => {
-    let deadCount = 0;
-    kron.on("job:dead", () => deadCount++);
-    const onFinished = { dependsOn: { jobs: ["link-0"], on: "finished" } } as const;
-    const jobs = [
-      { task: "work", id: "link-0", after: "1h" },
-      ...chain(450).slice(1),
-      { task: "work", id: "callback", ...onFinished },
-    ];
-    await kron.enqueueMany(jobs.map((job) => ({ ...job, tags: ["video"] })));
-    await kron.enqueue("work", null, { id: "unselected", ...onFinished });
+  scenario(
+    `a bulk ${action} stops a whole pipeline, without killing or releasing any of it`,
+    async ({ kron, clock, ran }) => {
+      let deadCount = 0;
+      kron.on("job:dead", () => deadCount++);
+      const onFinished = { dependsOn: { jobs: ["link-0"], on: "finished" } } as const;
+      const jobs = [
+        { task: "work", id: "link-0", after: "1h" },
+        ...chain(450).slice(1),
+        { task: "work", id: "callback", ...onFinished },
+      ];
+      await kron.enqueueMany(jobs.map((job) => ({ ...job, tags: ["video"] })));
+      await kron.enqueue("work", null, { id: "unselected", ...onFinished });
 
-    const { matchedCount, changedCount } = await kron.jobs[action]({ tags: ["video"] });
-    await clock.advance("1s");
-    equal([matchedCount, changedCount, deadCount, ran], [jobs.length, jobs.length, 0, ["unselected"]]);
-  });
+      const { matchedCount, changedCount } = await kron.jobs[action]({ tags: ["video"] });
+      await clock.advance("1s");
+      equal([matchedCount, changedCount, deadCount, ran], [jobs.length, jobs.length, 0, ["unselected"]]);
+    },
+  );
 }
 
 test.run();

@@ -185,7 +185,10 @@ test("a queue's forgotten group pauses are one warning, which other tenants can'
   await clock.advance("61m");
 
   const { issues } = await kron.health();
-  equal(issues.map((issue) => issue.kind === "groups-paused" && issue.names), [["a", "b"]]);
+  equal(
+    issues.map((issue) => issue.kind === "groups-paused" && issue.names),
+    [["a", "b"]],
+  );
   equal((await kron.tenant("acme").health()).issues, []);
 
   for (const group of "ab") await queue.resume({ group });
