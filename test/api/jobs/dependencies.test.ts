@@ -15,7 +15,7 @@ function scenario(title: string, run: (kron: TestKron) => Promise<void>): void {
       logger: false,
       notify: [
         { on: ["dead", "late"], task: "alert" },
-        { on: ["dead"], match: "payout", task: "page" },
+        { on: ["dead"], match: ["payout"], task: "page" },
       ],
     });
     kron.task("echo", ({ payload }) => payload);

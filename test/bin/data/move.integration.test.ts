@@ -67,7 +67,8 @@ async function start({ kron, otherNodes }: Place) {
     },
   );
   kron.task("collect", async ({ dependencies }) => (await dependencies()).map(({ result }) => result));
-  kron.task("crawl", { groupRate: "1/1d" }, () => undefined);
+  kron.queue("crawl", { groupRate: "1/1d" });
+  kron.task("crawl", { queue: "crawl" }, () => undefined);
 
   started.push(kron, ...otherNodes);
   await Promise.all([kron, ...otherNodes].map((node) => node.start()));
