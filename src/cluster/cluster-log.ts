@@ -233,7 +233,7 @@ export class ClusterLog implements Log, ClusterControl {
     const localView = this.view();
     if (localView.leaderId === null || localView.leaderId === localView.nodeId) return localView;
     try {
-      const [, leaderView] = await this.#callLeader("view", [], 0);
+      const [, leaderView] = await this.#callLeader("view", [], { elections: 0 });
       return { ...(leaderView as ClusterView), nodeId: localView.nodeId, appliedIndex: localView.appliedIndex };
     } catch {
       return localView;
@@ -245,7 +245,7 @@ export class ClusterLog implements Log, ClusterControl {
   }
 
   async request(method: string, params: unknown, signal?: AbortSignal): Promise<unknown> {
-    const pending = this.#callLeader("request", [method, params], leaderWaitElections, signal);
+    const pending = this.#callLeader("request", [method, params], { signal });
     const [, error, result] = await pending.catch((cause: unknown) => {
       if (isSafeToRetry(cause)) throw this.notLeaderError();
       throw new KronError("KRON_OUTCOME_UNKNOWN", `The leader didn't respond: ${messageOf(cause)}`, {
@@ -264,7 +264,8 @@ export class ClusterLog implements Log, ClusterControl {
     const abandon = (): void => read.abort();
     this.#forwardedReads.add(read);
     signal?.addEventListener("abort", abandon);
-    const response = await this.#callLeader("request", ["read", params], 0, read.signal).catch(() => undefined);
+    const options = { elections: 0, signal: read.signal };
+    const response = await this.#callLeader("request", ["read", params], options).catch(() => undefined);
     this.#forwardedReads.delete(read);
     signal?.removeEventListener("abort", abandon);
     signal?.throwIfAborted();
@@ -333,8 +334,7 @@ export class ClusterLog implements Log, ClusterControl {
   #callLeader(
     method: string,
     params: readonly unknown[],
-    elections = leaderWaitElections,
-    signal?: AbortSignal,
+    { elections = leaderWaitElections, signal }: { elections?: number; signal?: AbortSignal | undefined } = {},
   ): Promise<readonly unknown[]> {
     const { clock, settings } = this.#deps;
     const deadlineMs = clock.monotonicMs() + elections * settings.timing.electionMs;

@@ -33,11 +33,17 @@ export function clusterView(
     // A follower only hears from the leader, so it goes by the log for other followers, or by its connections if there's no leader.
     const isObservable = isSelf || lead === id || node === lead;
     const isUp = isSelf || peers.isUp(node);
-    const isDown =
-      lead === 0
-        ? !isUp
-        : peers.isLost?.(nodeNameOf({ id: node, name: member?.name, address: member?.address ?? "" })) === true;
-    const observed = peerProgress?.state === "snapshot" || (lag ?? 0) > maxHealthyLag ? "behind" : "ok";
+    const name = nodeNameOf({ id: node, name: member?.name, address: member?.address ?? "" });
+    const isDown = lead === 0 ? !isUp : peers.isLost?.(name) === true;
+    const isBehind = peerProgress?.state === "snapshot" || (lag ?? 0) > maxHealthyLag;
+
+    let health: NodeView["health"] = null;
+    if (isObservable ? !isResponsive : isDown) health = "unresponsive";
+    else if (isObservable) health = isBehind ? "behind" : "ok";
+
+    let clockOffsetMs: number | null = null;
+    if (lead === id) clockOffsetMs = isSelf ? 0 : (peers.clockOffsetOf(node)?.offsetMs ?? null);
+
     return {
       id: node,
       ...(member?.name !== undefined && { name: member.name }),
@@ -45,12 +51,12 @@ export function clusterView(
       http: member?.http ?? "",
       role: roleOf(node, lead, confState),
       isUp,
-      health: (isObservable ? !isResponsive : isDown) ? "unresponsive" : isObservable ? observed : null,
+      health,
       // If two nodes are in contact as leader and follower, they're in the same term.
       term: isObservable && isResponsive ? term : null,
       match: peerProgress?.match ?? null,
       lag,
-      clockOffsetMs: lead !== id ? null : isSelf ? 0 : (peers.clockOffsetOf(node)?.offsetMs ?? null),
+      clockOffsetMs,
     };
   });
   const leaderId = lead === 0 ? null : lead;

@@ -19,6 +19,7 @@ const caughtUpEntries = 1_000;
 const maxAttempts = 20;
 /** How many election timeouts to wait for a majority to confirm our leadership. */
 const readTimeoutElections = 5;
+const pollMs = 10;
 
 interface MembershipContext {
   readonly node: ClusterNode;
@@ -87,14 +88,9 @@ export class Membership {
    */
   async transferLeadership(to = this.#node.bestTransferee): Promise<number> {
     this.#requireLeadership();
-    if (to === undefined || !this.members.confState.voters.includes(to)) {
-      throw new KronError(
-        "KRON_CONFLICT",
-        to === undefined
-          ? "No other node is able to become the leader right now"
-          : `Node ${this.#nameOf(to)} isn't a voter`,
-      );
-    }
+    if (to === undefined) throw new KronError("KRON_CONFLICT", "No other node is able to become the leader right now");
+    if (!this.members.confState.voters.includes(to))
+      throw new KronError("KRON_CONFLICT", `Node ${this.#nameOf(to)} isn't a voter`);
     this.#node.transferLeader(to);
     if (await pollUntil(this.#clock, () => this.#node.leader === to, 2 * this.#timing.electionMs)) return to;
     throw new KronError("KRON_CONFLICT", `The leadership transfer to node ${this.#nameOf(to)} timed out`);
@@ -167,16 +163,13 @@ export class Membership {
       });
       return ["done", id, cluster];
     }
+
+    const integer = Number.isSafeInteger(firstParam) ? (firstParam as number) : undefined;
     if (method === "lastIndex") return ["done", await this.#confirmedLastIndex()];
-    if (method === "snapshot" && Number.isSafeInteger(firstParam))
-      return ["done", ...(await this.#offer(firstParam as number))];
-    if (method === "transfer")
-      return [
-        "done",
-        await this.transferLeadership(Number.isSafeInteger(firstParam) ? (firstParam as number) : undefined),
-      ];
-    if (method === "leave" && Number.isSafeInteger(firstParam)) {
-      await this.remove(firstParam as number);
+    if (method === "snapshot" && integer !== undefined) return ["done", ...(await this.#offer(integer))];
+    if (method === "transfer") return ["done", await this.transferLeadership(integer)];
+    if (method === "leave" && integer !== undefined) {
+      await this.remove(integer);
       return ["done"];
     }
     throw new KronError("KRON_FRAME_INVALID", `Unknown or malformed cluster request: ${method}`);
@@ -199,7 +192,7 @@ export class Membership {
     if (snapshots === undefined || self === undefined || (journal.firstIndex === 1 && minIndex === 0)) return [];
     while (this.#node.appliedIndex < minIndex) {
       this.#requireLeadership();
-      await sleep(this.#clock, 10);
+      await sleep(this.#clock, pollMs);
     }
     return [self.id, this.#context.addressOf(self.id), ...(await snapshots.offer(minIndex))];
   }
@@ -236,7 +229,7 @@ export class Membership {
           },
         );
       }
-      await sleep(this.#clock, 10);
+      await sleep(this.#clock, pollMs);
     }
   }
 

@@ -80,15 +80,29 @@ export class QuorumNotifier {
     if (isHandlerTarget(target)) return;
     const atMs = clock.nowMs();
     const facts: NotificationFacts = {
-      ...{ event, count: 1, firstAtMs: atMs, lastAtMs: atMs },
+      event,
+      count: 1,
+      firstAtMs: atMs,
+      lastAtMs: atMs,
       ...(name !== "" && { name }),
       ...(dashboardUrl && { dashboardUrl }),
       timers: [{ timerId: node, isNode: true, sinceMs }],
     };
     const spec: AttemptSpec = {
-      ...{ timerIndex: -1, timerId: `${notificationPrefix}${event}`, runId: formatRunId(0), fencingToken: 0 },
-      ...{ attempt: channel.failureCount + 1, maxAttempts: retry.maxAttempts, isManual: false, missedCount: 0 },
-      ...{ scheduledAtMs: sinceMs, dueAtMs: sinceMs, startedAtMs: atMs, target, timeoutMs, notification },
+      timerIndex: -1,
+      timerId: `${notificationPrefix}${event}`,
+      runId: formatRunId(0),
+      fencingToken: 0,
+      attempt: channel.failureCount + 1,
+      maxAttempts: retry.maxAttempts,
+      isManual: false,
+      missedCount: 0,
+      scheduledAtMs: sinceMs,
+      dueAtMs: sinceMs,
+      startedAtMs: atMs,
+      target,
+      timeoutMs,
+      notification,
       // A node has no time zone or queue to look up.
       payload: encodePayload(renderNotification(facts, { zoneOf: () => undefined, queueOf: (task) => task })),
       idempotencyKey: `${notificationPrefix}${event}:${encodeURIComponent(node)}:${sinceMs}`,

@@ -92,7 +92,7 @@ export class ClientSession extends Session {
   protected override handle(frame: IncomingFrame): void {
     const state = this.#state;
     if (frame.kind === FRAME_KIND.error && frame.seq === 0) {
-      this.end(parseErrorFrame(frame.body), false);
+      this.end(parseErrorFrame(frame.body), { notifyPeer: false });
       return;
     }
     // The challenge sets the epoch.

@@ -45,7 +45,10 @@ export function isSocketAt(path: string): boolean {
   const stats = lstatSync(path, { throwIfNoEntry: false });
   if (stats === undefined) return false;
   if (stats.isSocket()) return true;
-  const what = stats.isSymbolicLink() ? "a symbolic link" : stats.isDirectory() ? "a directory" : "a file";
+
+  let what = "a file";
+  if (stats.isSymbolicLink()) what = "a symbolic link";
+  else if (stats.isDirectory()) what = "a directory";
   throw new KronError("KRON_IPC_ENDPOINT", `${path} should be a socket, but it's ${what}`, {
     hint: "Find out what created it, then move it out of the way",
   });

@@ -94,7 +94,8 @@ export class ServerSession extends Session {
     if (frame.epoch !== (state.kind === "hello" ? 0 : this.#options.epoch)) {
       throw protocolError("The frame's epoch doesn't match this session", { fault: "epoch" });
     }
-    if (frame.kind === FRAME_KIND.error && frame.seq === 0) this.end(parseErrorFrame(frame.body), false);
+    if (frame.kind === FRAME_KIND.error && frame.seq === 0)
+      this.end(parseErrorFrame(frame.body), { notifyPeer: false });
     else if (state.kind === "open") state.requests.handle(frame);
     else if (frame.seq !== 0 || frame.channel !== CHANNEL.call) throw unexpectedFrameError(frame);
     else if (state.kind === "hello" && frame.kind === FRAME_KIND.hello) this.#onHello(frame);
@@ -107,16 +108,13 @@ export class ServerSession extends Session {
   }
 
   protected override expire(now: number): void {
-    if (this.#state.kind === "open") this.#state.requests.expire(now);
-    else
-      this.close(
-        protocolError(
-          `Timed out after ${this.limits.handshakeTimeoutMs} ms waiting for the client's ${this.#state.kind}`,
-          {
-            fault: "slow",
-          },
-        ),
-      );
+    if (this.#state.kind === "open") {
+      this.#state.requests.expire(now);
+      return;
+    }
+
+    const message = `Timed out after ${this.limits.handshakeTimeoutMs} ms waiting for the client's ${this.#state.kind}`;
+    this.close(protocolError(message, { fault: "slow" }));
   }
 
   protected override drained(): void {

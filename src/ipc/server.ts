@@ -28,7 +28,7 @@ import {
 } from "./endpoint.ts";
 import { FrameWriter } from "./frames.ts";
 import type { IpcMethod } from "./methods.ts";
-import { defaultLimits, errorBody, type IpcLimits, type ServerHello } from "./protocol.ts";
+import { CHANNEL, defaultLimits, errorBody, type IpcLimits, type ServerHello } from "./protocol.ts";
 import { ServerSession } from "./server-session.ts";
 
 export type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "./methods.ts";
@@ -391,7 +391,7 @@ class ServerConnections {
       // The rejected client may have disconnected already.
     });
     const writer = new FrameWriter();
-    writer.frame(FRAME_KIND.error, 0, 0, errorBody(reason), limits.maxHandshakeBytes);
+    writer.frame(FRAME_KIND.error, 0, CHANNEL.call, errorBody(reason), limits.maxHandshakeBytes);
     const bytes = writer.take();
     const isOverLimit = this.#rejected.size >= limits.maxUnauthenticated;
     if (bytes === undefined || isOverLimit) {

@@ -8,7 +8,7 @@ import type { Link } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { inMicrotask } from "../primitives/microtask.ts";
 import { FrameReader, FrameWriter, type IncomingFrame } from "./frames.ts";
-import { errorBody, type IpcLimits, kindName, protocolError, toKronError } from "./protocol.ts";
+import { CHANNEL, errorBody, type IpcLimits, kindName, protocolError, toKronError } from "./protocol.ts";
 
 /** Logs an unexpected error. */
 export type ErrorReporter = (error: unknown, message: string) => void;
@@ -119,12 +119,12 @@ export abstract class Session {
   lost(cause?: Error): void {
     if (this.#isEnded) return;
     const where = this.#reader.unreadBytes > 0 ? " in the middle of a frame" : "";
-    this.end(new KronError("KRON_DISCONNECTED", `The connection was lost${where}`, { cause }), false);
+    this.end(new KronError("KRON_DISCONNECTED", `The connection was lost${where}`, { cause }), { notifyPeer: false });
   }
 
   /** Ends the session, sending `error` to the peer if given. */
   close(error?: KronError): void {
-    this.end(error, true);
+    this.end(error, { notifyPeer: true });
   }
 
   /** Calls `listener` once, when the session has ended. */
@@ -133,7 +133,7 @@ export abstract class Session {
     else this.#endListeners.push(listener);
   }
 
-  protected end(error: KronError | undefined, notifyPeer: boolean): void {
+  protected end(error: KronError | undefined, { notifyPeer }: { readonly notifyPeer: boolean }): void {
     if (this.#isEnded) return;
     this.#isEnded = true;
     this.#endError = error;
@@ -147,7 +147,7 @@ export abstract class Session {
       }
     }
     if (notifyPeer && error !== undefined) {
-      this.writer.frame(FRAME_KIND.error, 0, 0, errorBody(error), this.limits.maxRequestBytes);
+      this.writer.frame(FRAME_KIND.error, 0, CHANNEL.call, errorBody(error), this.limits.maxRequestBytes);
     }
     this.#wake();
   }

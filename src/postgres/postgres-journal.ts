@@ -327,10 +327,8 @@ async function usableStandbyState(
   disk: Disk,
 ): Promise<StandbyState | undefined> {
   if (standbyState === undefined || standbyState.cursor.position < (newest?.position ?? 0)) return undefined;
-  return (standbyState.storedSnapshot === undefined || disk.exists(standbyState.path)) &&
-    (await hasRow(table, standbyState.cursor))
-    ? standbyState
-    : undefined;
+  if (standbyState.storedSnapshot !== undefined && !disk.exists(standbyState.path)) return undefined;
+  return (await hasRow(table, standbyState.cursor)) ? standbyState : undefined;
 }
 
 /**

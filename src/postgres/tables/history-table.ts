@@ -49,11 +49,9 @@ export class HistoryTable implements Archive {
       and first_seq < $4 and max_ms >= $5 and min_ms < $6 and outcomes & $7 <> 0 and ($8::bigint is null or $8 between min_run and max_run)
       ${terms.map(mayHaveTermSql).join(" ")} order by last_seq desc limit $9`;
     const numbers = [above, below, sinceMs, beforeMs].map(asBigint);
-    for (
-      let [before, limit] = [Number.MAX_SAFE_INTEGER, firstPageBlocks];
-      ;
-      limit = Math.min(4 * limit, maxPageBlocks)
-    ) {
+
+    let before = Number.MAX_SAFE_INTEGER;
+    for (let limit = firstPageBlocks; ; limit = Math.min(4 * limit, maxPageBlocks)) {
       const { rows } = await this.#query(text, [series, before, ...numbers, outcomes, run, limit]);
       for (const row of rows)
         yield { firstSeq: Number(row.first_seq), minMs: Number(row.min_ms), bytes: row.block as Buffer };

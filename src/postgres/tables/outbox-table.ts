@@ -104,7 +104,7 @@ export async function drainOutbox(database: Database, schema: string, consume: O
     return await drainBatches(database, table, consume);
   } catch (error) {
     // The other reader may be suspended, and mustn't hold up every job.
-    if (codeOf(error) === lockTimeoutCode) return drainBatches(database, table, consume, false);
+    if (codeOf(error) === lockTimeoutCode) return drainBatches(database, table, consume, { takesTurns: false });
     if (!isDataError(error)) throw error;
     await rejectUnreadable(database, table);
     return drainBatches(database, table, consume);
@@ -115,7 +115,7 @@ async function drainBatches(
   database: Database,
   table: string,
   consume: OutboxConsumer,
-  takesTurns = true,
+  { takesTurns = true } = {},
 ): Promise<number> {
   let count = 0;
   let limit = batchSize;
