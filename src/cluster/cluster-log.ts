@@ -438,14 +438,11 @@ export class ClusterLog implements Log, ClusterControl {
 /** Two nodes that share an identity could both vote in the same term. */
 function requireOwnDirectory(name: string | undefined, storedName: string | undefined): void {
   if (name === undefined || storedName === undefined || name === storedName) return;
-  throw new KronError(
-    "KRON_NODE_CLONED",
-    `This is node ${name}, but its data directory belongs to node ${storedName}`,
-    {
-      hint: "If the directory or disk image was copied from that node, delete the data directory here and start again",
-      details: { name, storedName },
-    },
-  );
+  const message = `This is node ${name}, but its data directory belongs to node ${storedName}`;
+  throw new KronError("KRON_NODE_CLONED", message, {
+    hint: "If the directory or disk image was copied from that node, delete the data directory here and start again",
+    details: { name, storedName },
+  });
 }
 
 function isSafeToRetry(error: unknown): boolean {

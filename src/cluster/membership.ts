@@ -221,13 +221,10 @@ export class Membership {
       if (unresponsive.length < remaining.length / 2) return;
       if (this.#clock.monotonicMs() - startMs > this.#timing.electionMs) {
         const down = unresponsive.map((voter) => `node ${this.#nameOf(voter)}`).join(" and ");
-        throw new KronError(
-          "KRON_CONFLICT",
-          `Cannot remove node ${this.#nameOf(id)}: with ${down} down, there would be no majority`,
-          {
-            hint: `Restart ${down}, or first remove any node that isn't coming back`,
-          },
-        );
+        const message = `Cannot remove node ${this.#nameOf(id)}: with ${down} down, there would be no majority`;
+        throw new KronError("KRON_CONFLICT", message, {
+          hint: `Restart ${down}, or first remove any node that isn't coming back`,
+        });
       }
       await sleep(this.#clock, pollMs);
     }

@@ -21,5 +21,6 @@ export async function callHealth(runtime: Runtime, tenant: string | undefined, c
   });
   const settled = response.catch(() => undefined);
   const hasResponded = (await resolvesWithin(systemClock(), settled, leaderTimeoutMs)) || runtime.hasEngine;
-  return (hasResponded ? await response : undefined) ?? (await loadAssess()).healthWithoutLeader(clock.nowMs());
+  const health = hasResponded ? await response : undefined;
+  return health ?? (await loadAssess()).healthWithoutLeader(clock.nowMs());
 }

@@ -22,6 +22,13 @@ interface Closable {
   shutdown(options: { readonly drain: number }): Promise<void>;
 }
 
+/** The instance that's starting, and where its `start()` was called. */
+export interface HotReloadContext {
+  readonly callSite: CallSite | undefined;
+  readonly runtime: Closable;
+  readonly logger: Logger;
+}
+
 interface StartedInstance {
   readonly callSite: CallSite;
   /** Weak, so that a stopped instance can be garbage collected. */
@@ -62,11 +69,7 @@ export function findCallSite(callee: (...args: never[]) => unknown): CallSite | 
  */
 export async function openWithHotReload<Opened>(
   dataDir: string,
-  {
-    callSite,
-    runtime,
-    logger,
-  }: { readonly callSite: CallSite | undefined; readonly runtime: Closable; readonly logger: Logger },
+  { callSite, runtime, logger }: HotReloadContext,
   open: () => Promise<Opened>,
 ): Promise<Opened> {
   const previous = instances.get(dataDir);

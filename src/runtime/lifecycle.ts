@@ -354,13 +354,10 @@ export class Lifecycle {
   async start(options: StartOptions): Promise<void> {
     const action = this.#step("start");
     if (action === "reject") {
-      throw new KronError(
-        "KRON_ALREADY_STARTED",
-        `This Kron instance is ${this.publicState} and can't be started again`,
-        {
-          hint: "Create a new instance with new Kron()",
-        },
-      );
+      const message = `This Kron instance is ${this.publicState} and can't be started again`;
+      throw new KronError("KRON_ALREADY_STARTED", message, {
+        hint: "Create a new instance with new Kron()",
+      });
     }
     if (action === "open") this.#started = this.#start(options);
     await this.#started;

@@ -62,7 +62,8 @@ function formatFailure({ type, timerId, attempt, maxAttempts = 0, atMs, retryAtM
   const verb = type === "RUN_TIMED_OUT" ? "timed out" : "failed";
   if (retryAtMs === undefined) return `${timerId}: ${attemptLabel} ${verb}, giving up`;
   const delayMs = Math.max(0, retryAtMs - atMs);
-  return `${timerId}: ${attemptLabel} ${verb}, retrying in ${formatDuration(delayMs < 1_000 ? delayMs : Math.round(delayMs / 1_000) * 1_000)}`;
+  const roundedMs = delayMs < 1_000 ? delayMs : Math.round(delayMs / 1_000) * 1_000;
+  return `${timerId}: ${attemptLabel} ${verb}, retrying in ${formatDuration(roundedMs)}`;
 }
 
 const importPreflight = lazily(() => import("../runners/preflight.ts"));

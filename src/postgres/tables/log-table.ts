@@ -149,7 +149,9 @@ export class LogTable {
       await this.lastSeq();
       return undefined;
     }
-    const [seq, epoch, mayLackEntries] = [Number(row.last), Number(row.epoch), row.may_lack_entries === true];
+    const seq = Number(row.last);
+    const epoch = Number(row.epoch);
+    const mayLackEntries = row.may_lack_entries === true;
     // If we were the previous leader, `findLoss` can tell exactly what was lost.
     const wasLeader = this.#confirmed.at(-1)?.epoch === Number(row.earlier);
     if (mayLackEntries && !wasLeader) this.#possibleLoss = possibleLossError(seq, Number(row.created_at));

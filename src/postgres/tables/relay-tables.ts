@@ -110,7 +110,8 @@ export class RelayTables {
 
 /** The statements that create the relay's tables. */
 export function relayStatements(schema: string): readonly string[] {
-  const [connections, chunks] = [`"${schema}".relay_connection`, `"${schema}".relay_chunk`];
+  const connections = `"${schema}".relay_connection`;
+  const chunks = `"${schema}".relay_chunk`;
   return [
     `create unlogged table ${connections} (epoch bigint not null, id text not null, primary key (epoch, id))
       with (vacuum_truncate = false)`,

@@ -179,14 +179,11 @@ async function findOrCreate<Found>(
 }
 
 function permissionError(schema: string, cause: unknown): KronError {
-  return new KronError(
-    "KRON_STORE_UNUSABLE",
-    `The database user doesn't have permission to create or upgrade tables in schema ${schema}`,
-    {
-      cause,
-      hint: "Run `kron store migrate` once as a user who does",
-    },
-  );
+  const message = `The database user doesn't have permission to create or upgrade tables in schema ${schema}`;
+  return new KronError("KRON_STORE_UNUSABLE", message, {
+    cause,
+    hint: "Run `kron store migrate` once as a user who does",
+  });
 }
 
 /** Upgrades version 1. */

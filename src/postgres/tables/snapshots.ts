@@ -132,9 +132,8 @@ export async function deleteBefore({ database, schema }: LogTable, snapshot: Sto
   // Snapshots are deleted last, so the oldest one shows where the previous call left off. Searching the log would scan all its dead rows.
   const selectOldest = `select bytes from "${schema}".snapshot where part = ${manifestPart}
     and (epoch, number) < ($1, $2) order by epoch, number limit 1`;
-  const oldest = JSON.parse(
-    String((await database.query(selectOldest, [epoch, number])).rows[0]?.bytes ?? "{}"),
-  ) as Partial<StoredSnapshot>;
+  const { rows } = await database.query(selectOldest, [epoch, number]);
+  const oldest = JSON.parse(String(rows[0]?.bytes ?? "{}")) as Partial<StoredSnapshot>;
   // Keep the last row, which the next append depends on, and the marker rows, which fence out earlier leaders.
   const deleteEntries = `delete from "${schema}".log
     where position >= $3 and position < $4 and frames is not null and ${isAllowed}`;

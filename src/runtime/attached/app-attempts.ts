@@ -131,7 +131,7 @@ export class AppAttempts {
         this.#updateSharedSlot(spec);
       },
       onLateResult: (attempt) => {
-        if (this.#abandoned.delete(attempt)) this.#reportAbandoned(attempt, false);
+        if (this.#abandoned.delete(attempt)) this.#reportAbandoned(attempt, { isExecuting: false });
       },
     });
   }
@@ -169,7 +169,7 @@ export class AppAttempts {
     const engineLink: EngineLink = { sender, source, runner: { start }, lastReadMs, unconfirmed: undefined };
     this.#releasePrefetched();
     this.#engineLink = engineLink;
-    for (const attempt of this.#abandoned) this.#reportAbandoned(attempt, true);
+    for (const attempt of this.#abandoned) this.#reportAbandoned(attempt, { isExecuting: true });
     for (const result of this.#results.values()) sender.send(result);
     for (const attempt of this.#executing.values())
       if (attempt.phase === "overdue") this.#report(FromApp.OVERDUE, attempt.spec);
@@ -402,7 +402,7 @@ export class AppAttempts {
     const { spec } = attempt;
     if (attempt.phase === "abandoned") {
       this.#abandoned.add(attempt);
-      this.#reportAbandoned(attempt, true);
+      this.#reportAbandoned(attempt, { isExecuting: true });
     }
     const result = resultMessage(spec, report);
     this.#executing.delete(spec.fencingToken);
@@ -424,7 +424,7 @@ export class AppAttempts {
     this.#engineLink?.sender.send([kind, runNumber, fencingToken]);
   }
 
-  #reportAbandoned({ spec }: Attempt, isExecuting: boolean): void {
+  #reportAbandoned({ spec }: Attempt, { isExecuting }: { readonly isExecuting: boolean }): void {
     this.#engineLink?.sender.send([FromApp.ABANDONED, spec.fencingToken, isExecuting]);
   }
 
@@ -464,12 +464,8 @@ export class AppAttempts {
       ];
       if (dropped > 0 && this.#sendOutput(FromApp.LINE, spec, atMs, notice)) this.#droppedLineCount = 0;
       const extraFields = fields === undefined ? null : plainFields(fields);
-      if (
-        !this.#sendOutput(FromApp.LINE, spec, atMs, [level, plainText(String(text)), extraFields]) &&
-        this.#engineLink
-      ) {
-        this.#droppedLineCount += 1;
-      }
+      const wasSent = this.#sendOutput(FromApp.LINE, spec, atMs, [level, plainText(String(text)), extraFields]);
+      if (!wasSent && this.#engineLink !== undefined) this.#droppedLineCount += 1;
     },
     awaiting: (spec, id) => {
       if (!(spec instanceof ReceivedAttemptSpec)) return;

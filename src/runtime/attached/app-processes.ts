@@ -48,7 +48,7 @@ export function createProcessProbe(
 ): ProcessProbe {
   return {
     realClock: systemClock(),
-    conditionOf: (id) => (awaitedIds?.has(id) ? "unknown" : conditionOf(id, allowsRemoteApps)),
+    conditionOf: (id) => (awaitedIds?.has(id) ? "unknown" : conditionOf(id, { allowsRemoteApps })),
     spooledMessagesOf: (id) => {
       const spool = readSpool(directory);
       return spool && (spool.get(id) ?? []);
@@ -58,10 +58,12 @@ export function createProcessProbe(
 
 /** Returns the IDs of the registered apps that are known to have exited. */
 export function findExitedApps({ workers }: State): string[] {
-  return Array.from(workers.values(), ({ id }) => id).filter((id) => isAppId(id) && conditionOf(id, true) === "gone");
+  return Array.from(workers.values(), ({ id }) => id).filter(
+    (id) => isAppId(id) && conditionOf(id, { allowsRemoteApps: true }) === "gone",
+  );
 }
 
-function conditionOf(id: string, allowsRemoteApps: boolean): ProcessCondition {
+function conditionOf(id: string, { allowsRemoteApps }: { readonly allowsRemoteApps: boolean }): ProcessCondition {
   const [namespace = "", pid, startTicks] = id.slice(appIdPrefix.length).split("/");
   if (namespace !== currentProcessNamespace()) {
     // A boot ID is empty if it couldn't be read.
@@ -84,7 +86,8 @@ function conditionOf(id: string, allowsRemoteApps: boolean): ProcessCondition {
 
   // A thread that looks at itself is always running, which would keep an earlier instance's lease alive forever.
   if (Number(pid) === process.pid && process.getBuiltinModule("node:worker_threads").isMainThread) return "same-thread";
-  return "Tt".includes(state) ? "stopped" : state === "R" ? "cpu-bound" : "sleeping";
+  if ("Tt".includes(state)) return "stopped";
+  return state === "R" ? "cpu-bound" : "sleeping";
 }
 
 /** Appends an app's messages to the spool file. If that fails, their runs count as interrupted. */

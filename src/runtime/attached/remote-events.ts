@@ -224,14 +224,11 @@ export class RemoteEvents {
         emittedIndex = replayed.index;
       }
     };
+
+    const range = { types: replayedTypes, firstIndex: firstEntryAfter(lastPosition), lastIndex: untilIndex };
     try {
       if (this.#replay === undefined) lostEntries = untilIndex - lastPosition.index;
-      else
-        await this.#replay(
-          { types: replayedTypes, firstIndex: firstEntryAfter(lastPosition), lastIndex: untilIndex },
-          forward,
-          signal,
-        );
+      else await this.#replay(range, forward, signal);
     } catch (err) {
       if (signal.aborted) return;
       lostEntries = untilIndex - emittedIndex;

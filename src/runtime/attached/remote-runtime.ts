@@ -294,23 +294,24 @@ export class RemoteRuntime implements Runtime {
     const mayBeRecorded = (): boolean =>
       this.#target.kind !== "disconnected" || (this.#deps.supervision ?? this.#target.fatalError) === undefined;
     const abandoned = await this.#attempts.finish(timeoutMs, mayBeRecorded);
-    await this.#close(true);
+    await this.#close({ isFinal: true });
     if (abandoned.length > 0) throw shutdownTimeoutError(abandoned);
   }
 
   closeNow(): Promise<void> {
-    return this.#close(this.#deps.attempts === undefined);
+    return this.#close({ isFinal: this.#deps.attempts === undefined });
   }
 
   /** `isFinal` is whether this process's attempts end along with this runtime. */
-  async #close(isFinal: boolean): Promise<void> {
+  async #close({ isFinal }: { readonly isFinal: boolean }): Promise<void> {
     this.#phase = "closed";
     this.#wakeWaiters();
     if (this.#target.kind === "disconnected") {
       this.#target.stop();
       await this.#target.promotion?.catch(() => undefined);
     }
-    const [target, attempts] = [this.#target, this.#attempts];
+    const target = this.#target;
+    const attempts = this.#attempts;
     if (isFinal) attempts.leave();
     const isUnrecorded =
       target.kind === "disconnected"
@@ -524,7 +525,9 @@ export class RemoteRuntime implements Runtime {
    * Called after connecting failed with `error`. Becomes the leader if possible, and throws otherwise. Reports each distinct failure once.
    */
   async #tryPromote(disconnected: Disconnected, error: unknown): Promise<void> {
-    const [{ promote }, lastLeader, attempts] = [this.#deps, this.#lastLeader, this.#attempts];
+    const { promote } = this.#deps;
+    const lastLeader = this.#lastLeader;
+    const attempts = this.#attempts;
     if (promote === undefined || lastLeader?.mode !== "embedded" || !isKronError(error, "KRON_UNREACHABLE"))
       throw error;
     // A process that's shutting down starts no runs, so it only becomes the leader to record its final results.

@@ -30,7 +30,7 @@ import {
 import { ResendQueue } from "../attached/resend-queue.ts";
 import { shutdownTimeoutError, stoppedEarlyError, stoppedError } from "../call-arguments.ts";
 import { LocalRuntime } from "../local/local-runtime.ts";
-import type { Runtime, TaskHandler } from "../runtime.ts";
+import type { Runtime, RuntimeStats, TaskHandler } from "../runtime.ts";
 import { attachOrLead, isLeaderGone } from "./attach-or-lead.ts";
 import type { DirectoryElection, Election, NodeElection } from "./election.ts";
 
@@ -63,10 +63,6 @@ export class ElectedRuntime implements Runtime {
   /** Aborted once no more runs can finish. */
   readonly #drained = new AbortController();
   readonly #changes = new ResendQueue();
-  // These calls are idempotent, so they're safe to retry.
-  readonly register = this.#forward("register");
-  readonly checkpoint = this.#forward("checkpoint");
-  readonly stats = this.#forward("stats");
 
   private constructor(election: Election, deps: ElectedRuntimeDeps, signal: AbortSignal) {
     this.#closeSignal = AbortSignal.any([signal, this.#closing.signal]);
@@ -154,6 +150,20 @@ export class ElectedRuntime implements Runtime {
     return options.signal === undefined ? wait(drained) : withLinkedSignal([options.signal, drained], wait);
   }
 
+  // These three calls are idempotent, so they're retried like reads.
+
+  register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {
+    return this.#call((runtime) => runtime.register(byTimer), "read");
+  }
+
+  checkpoint(): Promise<void> {
+    return this.#call((runtime) => runtime.checkpoint(), "read");
+  }
+
+  stats(): Promise<RuntimeStats> {
+    return this.#call((runtime) => runtime.stats(), "read");
+  }
+
   queue(declaration: QueueDeclaration): void {
     this.#queues.set(declaration[0], declaration);
     this.#current?.queue(declaration);
@@ -239,13 +249,6 @@ export class ElectedRuntime implements Runtime {
       this.#attempts.leave();
       await this.#node?.close(remainingMs(), this.#attempts);
     }
-  }
-
-  /** Forwards the method `name` to the current runtime. Only for calls that are safe to retry. */
-  #forward<Name extends keyof Runtime>(name: Name): Runtime[Name] {
-    type Calls = Record<Name, (...args: readonly unknown[]) => Promise<unknown>>;
-    const call = (...args: readonly unknown[]) => this.#call((runtime) => (runtime as Calls)[name](...args), "read");
-    return call as Runtime[Name];
   }
 
   #change<Result>(invoke: Call<Result>, requestId: RequestIdSource | undefined): Promise<Result> {

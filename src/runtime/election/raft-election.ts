@@ -125,7 +125,8 @@ class RaftElection implements NodeElection {
     const { clock, random, logger } = this.#deps.settings;
     const { address, listen } = this.#cluster;
     for (let delayMs = minRedialMs; this.#isDialing && this.failure === undefined; ) {
-      const [leader, { signal }] = [this.#leader, this.#tenure];
+      const leader = this.#leader;
+      const { signal } = this.#tenure;
       if (leader !== undefined) {
         const credentials = { cluster: "", id: 0, incarnation: "", key: leader.key };
         const hello = { purpose: "app", cluster: leader.cluster, from: 0, incarnation: "", to: 0, address } as const;

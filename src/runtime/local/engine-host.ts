@@ -354,16 +354,10 @@ export class EngineHost {
     // Changes that are queued behind others are still applied.
     const idle = this.#step("drain").then(() => this.engine.admission.settled());
     if (apps.isBusy(() => true)) {
-      await resolvesWithin(
-        this.#clock,
-        apps.whenIdle(() => true),
-        Math.min(handoffGraceMs, remainingMs()),
-      );
-      await resolvesWithin(
-        this.#clock,
-        apps.whenIdle((app) => this.#shouldWaitFor(app)),
-        remainingMs(),
-      );
+      const allAppsIdle = apps.whenIdle(() => true);
+      await resolvesWithin(this.#clock, allAppsIdle, Math.min(handoffGraceMs, remainingMs()));
+      const awaitedAppsIdle = apps.whenIdle((app) => this.#shouldWaitFor(app));
+      await resolvesWithin(this.#clock, awaitedAppsIdle, remainingMs());
     }
     let abandoned: string[] = [];
     if (!(await resolvesWithin(this.#clock, idle, remainingMs()))) {

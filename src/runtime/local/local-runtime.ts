@@ -208,13 +208,10 @@ function requireJournal(expected: string, dataDir: string, { settings }: LocalRu
   const uuid = disk.exists(dataDir) ? readJournalInfo(dataDir, disk).uuid : undefined;
   const actual = Buffer.from(uuid ?? []).toString("hex");
   if (actual === expected) return;
-  throw new KronError(
-    "KRON_DIR_LOST",
-    `Timers have stopped because ${actual === "" ? "the journal is missing from" : "there's a different journal in"} ${dataDir}`,
-    {
-      hint: "Put the original journal back and this process will resume automatically. To start over without those timers, restart the process",
-    },
-  );
+  const message = `Timers have stopped because ${actual === "" ? "the journal is missing from" : "there's a different journal in"} ${dataDir}`;
+  throw new KronError("KRON_DIR_LOST", message, {
+    hint: "Put the original journal back and this process will resume automatically. To start over without those timers, restart the process",
+  });
 }
 
 /** An `IpcServer`. */

@@ -53,10 +53,8 @@ export async function serveMetrics(
     scrapes += 1;
     try {
       const maxTimers = toNumberIfNumeric(new URLSearchParams(query).get("max_timers") ?? undefined);
-      return [
-        200,
-        (await source(parseInput("runtime.metrics", { maxTimers }))) + formatMetrics(processMetrics(startedAtMs)),
-      ];
+      const text = await source(parseInput("runtime.metrics", { maxTimers }));
+      return [200, text + formatMetrics(processMetrics(startedAtMs))];
     } catch (error) {
       return [isKronError(error, "KRON_OPTION_INVALID") ? 400 : 503, `${messageOf(error)}\n`];
     } finally {

@@ -80,8 +80,15 @@ type MethodOf<Kind extends IpcMethod["kind"]> = Extract<IpcMethod, { kind: Kind 
 
 /** `AppService`'s methods, other than `app.attach`. */
 const appMethodNames = [
-  ...(["app.schedule", "app.register", "app.tasks", "app.notify", "app.alive"] as const),
-  ...(["app.enqueue", "app.ready", "app.remove", "app.drain"] as const),
+  "app.schedule",
+  "app.register",
+  "app.tasks",
+  "app.notify",
+  "app.alive",
+  "app.enqueue",
+  "app.ready",
+  "app.remove",
+  "app.drain",
 ];
 
 /** Returns the runtime's IPC methods by name. Their implementations are loaded on the first call. */

@@ -100,10 +100,9 @@ export function parseNodeFlags(
   const flags = list === undefined ? rawFlags : withPeerDefaults(rawFlags, list);
   const { KRON_CLUSTER_TOKEN: envToken = "", KRON_WORKER_LEASE_SECONDS: seconds = "" } = environment;
   const token = tokenFromFlags(flags) ?? (envToken === "" ? undefined : envToken);
-  const [lease, leaseName] =
-    flags.lease === undefined && seconds !== ""
-      ? [`${seconds}s`, "KRON_WORKER_LEASE_SECONDS"]
-      : [flags.lease, "--lease"];
+  const hasEnvLease = flags.lease === undefined && seconds !== "";
+  const lease = hasEnvLease ? `${seconds}s` : flags.lease;
+  const leaseName = hasEnvLease ? "KRON_WORKER_LEASE_SECONDS" : "--lease";
   const connections = toNumberIfNumeric(flags.connectionsPerAddress) ?? httpLimits.maxConnectionsPerAddress;
   const { advertiseHttp: http, advertiseRaft: raft } = flags;
   const isClustered = flags.raft !== undefined || flags.join !== undefined;
@@ -219,8 +218,8 @@ function tokenError(): KronError {
 
 function parseTlsFiles({ tlsCert, tlsKey, tlsCa, requireClientCert = false }: NodeFlags): CredentialFiles | undefined {
   if (tlsCert === undefined && tlsKey === undefined) {
-    const strayFlag = tlsCa === undefined ? (requireClientCert ? "--require-client-cert" : undefined) : "--tls-ca";
-    if (strayFlag === undefined) return undefined;
+    if (tlsCa === undefined && !requireClientCert) return undefined;
+    const strayFlag = tlsCa === undefined ? "--require-client-cert" : "--tls-ca";
     throw optionError(strayFlag, `${strayFlag} requires --tls-cert and --tls-key`);
   }
   if (tlsCert === undefined || tlsKey === undefined)

@@ -16,7 +16,7 @@ import type { EmbeddedNodeSettings } from "../../config/cluster-options.ts";
 import type { StoreSettings } from "../../config/store-options.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import type { Supervision } from "../../supervisor/supervision.ts";
-import { openWithHotReload } from "../hot-reload.ts";
+import { type HotReloadContext, openWithHotReload } from "../hot-reload.ts";
 import { LocalRuntime, type LocalRuntimeDeps } from "../local/local-runtime.ts";
 import type { ClusterNode } from "../node/cluster-node.ts";
 import type { Runtime } from "../runtime.ts";
@@ -31,7 +31,7 @@ export interface StartContext {
   readonly canLead: boolean;
   /** Undefined unless a supervisor started this process. */
   readonly supervision: Supervision | undefined;
-  readonly hotReload: Parameters<typeof openWithHotReload>[1];
+  readonly hotReload: HotReloadContext;
   /** Aborted by a shutdown during the start. */
   readonly signal: AbortSignal;
   /** Called as soon as this process's cluster node exists, which may be long before there's a quorum. */

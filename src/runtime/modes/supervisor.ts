@@ -292,7 +292,10 @@ export class Supervisor {
       print(`run ${runId} of ${timerId} was interrupted`, "warn");
     this.#log.close();
     this.#phase = "stopped";
-    const exit = this.#instances.hasFailed || hasFailed ? "failed" : this.#hasInterruptedRuns ? "interrupted" : "clean";
+
+    let exit: SupervisorExit = "clean";
+    if (this.#instances.hasFailed || hasFailed) exit = "failed";
+    else if (this.#hasInterruptedRuns) exit = "interrupted";
     if (Array.isArray(this.#exit)) for (const resolve of this.#exit) resolve(exit);
     this.#exit = exit;
     return exit;

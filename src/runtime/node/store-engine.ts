@@ -148,7 +148,7 @@ export class StoreEngine {
     // The engine may not have noticed yet that its term is over.
     await this.#term?.host.whenDrained();
     await this.#inTurn(async () => this.#standby?.close());
-    await this.#reportLoss(false);
+    await this.#reportLoss({ isLeader: false });
     await this.#reporting;
   }
 
@@ -244,7 +244,7 @@ export class StoreEngine {
 
     // The lease may already have been lost while the state was loading.
     node.onDeposed((reason) => this.#onDeposed(term, reason));
-    void this.#reportLoss(true);
+    void this.#reportLoss({ isLeader: true });
     return term;
   }
 
@@ -311,7 +311,7 @@ export class StoreEngine {
     }
   }
 
-  async #reportLoss(isLeader: boolean): Promise<void> {
+  async #reportLoss({ isLeader }: { readonly isLeader: boolean }): Promise<void> {
     // If the database is unavailable again, we'll check after the next failover.
     const loss = await this.#node.table.findLoss(isLeader).catch(ignore);
     if (loss === undefined) return;

@@ -125,7 +125,7 @@ export class OutboxReader {
       // A poll that's already in progress may have missed the latest jobs.
       await this.#polling;
       if (!this.#isOpen) return;
-      await (this.#polling ?? this.#pollNow(true));
+      await (this.#polling ?? this.#pollNow({ isForced: true }));
       failure = this.#failure;
       if (this.#database !== undefined) await waitUntilDrained(this.#database, this.#deps.schema, this.#clock);
     };
@@ -176,11 +176,15 @@ export class OutboxReader {
     // A producer leaves the rows to the workers, unless one of its calls needs them.
     if (this.#deps.settings.role === "producer") return;
     this.#cancelWait?.();
-    this.#cancelWait = this.#clock.wakeAfter(this.#pollIntervalMs, () => void this.#pollNow(false), false);
+    this.#cancelWait = this.#clock.wakeAfter(
+      this.#pollIntervalMs,
+      () => void this.#pollNow({ isForced: false }),
+      false,
+    );
   }
 
   /** Polls now. Never rejects. With `isForced`, polls even if this process isn't the primary poller. */
-  #pollNow(isForced: boolean): Promise<void> {
+  #pollNow({ isForced }: { readonly isForced: boolean }): Promise<void> {
     this.#cancelWait?.();
     this.#polling = this.#poll(isForced).finally(() => {
       this.#polling = undefined;
@@ -271,12 +275,8 @@ export class OutboxReader {
       requireIdIfUnique(job);
 
       const isJob = !isScheduleRow(job);
-      const {
-        tenant = null,
-        traceparent,
-        taggedPayload,
-        ...rawJob
-      }: RawOptions = isJob ? { id: `${jobIdPrefix(String(job.task))}:${key}`, ...job } : job;
+      const withId: RawOptions = isJob ? { id: `${jobIdPrefix(String(job.task))}:${key}`, ...job } : job;
+      const { tenant = null, traceparent, taggedPayload, ...rawJob } = withId;
       const payload = taggedPayload === undefined ? rawJob.payload : fromTaggedJson(taggedPayload);
       const timer = {
         ...parseRowOptions(this.#deps, { ...rawJob, payload }, tenant as Tenant),
@@ -304,9 +304,8 @@ export class OutboxReader {
     const { timer, isJob } = row;
     const requestId = (): string => `row ${key}`;
     try {
-      await (isJob
-        ? runtime.enqueue([timer], false, requestId)
-        : runtime.schedule({ ...timer, isOutboxRow: true }, undefined, requestId));
+      if (isJob) await runtime.enqueue([timer], false, requestId);
+      else await runtime.schedule({ ...timer, isOutboxRow: true }, undefined, requestId);
       return "taken";
     } catch (error) {
       if (isKronError(error, "KRON_DEPENDENCY_INVALID") && !isInOrder) return "later";

@@ -64,11 +64,8 @@ export function toRowJson(options: RawOptions, tenant: Tenant, encodedPayload: E
 
 /** The error for a job that exceeds `maxJobBytes`. */
 export function tooLargeError(): KronError {
-  return new KronError(
-    "KRON_PAYLOAD_INVALID",
-    `The job is too large for the outbox (limit: ${maxJobBytes} bytes of JSON)`,
-    {
-      hint: "Store the data in your database, and pass its ID in the payload",
-    },
-  );
+  const message = `The job is too large for the outbox (limit: ${maxJobBytes} bytes of JSON)`;
+  return new KronError("KRON_PAYLOAD_INVALID", message, {
+    hint: "Store the data in your database, and pass its ID in the payload",
+  });
 }

@@ -97,6 +97,7 @@ export interface OutboxDeps extends Omit<OutboxReaderDeps, "schema" | "connect">
 const maxConnections = 3;
 /** How long a call waits to look up existing timers. The app's transaction is held open in the meantime. */
 const lookupTimeoutMs = 500;
+
 /** One process's view of the outbox. */
 export class Outbox {
   readonly #deps: OutboxDeps;
@@ -326,12 +327,10 @@ function createExecutor(transaction: unknown): (statement: string) => Promise<vo
     );
   }
   return async (statement) => {
+    const query = method === "executeQuery" ? toKyselyQuery(statement) : statement;
     try {
       if (method === undefined) await (transaction as Statement<string>)(statement);
-      else
-        await (properties as Record<string, Statement<unknown>>)[method]?.(
-          method === "executeQuery" ? toKyselyQuery(statement) : statement,
-        );
+      else await (properties as Record<string, Statement<unknown>>)[method]?.(query);
     } catch (error) {
       throw isMissingTable(error) ? missingTableError(error) : error;
     }
@@ -346,7 +345,8 @@ function toKyselyQuery(sql: string): object {
 /** Libraries wrap the driver's error, and Prisma only includes the code in its message. */
 function isMissingTable(error: unknown): boolean {
   for (let cause = error; cause instanceof Error; cause = cause.cause) {
-    const [errorCode, text] = [codeOf(cause), cause.message];
+    const errorCode = codeOf(cause);
+    const text = cause.message;
     if (["42P01", "3F000"].some((code) => errorCode === code || text.includes(`\`${code}\``))) return true;
   }
   return false;

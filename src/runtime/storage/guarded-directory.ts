@@ -258,7 +258,10 @@ export class GuardedDirectory {
     const absence = this.#markAbsent();
     const nowMs = clock.monotonicMs();
     const fingerprint = this.#fingerprint();
-    if (fingerprint !== absence.fingerprint) [absence.fingerprint, absence.unchangedSinceMs] = [fingerprint, nowMs];
+    if (fingerprint !== absence.fingerprint) {
+      absence.fingerprint = fingerprint;
+      absence.unchangedSinceMs = nowMs;
+    }
     const isSettled = nowMs - absence.unchangedSinceMs >= (fingerprint === "" ? goneMs : unchangedMs);
     this.#schedulePoll(absence.writeError === undefined ? goneMs : checkIntervalMs / 2);
     if (files.isBusy || (!isSettled && nowMs - absence.sinceMs < maxUnchangedMs)) return;
@@ -286,7 +289,9 @@ export class GuardedDirectory {
 
   /** Recreates the directory. Returns the error if it can't. */
   #recreate(): KronError | undefined {
-    const [directory, locked, recreation] = [this.#directory, this.#locked, this.#recreation];
+    const directory = this.#directory;
+    const locked = this.#locked;
+    const recreation = this.#recreation;
     if (locked === undefined || recreation === undefined) return undefined;
     this.#markAbsent();
     try {
@@ -323,7 +328,8 @@ export class GuardedDirectory {
 
   /** Gives up on the path, and saves the files if they've been deleted. */
   #markLost(): KronError {
-    const [locked, recreation] = [this.#locked, this.#recreation];
+    const locked = this.#locked;
+    const recreation = this.#recreation;
     let savedIn: string | undefined;
     for (const dir of [dirname(this.#directory), tmpdir()]) {
       // Failures are fine here, because the error says whether the files were saved.
@@ -352,12 +358,9 @@ function missingDirectoryError(directory: string, reason: string, remedy: string
 
 function lostError(directory: string, savedIn?: string): KronError {
   const saved = savedIn === undefined ? "" : `. Its timers were saved in ${savedIn}`;
-  return new KronError(
-    "KRON_DIR_LOST",
-    `The data directory ${directory} was deleted, moved or replaced while Kron was using it${saved}`,
-    {
-      hint: "Put the right directory back and restart the process. Keep it outside the directories that your deploys replace",
-      ...(savedIn !== undefined && { details: { savedIn } }),
-    },
-  );
+  const message = `The data directory ${directory} was deleted, moved or replaced while Kron was using it${saved}`;
+  return new KronError("KRON_DIR_LOST", message, {
+    hint: "Put the right directory back and restart the process. Keep it outside the directories that your deploys replace",
+    ...(savedIn !== undefined && { details: { savedIn } }),
+  });
 }

@@ -83,12 +83,8 @@ export class InMemoryCopy implements TimerCalls {
   /** Rejects like `readDirectory` or `readStoreState`. */
   #load(): Promise<QueryContext> {
     const { store } = this.#settings;
-    this.#loaded ??=
-      store === undefined
-        ? this.#read(this.#directory).catch((error: unknown) =>
-            Promise.reject(toOpenError(error, this.#directory, "read")),
-          )
-        : this.#readStore(store);
+    const onReadError = (error: unknown) => Promise.reject(toOpenError(error, this.#directory, "read"));
+    this.#loaded ??= store === undefined ? this.#read(this.#directory).catch(onReadError) : this.#readStore(store);
     return this.#loaded;
   }
 

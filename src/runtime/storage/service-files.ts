@@ -40,12 +40,9 @@ export function checkNotReserved(directory: string): void {
   const lockPath = join(directory, lockName);
   const pid = readHolder(lockPath);
   if (isAlive(pid)) throw lockedError(directory, lockPath);
-  throw new KronError(
-    "KRON_DIR_LOCKED",
-    `${directory} belongs to the service \`${command}\`, which may be restarting`,
-    {
-      hint: `Start the service and attach to it with start({ attach: true }). If the service has been uninstalled, delete ${path}`,
-      details: { directory, service: command },
-    },
-  );
+  const message = `${directory} belongs to the service \`${command}\`, which may be restarting`;
+  throw new KronError("KRON_DIR_LOCKED", message, {
+    hint: `Start the service and attach to it with start({ attach: true }). If the service has been uninstalled, delete ${path}`,
+    details: { directory, service: command },
+  });
 }
