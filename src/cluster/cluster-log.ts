@@ -82,6 +82,7 @@ export class ClusterLog implements Log, ClusterControl {
     this.#deps = deps;
     this.#transport = transport;
     this.#credentials = credentials;
+
     const self = { id: credentials.id, incarnation: credentials.incarnation, address: transport.address };
     this.#log = new ReplicatedLog({
       journal,
@@ -106,6 +107,7 @@ export class ClusterLog implements Log, ClusterControl {
       logTimeMs: deps.logTimeMs,
       unsetBeforeMs: deps.unsetBeforeMs,
     });
+
     this.membership = new Membership({
       node: this.#log.node,
       clock,
@@ -127,6 +129,7 @@ export class ClusterLog implements Log, ClusterControl {
     const { settings, roles } = this.#deps;
     const expectedSize = Object.keys(settings.peers ?? {}).length;
     if (this.#isLeading || !this.#log.node.isLeading || this.membership.isForming(expectedSize)) return;
+
     this.#isLeading = true;
     roles.leading();
     this.#onLeaderChange();
@@ -137,6 +140,7 @@ export class ClusterLog implements Log, ClusterControl {
     const { settings, journal, clock, random, onFatalRejection } = deps;
     validateClusterKey(settings.key);
     requireOwnDirectory(settings.name, deps.members.nodes.get(journal.identity.id)?.name);
+
     const credentials = createCredentials(settings, journal.identity);
     let log: ClusterLog | undefined;
     let node: ClusterNode | undefined;
@@ -162,6 +166,7 @@ export class ClusterLog implements Log, ClusterControl {
         return log.#handleCall(method, params, signal);
       },
     });
+
     log = new ClusterLog(deps, transport, credentials);
     node = log.#log.node;
     return log;
@@ -217,6 +222,7 @@ export class ClusterLog implements Log, ClusterControl {
     const nodes = new Map(
       Array.from(members.nodes, ([id, node]) => [id, { ...node, address: this.#addressOf(id) ?? node.address }]),
     );
+
     return clusterView(
       status,
       { ...members, nodes },
@@ -232,6 +238,7 @@ export class ClusterLog implements Log, ClusterControl {
   async leaderView(): Promise<ClusterView> {
     const localView = this.view();
     if (localView.leaderId === null || localView.leaderId === localView.nodeId) return localView;
+
     try {
       const [, leaderView] = await this.#callLeader("view", [], { elections: 0 });
       return { ...(leaderView as ClusterView), nodeId: localView.nodeId, appliedIndex: localView.appliedIndex };
@@ -253,6 +260,7 @@ export class ClusterLog implements Log, ClusterControl {
         hint: "The request may have been applied. Check before retrying",
       });
     });
+
     if (Array.isArray(error)) throw parseErrorFrame(error);
     return result;
   }
@@ -260,6 +268,7 @@ export class ClusterLog implements Log, ClusterControl {
   async readFromLeader(params: unknown, signal?: AbortSignal): Promise<{ readonly result: unknown } | undefined> {
     const { leaderId } = clusterHealthOf(this.view());
     if (leaderId === null || leaderId === this.#credentials.id) return undefined;
+
     const read = new AbortController();
     const abandon = (): void => read.abort();
     this.#forwardedReads.add(read);
@@ -269,6 +278,7 @@ export class ClusterLog implements Log, ClusterControl {
     this.#forwardedReads.delete(read);
     signal?.removeEventListener("abort", abandon);
     signal?.throwIfAborted();
+
     if (response === undefined) return undefined;
     const [, error, result] = response;
     if (Array.isArray(error)) throw parseErrorFrame(error);
@@ -285,6 +295,7 @@ export class ClusterLog implements Log, ClusterControl {
       const address = isUp && health !== "unresponsive" ? this.#addressOf(id) : undefined;
       if (address !== undefined) responses.set(id, await this.#call(address, "query", [method, params]));
     };
+
     // Nodes that fail to respond are omitted.
     await Promise.allSettled(this.view().nodes.map(queryNode));
     return responses;
@@ -315,13 +326,16 @@ export class ClusterLog implements Log, ClusterControl {
     if (this.#log.node.isLeading && method === "view") return ["done", this.view()];
     // The cluster is still forming.
     if (this.#log.node.isLeading && !this.isLeading && method === "request") return ["redirect", null];
+
     const [name, args] = Array.isArray(params) ? (params as unknown[]) : [];
     if (method !== "query" && !(this.isLeading && method === "request")) {
       return this.membership.handleRequest(method, params, this.#credentials.cluster);
     }
+
     const handler = this.#handlers.get(String(name));
     if (handler === undefined) throw new KronError("KRON_NOT_STARTED", "The node is still starting");
     if (method === "query") return handler(args, signal);
+
     try {
       return ["done", null, await handler(args, signal)];
     } catch (error) {
@@ -393,6 +407,7 @@ export class ClusterLog implements Log, ClusterControl {
     const isNeeded = ({ type, snapshot }: Message): boolean =>
       type === "MsgSnap" && snapshot !== undefined && !this.covers(snapshot.metadata.index, snapshot.metadata.term);
     const offer = messages.find(isNeeded);
+
     node.receive(offer === undefined ? messages : messages.filter((message) => !isNeeded(message)));
     if (offer !== undefined && offer.term >= node.status().term)
       this.#deps.onBehind(offer.snapshot?.metadata.index ?? 0);

@@ -22,14 +22,17 @@ export function clusterView(
 ): ClusterView {
   const { id, lead, term, commit, applied, progress } = status;
   const { confState } = members;
+
   const nodes = memberIds(confState).map((node): NodeView => {
     const member = members.nodes.get(node);
     const isSelf = node === id;
     const isResponsive = isSelf || peers.isResponsive(node);
+
     const tracked = progress.get(node);
     // A new leader starts every `match` at 0, which is meaningless until the node responds.
     const peerProgress = tracked?.match === 0 && !isResponsive ? undefined : tracked;
     const lag = peerProgress === undefined ? null : Math.max(0, commit - peerProgress.match);
+
     // A follower only hears from the leader, so it goes by the log for other followers, or by its connections if there's no leader.
     const isObservable = isSelf || lead === id || node === lead;
     const isUp = isSelf || peers.isUp(node);
@@ -59,6 +62,7 @@ export function clusterView(
       clockOffsetMs,
     };
   });
+
   const leaderId = lead === 0 ? null : lead;
   return { nodeId: id, leaderId, term, commitIndex: commit, appliedIndex: applied, nodes };
 }

@@ -52,6 +52,7 @@ export class ClusteredJournal implements RuntimeJournal {
       if (opened === undefined) throw error;
       opened.#fail(error);
     };
+
     const locked = lockReplica({ ...options, bootstrapNode, onFailed });
     return {
       ...locked,
@@ -101,6 +102,7 @@ export class ClusteredJournal implements RuntimeJournal {
     const { clock, random, directory, disk } = this.#options;
     this.#fail = (error) => engine.logWriter.failed(error);
     this.#offers = new SnapshotOffers({ directory, disk, clock, snapshots, backend: snapshot.backend });
+
     const fetcher = new StateFetcher({
       directory,
       settings: this.#settings,
@@ -113,6 +115,7 @@ export class ClusteredJournal implements RuntimeJournal {
       },
     });
     this.#fetcher = fetcher;
+
     const snapshotMembers = snapshot.members === undefined ? undefined : decodeMembers(snapshot.members);
     const log = await ClusterLog.open({
       settings: this.#settings,
@@ -146,9 +149,11 @@ export class ClusteredJournal implements RuntimeJournal {
       onMembers: (members) => savePeers(directory, disk, members, this.#replica.identity.id),
     });
     this.#log = log;
+
     engine.readerFormats.push(() => log.readableFormat());
     engine.open({ log, runtimeId, notLeaderError: () => log.notLeaderError() });
     log.start();
+
     this.#monitor = new NodeMonitor({
       cluster: log,
       lostNodes: engine.state.lostNodes,
@@ -235,12 +240,15 @@ class StateFetcher {
   async #fetch(index: number): Promise<void> {
     const { directory, settings, context, identity, covers, onFetched } = this.#deps;
     settings.logger.info({ index }, "This node is too far behind, so it's downloading a snapshot from the leader");
+
     const join = knownPeerAddresses(directory, context.disk, settings);
     const fetchContext = { ...context, signal: this.#abort.signal };
     const fetched = await fetchState(directory, { ...settings, join }, fetchContext, identity, Math.max(1, index));
+
     // Another leader may have sent us the entries during the download. If so, we must keep what we've acknowledged since.
     if (fetched === undefined || this.#abort.signal.aborted) return;
     if (covers(fetched.meta.appliedIndex, fetched.meta.appliedTerm)) return;
+
     markBehind(directory, context.disk, fetched.kind);
     onFetched();
   }

@@ -60,6 +60,7 @@ export async function discoverCluster(
   const dialers = new Set<string>();
   const describe = async () => describeNode(settings, "", hasData);
   const notJoined = new KronError("KRON_NOT_STARTED", "The node has an empty data directory and hasn't joined yet");
+
   const acceptor = await Acceptor.listen(settings.listen, {
     ...context,
     credentials: createCredentials(settings),
@@ -73,6 +74,7 @@ export async function discoverCluster(
         void serveCall(link, frame, (method) => (method === "describe" ? describe() : Promise.reject(notJoined)));
       }),
   });
+
   try {
     if (settings.peers !== undefined) return await pollPeers(settings, context, hasData);
 
@@ -101,6 +103,7 @@ async function pollPeers(
     context,
     "Waiting for every node to start, because this one has no cluster yet",
   );
+
   for (let pollMs = minPollMs; ; pollMs = Math.min(2 * pollMs, maxPollMs)) {
     const peers = await surveyPeers(settings, context, "");
     const members = peers.filter((peer) => peer.kind === "member");
@@ -109,10 +112,12 @@ async function pollPeers(
         `The peers ${members.map((peer) => peer.name).join(", ")} don't all belong to the same cluster`,
       );
     if (members.length > 0) return members.map(({ address }) => address);
+
     // Existing data can only enter a cluster through the node that bootstraps it.
     const outranks = (peer: Peer): boolean =>
       peer.kind === "new" && (hasData === peer.hasData ? name < peer.name : hasData);
     if (peers.every(outranks)) return [];
+
     report(peers);
     await sleep(context.clock, pollMs, context.signal);
   }
@@ -132,6 +137,7 @@ export async function waitForQuorum(
   for (;;) {
     await sleep(context.clock, maxPollMs, context.signal);
     if (hasLeader()) return;
+
     const peers = await surveyPeers(settings, context, cluster);
     if (!hasLeader()) report(peers);
   }
@@ -146,6 +152,7 @@ async function surveyPeers(
   const listed = Object.entries(settings.peers ?? {});
   const all = await Promise.all(listed.map(([name, address]) => surveyPeer(settings, context, cluster, name, address)));
   context.signal?.throwIfAborted();
+
   const conflicts = all.flatMap((peer) => (peer.kind === "conflict" ? [peer] : []));
   const others = all.filter(({ name }) => name !== settings.name);
   // This node's own address is in the list, so a conflict there means that another process has it.
@@ -153,6 +160,7 @@ async function surveyPeers(
   const isOutvoted = conflicts.length >= listed.length / 2 && !others.some(({ kind }) => kind === "member");
   const fatal = ownConflict ?? (isOutvoted ? conflicts[0] : undefined);
   if (fatal !== undefined) throw fatal.error;
+
   return others;
 }
 
@@ -172,6 +180,7 @@ async function surveyPeer(
     if (!isKronError(error)) throw error;
     return { name, address, kind: error.code === "KRON_UNAUTHORIZED" ? "conflict" : "unreachable", error };
   }
+
   const [actualName, cluster, peers, hasData, peerInstance] = description;
   const [, , ownPeers] = describeNode(settings, ownCluster, false);
   if (actualName !== name && actualName !== "")
@@ -182,12 +191,14 @@ async function surveyPeer(
       new KronError("KRON_NODE_CLONED", `Another node with the ID ${name} is running at ${address}`, { hint }),
     );
   }
+
   if (cluster !== "" && ownCluster !== "" && cluster !== ownCluster) {
     const hint = "To join that cluster, start this node with an empty data directory";
     return conflict(
       new KronError("KRON_DIR_UNUSABLE", `The data directory is from a different cluster than ${name}'s`, { hint }),
     );
   }
+
   if (cluster !== "") return { name, address, kind: "member", cluster };
   // Lists only have to match while the nodes are choosing who bootstraps. After that, they differ whenever a node is added or removed.
   if (ownCluster === "" && peers !== ownPeers)
@@ -207,10 +218,12 @@ function createReporter(
 ): (peers: readonly Peer[]) => void {
   const startMs = clock.monotonicMs();
   let lastReported: string | undefined;
+
   return (peers) => {
     const missing = peers.flatMap((peer) => ("error" in peer ? [peer] : []));
     const reasons = missing.map(({ error }) => error.message);
     if (clock.monotonicMs() - startMs < reportDelayMs || reasons.join() === lastReported) return;
+
     lastReported = reasons.join();
     logger.warn({ waitingFor: missing.map(({ name }) => name), reasons }, message);
   };

@@ -32,10 +32,12 @@ export async function callLeader(route: LeaderRoute): Promise<readonly unknown[]
     const wasRedirected = redirect !== undefined;
     const address = redirect ?? route.addressOf(attempts - 1);
     redirect = undefined;
+
     try {
       const response = address === undefined ? [] : await route.send(address);
       if (!Array.isArray(response))
         throw new KronError("KRON_FRAME_INVALID", "Received an invalid response from another node");
+
       const [status, leader] = response;
       if (status === "done") return response;
       if (typeof leader === "string") redirect = leader;
@@ -43,6 +45,7 @@ export async function callLeader(route: LeaderRoute): Promise<readonly unknown[]
     } catch (error) {
       if (!route.shouldRetry(error, attempts)) throw error;
     }
+
     // Follow one redirect immediately, but no more, since two nodes can point to each other during an election.
     if (redirect === undefined || wasRedirected) await sleep(route.clock, route.retryDelayMs);
   }
@@ -65,17 +68,20 @@ export async function callLeaderAsNonMember(
   const { join, logger } = settings;
   validateClusterKey(settings.key);
   if (join.length === 0) throw new KronError("KRON_UNREACHABLE", "There are no known nodes to contact");
+
   const credentials = createCredentials(settings);
   let isLogged = false;
   let rejection: unknown;
   let consecutiveRejections = 0;
   const shouldRetry = (err: unknown, attempts: number): boolean => {
     context.signal?.throwIfAborted();
+
     // One misconfigured node proves nothing about this one, so only give up early once every address has rejected us.
     const isRejected = isKronError(err, "KRON_UNAUTHORIZED") || isKronError(err, "KRON_DATA_VERSION");
     if (isRejected) rejection = err;
     consecutiveRejections = isRejected ? consecutiveRejections + 1 : 0;
     if (consecutiveRejections >= join.length) return false;
+
     // Warn once every address has failed, since the operator may know why. A redirect doesn't count as a failure.
     if (!isLogged && attempts >= join.length + (isKronError(err, "KRON_NOT_LEADER") ? 1 : 0)) {
       isLogged = true;
@@ -83,6 +89,7 @@ export async function callLeaderAsNonMember(
     }
     return attempts < maxAttempts;
   };
+
   return callLeader({
     clock: context.clock,
     retryDelayMs: 500,
@@ -107,6 +114,7 @@ export async function discoverClusterId(
     if (cluster === "") throw new KronError("KRON_NOT_STARTED", "The node hasn't joined a cluster yet");
     return cluster;
   };
+
   return Promise.any(settings.join.map(fetchClusterId)).catch(() => undefined);
 }
 

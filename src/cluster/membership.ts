@@ -63,6 +63,7 @@ export class Membership {
   start(): void {
     const { heartbeatMs, electionMs } = this.#timing;
     const hasLearners = this.#node.isLeading && this.members.confState.learners.length > 0;
+
     this.#cancel?.();
     this.#cancel = this.#clock.wakeAfter(hasLearners ? heartbeatMs : electionMs, () => {
       this.start();
@@ -91,6 +92,7 @@ export class Membership {
     if (to === undefined) throw new KronError("KRON_CONFLICT", "No other node is able to become the leader right now");
     if (!this.members.confState.voters.includes(to))
       throw new KronError("KRON_CONFLICT", `Node ${this.#nameOf(to)} isn't a voter`);
+
     this.#node.transferLeader(to);
     if (await pollUntil(this.#clock, () => this.#node.leader === to, 2 * this.#timing.electionMs)) return to;
     throw new KronError("KRON_CONFLICT", `The leadership transfer to node ${this.#nameOf(to)} timed out`);
@@ -105,6 +107,7 @@ export class Membership {
     const nodes = [...this.members.nodes.values()];
     const existing = nodes.find(({ incarnation }) => incarnation === node.incarnation);
     if (existing !== undefined) return existing;
+
     const previous = nodes.find(
       ({ id, name }) => this.#context.addressOf(id) === node.address || (name !== undefined && name === node.name),
     );
@@ -113,10 +116,12 @@ export class Membership {
       await this.remove(previous.id);
       return this.addLearner(node);
     }
+
     const member = { ...node, id: this.members.lastId + 1 };
     await this.#change("ConfChangeAddLearnerNode", member.id, member);
     // Restart polling at the faster rate so the learner is promoted promptly, unless we're stopping.
     if (this.#cancel !== undefined) this.start();
+
     const admitted = this.members.nodes.get(member.id);
     // A concurrent join may have been given the same ID, in which case we try again.
     return admitted?.incarnation === node.incarnation ? admitted : this.addLearner(node);
@@ -149,6 +154,7 @@ export class Membership {
     // A new leader may be unable to commit until its followers have its snapshot, so it has to serve snapshots before then.
     const isLeading = method === "snapshot" ? this.status.state === "leader" : this.#node.isLeading;
     if (!isLeading) return ["redirect", this.#context.addressOf(this.#node.leader) ?? null];
+
     if (
       method === "join" &&
       typeof firstParam === "string" &&
@@ -172,6 +178,7 @@ export class Membership {
       await this.remove(integer);
       return ["done"];
     }
+
     throw new KronError("KRON_FRAME_INVALID", `Unknown or malformed cluster request: ${method}`);
   }
 
@@ -190,6 +197,7 @@ export class Membership {
     const { snapshots, journal } = this.#context;
     const self = this.members.nodes.get(this.#node.leader);
     if (snapshots === undefined || self === undefined || (journal.firstIndex === 1 && minIndex === 0)) return [];
+
     while (this.#node.appliedIndex < minIndex) {
       this.#requireLeadership();
       await sleep(this.#clock, pollMs);
@@ -215,10 +223,12 @@ export class Membership {
       const remaining = voters.filter((voter) => voter !== id);
       if (remaining.length === 0)
         throw new KronError("KRON_CONFLICT", `Cannot remove node ${this.#nameOf(id)}: it's the only voter`);
+
       const unresponsive = remaining.filter(
         (voter) => voter !== this.status.id && !this.#node.peers.hasRespondedSince(voter, startMs),
       );
       if (unresponsive.length < remaining.length / 2) return;
+
       if (this.#clock.monotonicMs() - startMs > this.#timing.electionMs) {
         const down = unresponsive.map((voter) => `node ${this.#nameOf(voter)}`).join(" and ");
         const message = `Cannot remove node ${this.#nameOf(id)}: with ${down} down, there would be no majority`;
@@ -246,6 +256,7 @@ export class Membership {
       return learner?.state === "replicate" && learner.recentActive && learner.match + caughtUpEntries >= commit;
     });
     if (caughtUpId === undefined) return;
+
     const voters = [...config.voters, caughtUpId];
     if (voters.filter((id) => this.#isUp(id)).length <= voters.length / 2) return;
     this.#propose("ConfChangeAddNode", caughtUpId);
@@ -255,10 +266,12 @@ export class Membership {
   async #change(type: "ConfChangeAddLearnerNode" | "ConfChangeRemoveNode", id: number, member?: Member): Promise<void> {
     const shouldBeMember = type === "ConfChangeAddLearnerNode";
     const isDone = (): boolean => memberIds(this.members.confState).includes(id) === shouldBeMember;
+
     for (let attempt = 1; !isDone(); attempt += 1) {
       this.#requireLeadership();
       if (attempt > maxAttempts)
         throw new KronError("KRON_DEADLINE", "Timed out waiting for a majority to commit the membership change");
+
       // Check on every attempt, since another node may have left in the meantime.
       if (this.members.confState.voters.includes(id)) await this.#waitForQuorumWithout(id);
       this.#propose(type, id, member);

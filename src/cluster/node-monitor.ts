@@ -53,6 +53,7 @@ export class NodeMonitor {
   #check(): void {
     const { cluster, propose, notifier, clock, logger } = this.#deps;
     this.#cancelWait = this.#scheduleCheck();
+
     const view = cluster.view();
     const { status, unreachable } = clusterHealthOf(view);
     if (this.#checksWithoutQuorum === 0) this.#quorumLostAtMs = clock.nowMs();
@@ -65,10 +66,12 @@ export class NodeMonitor {
         "This node has no quorum, so nothing runs until it can reach a majority of the nodes",
       );
     }
+
     const self = view.nodes.find(({ id }) => id === view.nodeId);
     // Until an outage is confirmed, report neither a lost quorum nor a recovery.
     if (self !== undefined && (status !== "no-quorum" || this.#checksWithoutQuorum >= checksToConfirm))
       notifier.update(nodeNameOf(self), status === "no-quorum" ? this.#quorumLostAtMs : undefined);
+
     const previous = this.#seenCounts;
     this.#seenCounts = new Map();
     for (const record of cluster.isLeading ? this.#unrecordedChanges(view, unreachable) : []) {

@@ -43,8 +43,10 @@ export async function openNode<Opened>(
 ): Promise<Opened> {
   const { disk } = context;
   const lockJournal: LockRuntimeJournal = (options) => ClusteredJournal.lock(settings, options);
+
   await prepareNode(directory, settings, context);
   if (readVote(directory, disk) === undefined) await joinUnlessBootstrapping(directory, settings, context);
+
   try {
     return await open(lockJournal);
   } catch (error) {
@@ -53,12 +55,14 @@ export async function openNode<Opened>(
     const hasNoPeers = knownPeerAddresses(directory, disk, settings).length === 0;
     const vote = readVote(directory, disk);
     if (!isCorruptionError(error) || hasNoPeers || vote === undefined) throw error;
+
     settings.logger.error(
       { err: error },
       "This node's files are damaged. It will rejoin the cluster once it has fetched the state from the leader",
     );
     await waitForState(directory, settings, context, vote.identity);
   }
+
   return await open(lockJournal);
 }
 
@@ -76,11 +80,13 @@ async function joinUnlessBootstrapping(
   const hasData = !disk.exists(join(directory, joiningFileName)) && findJournalFile(directory, disk) !== undefined;
   // A directory with data can't be a replacement for a lost disk.
   if (hasData && settings.peers === undefined) return;
+
   for (let lastLoggedReason = ""; ; ) {
     const addresses = await discoverCluster(settings, context, hasData);
     // Once we've seen a cluster, never bootstrap just because it has stopped responding.
     if (addresses.length === 0 && lastLoggedReason !== "" && settings.peers === undefined) continue;
     if (addresses.length === 0) return;
+
     try {
       return await joinCluster(directory, { ...settings, join: addresses }, context);
     } catch (error) {
@@ -90,6 +96,7 @@ async function joinUnlessBootstrapping(
         settings.logger.warn({ err: error }, "Cannot join the cluster yet. Retrying");
       lastLoggedReason = error.message;
     }
+
     await sleep(context.clock, joinRetryDelayMs, signal);
   }
 }
@@ -108,12 +115,15 @@ async function waitForState(
     markBehind(directory, context.disk);
     const cause = await tryReplaceState(directory, settings, context, identity);
     if (cause === undefined) return;
+
     context.signal?.throwIfAborted();
     if (isKronError(cause) && isFatalRejection(cause)) throw cause;
+
     const reason = String(cause);
     if (reason !== lastLoggedReason)
       settings.logger.warn({ err: cause }, "Cannot fetch the cluster state from a leader yet. Retrying");
     lastLoggedReason = reason;
+
     await sleep(context.clock, retryDelayMs, context.signal);
     context.signal?.throwIfAborted();
   }
@@ -138,13 +148,16 @@ export async function prepareNode(
 ): Promise<void> {
   const { disk } = context;
   prepareDirectory(directory, disk);
+
   const vote = readVote(directory, disk);
   if (vote === undefined) {
     if (settings.join.length > 0) await joinCluster(directory, settings, context);
     return;
   }
+
   await requireSameCluster(directory, settings, context, vote.identity);
   if (!isBehind(directory, disk)) return;
+
   // If there's no leader, start with the state we have, since our vote may be needed to elect one. The new leader will then offer the
   // snapshot again.
   const error = await tryReplaceState(directory, settings, context, vote.identity);
@@ -164,8 +177,10 @@ async function requireSameCluster(
 ): Promise<void> {
   const knownAddresses = knownPeerAddresses(directory, context.disk, { join: [] });
   if (settings.join.length === 0 || settings.join.some((address) => knownAddresses.includes(address))) return;
+
   const clusterId = await discoverClusterId(settings, context);
   if (clusterId === undefined || clusterId === hex(uuid)) return;
+
   const message = `Cannot join the cluster at ${settings.join.join(", ")}: ${directory} belongs to a different cluster`;
   throw new KronError("KRON_DIR_UNUSABLE", message, {
     hint: "Use an empty --data-dir to join, or start without `join` to stay in the node's current cluster",
@@ -178,9 +193,11 @@ async function joinCluster(directory: string, settings: ClusterSettings, context
   const joinParams = [hex(incarnation), settings.address ?? settings.listen, settings.http, settings.name ?? null];
   const [, id, cluster] = await callLeaderAsNonMember(settings, context, "join", joinParams);
   if (typeof id !== "number" || typeof cluster !== "string") throw invalidResponseError();
+
   const identity = { id, uuid: Buffer.from(cluster, "hex"), incarnation };
   const fetched = await fetchState(directory, settings, context, identity, 0);
   const meta = fetched === undefined ? undefined : await installState(directory, context, fetched.kind);
+
   createReplica(directory, { disk }, identity, (meta?.appliedIndex ?? 0) + 1);
   disk.remove(join(directory, joiningFileName));
 }
@@ -193,6 +210,7 @@ function loadOrCreateIncarnation(directory: string, { disk, random }: ReplaceCon
     removeJournal(directory, disk);
     return saved;
   }
+
   requireEmpty(directory, disk);
   const incarnation = random.bytes(incarnationBytes);
   replaceFile(disk, path, Buffer.from(hex(incarnation)));
@@ -231,6 +249,7 @@ function findJournalFile(directory: string, disk: Disk): string | undefined {
 function requireEmpty(directory: string, disk: Disk): void {
   const existingFile = findJournalFile(directory, disk);
   if (existingFile === undefined) return;
+
   const message = `Cannot join a cluster: ${directory} already contains data (found ${existingFile})`;
   throw new KronError("KRON_DIR_UNUSABLE", message, {
     hint: "Use an empty --data-dir. The data in this one is from a standalone instance or a different cluster",

@@ -52,6 +52,7 @@ export class QuorumNotifier {
     for (const [, rule, key] of alerts.rules) {
       const { 1: on, 4: match } = rule;
       if (!on.includes("quorum-lost") || !matchesRule(match, { timerId: node })) continue;
+
       const channel = this.#channels.get(key) ?? {
         lostAtMs: undefined,
         quietUntilMs: 0,
@@ -59,6 +60,7 @@ export class QuorumNotifier {
         failureCount: 0,
       };
       this.#channels.set(key, channel);
+
       const nowMs = clock.monotonicMs();
       if (nowMs < channel.retryAtMs) continue;
       if (channel.lostAtMs === undefined) {
@@ -78,6 +80,7 @@ export class QuorumNotifier {
     const { target, timeoutMs, graceMs, retry, notification } = definition;
     // A task can't run without a leader to dispatch it.
     if (isHandlerTarget(target)) return;
+
     const atMs = clock.nowMs();
     const facts: NotificationFacts = {
       event,
@@ -88,6 +91,7 @@ export class QuorumNotifier {
       ...(dashboardUrl && { dashboardUrl }),
       timers: [{ timerId: node, isNode: true, sinceMs }],
     };
+
     const spec: AttemptSpec = {
       timerIndex: -1,
       timerId: `${notificationPrefix}${event}`,
@@ -107,6 +111,7 @@ export class QuorumNotifier {
       payload: encodePayload(renderNotification(facts, { zoneOf: () => undefined, queueOf: (task) => task })),
       idempotencyKey: `${notificationPrefix}${event}:${encodeURIComponent(node)}:${sinceMs}`,
     };
+
     const onResult = (result: AttemptResult): void => {
       for (const cancel of timeouts) cancel();
       const nowMs = clock.monotonicMs();
@@ -116,9 +121,11 @@ export class QuorumNotifier {
         if (isLost) channel.quietUntilMs = nowMs + repeatMs;
         return;
       }
+
       channel.retryAtMs = nowMs + doubledMs(retry.baseMs, channel.failureCount++, retry.maxDelayMs);
       logger.warn({ err: result.error, event }, "Cannot deliver a notification. Retrying");
     };
+
     const timeouts = [
       clock.wakeAfter(timeoutMs, () => attempt.abort(abortError(spec, "timeout")), false),
       clock.wakeAfter(timeoutMs + graceMs, () => attempt.terminate?.(), false),

@@ -86,6 +86,7 @@ export async function replaceState(
 ): Promise<void> {
   const { disk } = context;
   const behindPath = join(directory, needsSnapshotName);
+
   let kind = backendKinds.find((candidate) => candidate === readSmallFile(disk, behindPath)?.toString());
   if (kind === undefined) {
     try {
@@ -99,11 +100,13 @@ export async function replaceState(
     }
     markBehind(directory, disk, kind);
   }
+
   removeJournal(directory, disk);
   const { appliedIndex } = await installState(directory, context, kind);
   // The caller already holds the lock.
   const skipLock = () => ({ release: () => undefined });
   createJournal(directory, disk, { uuid: identity.uuid, firstIndex: appliedIndex + 1, acquireLock: skipLock });
+
   disk.remove(behindPath);
   disk.syncDirectory(directory);
 }
@@ -137,19 +140,23 @@ export async function fetchState(
   if (from === undefined) return undefined;
   const isValid = typeof from === "number" && typeof address === "string" && typeof name === "string";
   if (!isValid || typeof bytes !== "number" || !(sha256 instanceof Uint8Array)) throw invalidResponseError();
+
   const dialContext = { ...context, credentials: createCredentials(settings, identity) };
   const path = join(directory, fetchedName);
   await fetchSnapshot({ id: from, address }, dialContext, { name, bytes, sha256 }, context.disk, path);
+
   const { disk } = context;
   for (const leftover of fetchedHistory(directory, disk)) disk.remove(leftover);
   for (const fileName of Array.isArray(history) ? (history as unknown[]) : []) {
     if (typeof fileName !== "string" || !isHistoryName(fileName)) throw invalidResponseError();
+
     const to = historyPath(directory, `${fileName}${fetchedSuffix}`);
     disk.createDirectory(historyPath(directory));
     // The leader serves a file that it has since deleted as empty.
     if ((await fetchFile({ id: from, address }, dialContext, fileName, disk, to)) === 0) disk.remove(to);
     disk.syncDirectory(historyPath(directory));
   }
+
   const kind = backendKind === "lmdb" ? "lmdb" : "file";
   return { kind, meta: await readSnapshotMeta(path, kind, context) };
 }
@@ -166,6 +173,7 @@ export async function installState(
   const syncHistory = (): void => {
     if (disk.exists(historyPath(directory))) disk.syncDirectory(historyPath(directory));
   };
+
   const meta = await readSnapshotMeta(disk.exists(fetched) ? fetched : path, kind, context);
   if (disk.exists(fetched)) {
     for (const oldKind of backendKinds) {
@@ -177,6 +185,7 @@ export async function installState(
     disk.rename(fetched, path);
     disk.syncDirectory(directory);
   }
+
   for (const fetchedPath of fetchedHistory(directory, disk))
     disk.rename(fetchedPath, fetchedPath.slice(0, -fetchedSuffix.length));
   syncHistory();
@@ -279,6 +288,7 @@ export class SnapshotOffers implements SnapshotSource {
         this.#discard();
         throw error;
       });
+
       const pending = this.#offer;
       const offer = await pending;
       if (this.#index >= minIndex) return offer;
@@ -321,13 +331,16 @@ export class SnapshotOffers implements SnapshotSource {
     await snapshots.checkpoint();
     // Retain the entries after this index from now on. The copy itself may turn out to be newer.
     this.#index = snapshots.snapshotIndex;
+
     const path = join(directory, offerName);
     await backend.copyTo(path);
+
     const file = disk.openRead(path);
     try {
       const bytes = disk.size(file);
       const hash = await hashFile(disk, file, bytes);
       if (hash === undefined) throw new KronError("KRON_SNAPSHOT_FAILED", "The snapshot copy is truncated");
+
       // Send the record of pruned history last, since more may be pruned during the transfer.
       const segments = listHistory(directory, disk).filter(
         (name) => isHistoryName(name) && name !== pruneRecordFileName,

@@ -95,10 +95,12 @@ export class ClientSession extends Session {
       this.end(parseErrorFrame(frame.body), { notifyPeer: false });
       return;
     }
+
     // The challenge sets the epoch.
     if (state.kind !== "challenge" && frame.epoch !== this.writer.epoch) {
       throw protocolError("The frame's epoch doesn't match this session", { fault: "epoch" });
     }
+
     if (state.kind === "open") this.requests.handle(frame);
     else if (frame.seq !== 0 || frame.channel !== CHANNEL.call) throw unexpectedFrameError(frame);
     else if (state.kind === "challenge" && frame.kind === FRAME_KIND.challenge) this.#onChallenge(frame);
@@ -132,6 +134,7 @@ export class ClientSession extends Session {
       const message = `Protocol version mismatch: this client supports ${minProtocol} to ${maxProtocol}, but the server chose ${server.protocol}`;
       throw new KronError("KRON_IPC_VERSION", message, { hint: "Make sure both processes use the same Kron version" });
     }
+
     this.writer.epoch = frame.epoch;
     const { token } = this.#options;
     this.#state =
@@ -147,6 +150,7 @@ export class ClientSession extends Session {
         hint: "Another program is listening on this endpoint. Identify it before you continue",
       });
     }
+
     const clientProof = proofOf(token, "client", this.#helloBytes, state.challenge);
     this.writer.frame(FRAME_KIND.proof, 0, CHANNEL.call, [clientProof], this.limits.maxHandshakeBytes);
     this.#state = { kind: "welcome", server: state.server };
@@ -264,6 +268,7 @@ class ClientRequests implements LinkCarrier {
     const { kind, seq, body } = frame;
     const exchange = this.#open.get(seq);
     if (exchange === undefined || exchange.channel !== frame.channel) throw unexpectedFrameError(frame);
+
     switch (kind) {
       case FRAME_KIND.response: {
         if (exchange.channel === CHANNEL.stream) throw unexpectedFrameError(frame);
@@ -321,10 +326,12 @@ class ClientRequests implements LinkCarrier {
   abandon(error: KronError | undefined): void {
     const lost = disconnectedError(error);
     this.#endedBy = lost;
+
     const all = [...this.#open.values(), ...this.#queue.slice(this.#queueStart)];
     this.#open.clear();
     this.#queue = [];
     this.#queueStart = 0;
+
     for (const exchange of all) {
       if (exchange.channel === CHANNEL.link) exchange.link?.closed(error);
       exchange.failed(lost);
@@ -353,6 +360,7 @@ class ClientRequests implements LinkCarrier {
       this.#queueStart += 1;
       if (exchange.seq !== cancelledSeq) this.#send(exchange);
     }
+
     if (this.#queueStart < this.#queue.length) return;
     this.#queue = [];
     this.#queueStart = 0;
@@ -366,6 +374,7 @@ class ClientRequests implements LinkCarrier {
       );
       return;
     }
+
     const body = channel === CHANNEL.stream ? [method, deadlineMs, params, window] : [method, deadlineMs, params];
     const seq = this.#lastSeq + 1;
     const cap = this.#welcome?.maxRequestBytes ?? this.#options.limits.maxRequestBytes;
@@ -375,11 +384,13 @@ class ClientRequests implements LinkCarrier {
       exchange.failed(error as KronError);
       return;
     }
+
     this.#lastSeq = seq;
     exchange.seq = seq;
     this.#open.set(seq, exchange);
     if (exchange.channel === CHANNEL.link)
       exchange.link = new SessionLink(this, seq, this.#options.limits.maxBufferedBytes);
+
     this.#trackDeadline(exchange);
     this.#options.wake();
   }

@@ -124,6 +124,7 @@ export class IpcClient {
     const { requests } = this.#session;
     let removeAbortListener: () => void = () => undefined;
     const stream = new ClientStream(requests, { method, params, window }, () => removeAbortListener());
+
     if (signal !== undefined) {
       const cancel = (): void => stream.cancel(cancellationError(signal));
       removeAbortListener = () => signal.removeEventListener("abort", cancel);
@@ -133,6 +134,7 @@ export class IpcClient {
       }
       signal.addEventListener("abort", cancel, { once: true });
     }
+
     requests.begin(stream);
     return stream;
   }
@@ -154,6 +156,7 @@ export class IpcClient {
       };
       this.#begin(exchange, options.signal);
     });
+
     return this.#openSession.keepAliveFor(opened);
   }
 
@@ -199,6 +202,7 @@ function cancellable<T extends CallExchange | LinkExchange>(
   };
   const removeAbortListener = (): void => signal.removeEventListener("abort", cancel);
   signal.addEventListener("abort", cancel, { once: true });
+
   exchange.onResponse = (value) => {
     removeAbortListener();
     return onResponse(value);
@@ -219,9 +223,11 @@ async function dial(directory: string, options: IpcClientOptions): Promise<OpenS
   const endpoint = isPrivateDirectory(directory) ? findEndpoint(realpathSync(directory)) : undefined;
   const token = endpoint === undefined ? undefined : readToken(directory);
   if (endpoint === undefined || token === undefined) throw unreachable(directory, "no process is serving it");
+
   const deadlineMs = options.deadlineMs ?? defaultConnectTimeoutMs;
   const { clock } = options;
   const dueMs = clock.monotonicMs() + deadlineMs;
+
   for (;;) {
     try {
       return await tryOnce(directory, endpoint, token, dueMs, options);
@@ -245,6 +251,7 @@ async function tryOnce(
   const socket = connect(
     endpoint.kind === "unix" ? { path: endpoint.path } : { host: endpoint.host, port, noDelay: true },
   );
+
   const opening = openSession(socket, token, port, options);
   const remainingMs = Math.max(0, dueMs - clock.monotonicMs());
   return openedWithin(opening, clock, remainingMs, () => unreachable(directory, `no response within ${deadlineMs} ms`));
@@ -256,6 +263,7 @@ function toConnectError(directory: string | undefined, error: unknown): unknown 
   if (isKronError(error, "KRON_IPC_PROTOCOL") && error.details?.fault === "slow") {
     return unreachable(directory, "this process was too slow to complete the handshake", error);
   }
+
   if (!isKronError(error, "KRON_DISCONNECTED")) return error;
   const code = codeOf(error.cause);
   const reason = typeof code === "string" ? `the connection failed (${code})` : "the server closed the connection";
@@ -331,6 +339,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
     if (this.#from < this.#items.length) return Promise.resolve({ done: false, value: this.#take() });
     if (this.#end === "open") return new Promise((resolve, reject) => this.#readers.push({ resolve, reject }));
     if (this.#end === "ended") return Promise.resolve(done);
+
     const { error } = this.#end;
     // An iterator is done after it has thrown.
     this.#end = "ended";
@@ -358,6 +367,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   items(items: readonly unknown[]): void {
     this.#credit -= items.length;
     if (this.#credit < 0) throw protocolError("The server sent more items than it had credit for", { fault: "credit" });
+
     for (const item of items) {
       const reader = this.#readers.shift();
       if (reader === undefined) this.#items.push(item);
@@ -378,6 +388,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   failed(error: KronError): void {
     if (this.#end !== "open") return;
     this.#onDone();
+
     const [first, ...others] = this.#readers.splice(0);
     this.#end = first === undefined ? { error } : "ended";
     first?.reject(error);
@@ -391,11 +402,13 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   #take(): unknown {
     const item = this.#items[this.#from];
     this.#from += 1;
+
     // Compact the buffer occasionally, since a slow consumer may never drain it.
     if (this.#from > this.#items.length / 2) {
       this.#items = this.#items.slice(this.#from);
       this.#from = 0;
     }
+
     this.#countConsumed();
     return item;
   }
@@ -404,6 +417,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   #countConsumed(): void {
     this.#consumed += 1;
     if (this.#consumed * 2 < this.window || this.#end !== "open") return;
+
     this.#source.grant(this.seq, this.#consumed);
     this.#credit += this.#consumed;
     this.#consumed = 0;
@@ -452,6 +466,7 @@ function openSession(
   const { clock } = options;
   const limits = { ...defaultLimits, ...options.limits };
   if (options.keepAlive === false) socket.unref();
+
   let pendingCount = 0;
   const release = (): void => {
     pendingCount -= 1;
@@ -464,10 +479,12 @@ function openSession(
     pending.then(release, release);
     return pending;
   };
+
   let onClosed: () => void = () => undefined;
   const closed = new Promise<void>((resolve) => {
     onClosed = resolve;
   });
+
   const opened = new Promise<OpenSession>((resolve, reject) => {
     const session: ClientSession = new ClientSession({
       limits,
@@ -480,6 +497,7 @@ function openSession(
     });
     new Connection(socket, session, { clock, closeTimeoutMs: limits.closeTimeoutMs, onClosed });
   });
+
   return { opened, destroy: () => socket.destroy() };
 }
 

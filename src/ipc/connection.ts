@@ -49,14 +49,17 @@ export class Connection {
     this.#socket = socket;
     this.#session = session;
     this.#options = options;
+
     session.onWake = () => this.#wake();
     session.onClose(() => this.#resetStallDeadline());
+
     socket.on("data", (chunk: Buffer) => this.#onData(chunk));
     socket.on("error", (error) => {
       this.#socketError = error;
     });
     socket.on("end", () => session.lost(this.#socketError));
     socket.on("close", () => this.#onClose());
+
     this.#wake();
   }
 
@@ -94,11 +97,13 @@ export class Connection {
   #flush(): void {
     this.#isFlushing = false;
     if (this.#isWriting || this.#isClosed) return;
+
     const bytes = this.#session.takeOutput();
     if (bytes === undefined) {
       if (this.#session.isEnded) this.#finish();
       return;
     }
+
     this.#isWriting = true;
     this.#write(bytes);
     this.#syncWithSession();
@@ -121,6 +126,7 @@ export class Connection {
     this.#isWriting = false;
     session.sent();
     if (this.#isClosed) return;
+
     if (this.#isPaused && session.wantsInput) session.resume();
     this.#syncWithSession();
     this.#wake();
@@ -130,9 +136,11 @@ export class Connection {
   #finish(): void {
     if (this.#isClosing) return;
     this.#isClosing = true;
+
     // Closing with unread input would make the OS discard our sent output, so drain and ignore the input.
     this.#socket.resume();
     this.#socket.end();
+
     this.#cancelTimer?.();
     this.#cancelTimer = this.#options.clock.wakeAfter(
       this.#options.closeTimeoutMs,
@@ -145,6 +153,7 @@ export class Connection {
   #arm(): void {
     const atMs = Math.min(this.#session.wakeAtMs, this.#stallDeadlineMs);
     if (atMs >= this.#timerAtMs || this.#isClosed || this.#isClosing) return;
+
     this.#cancelTimer?.();
     this.#timerAtMs = atMs;
     const delayMs = Math.min(maxWaitMs, Math.max(0, atMs - this.#options.clock.monotonicMs()));
@@ -159,6 +168,7 @@ export class Connection {
       this.destroy();
       return;
     }
+
     this.#session.tick();
     this.#syncWithSession();
   }

@@ -71,8 +71,10 @@ function readPort(path: string): IpcEndpoint | undefined {
     new KronError("KRON_IPC_ENDPOINT", `Cannot use the port file ${path}: ${reason}`, {
       hint: "Find out what created it, then move it out of the way",
     });
+
   const bytes = readPrivateFile(path, maxPortFileBytes, createError);
   if (bytes === undefined) return undefined;
+
   const endpoint = parsePortFile(bytes.toString());
   if (endpoint === undefined) throw createError("it doesn't contain a valid port");
   return endpoint;
@@ -98,13 +100,16 @@ function parsePortFile(text: string): IpcEndpoint | undefined {
 export function isPrivateDirectory(directory: string, uid = currentUid()): boolean {
   const stats = lstatSync(directory, { throwIfNoEntry: false });
   if (stats === undefined) return false;
+
   const createError = (reason: string, hint: string): KronError =>
     new KronError("KRON_DIR_UNUSABLE", `Cannot use ${directory} as a private directory: ${reason}`, { hint });
   if (!stats.isDirectory()) {
     throw createError("it isn't a directory (symbolic links aren't followed)", "Use the real path");
   }
+
   const reason = checkPrivate(stats, uid);
   if (reason === undefined || !supportsModes(directory)) return true;
+
   const isOurs = stats.uid === uid;
   throw createError(
     reason,
@@ -131,11 +136,13 @@ export function readPrivateFile(
     if (code === "ENOENT") return undefined;
     throw createError(code === "ELOOP" ? "it's a symbolic link" : `it can't be opened (${code})`);
   }
+
   try {
     const stats = fstatSync(file);
     const reason = stats.isFile() ? checkPrivate(stats, uid) : "it isn't a regular file";
     if (reason !== undefined && !(stats.isFile() && !supportsModes(dirname(path)))) throw createError(reason);
     if (stats.size > maxBytes) throw createError(`it's too large (${stats.size} bytes)`);
+
     const bytes = Buffer.alloc(maxBytes);
     return bytes.subarray(0, readSync(file, bytes, 0, maxBytes, 0));
   } finally {
@@ -148,6 +155,7 @@ export function writePrivateFile(path: string, content: Uint8Array): void {
   const next = `${path}.next`;
   // A killed process may have left this behind. We hold the directory lock, so it's safe to remove.
   rmSync(next, { force: true });
+
   const file = openSync(next, "wx", 0o600);
   try {
     for (let written = 0; written < content.length; ) written += writeSync(file, content, written);
@@ -155,6 +163,7 @@ export function writePrivateFile(path: string, content: Uint8Array): void {
   } finally {
     closeSync(file);
   }
+
   nodeDisk.rename(next, path);
 }
 
@@ -169,6 +178,7 @@ export function readToken(directory: string, uid = currentUid()): Uint8Array | u
     new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${reason}`, {
       hint: "Stop Kron, delete the file, and start Kron again to generate a new one",
     });
+
   const bytes = readPrivateFile(path, tokenBytes + 1, createError, uid);
   if (bytes === undefined) return undefined;
   if (bytes.length !== tokenBytes) throw createError(`it isn't ${tokenBytes} bytes long`);
@@ -179,6 +189,7 @@ export function readToken(directory: string, uid = currentUid()): Uint8Array | u
 export function ensureToken(directory: string, random: Random): Uint8Array {
   const existing = readToken(directory);
   if (existing !== undefined) return existing;
+
   const token = random.bytes(tokenBytes);
   writeToken(directory, token);
   return token;

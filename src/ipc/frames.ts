@@ -73,6 +73,7 @@ export class FrameReader {
       this.#ownsBuffer = false;
       return;
     }
+
     const unread = this.#end - this.#start;
     const requiredBytes = unread + chunk.length;
     if (!this.#ownsBuffer || this.#end + chunk.length > this.#bytes.length) {
@@ -86,6 +87,7 @@ export class FrameReader {
       this.#start = 0;
       this.#end = unread;
     }
+
     this.#bytes.set(chunk, this.#end);
     this.#end += chunk.length;
   }
@@ -101,9 +103,11 @@ export class FrameReader {
       }
       this.#readHeader();
     }
+
     const { bodyBytes } = this.#header;
     const total = frameBytes(bodyBytes);
     if (unread < total) return undefined;
+
     const bodyAt = this.#start + frameHeaderBytes;
     this.#bodyAt = bodyAt;
     this.#start += total;
@@ -137,12 +141,14 @@ export class FrameReader {
     if (header.flags !== 0 || header.durable !== 0 || header.prev !== 0) {
       throw protocolError("Expected flags, durable and prev to be 0 on a socket", { fault: "reserved" });
     }
+
     const cap = this.#capOf(header.kind);
     if (cap === undefined) throw protocolError(`Unexpected frame: ${kindName(header.kind)}`, { fault: "kind" });
     if (header.bodyBytes > cap) {
       const message = `Expected at most ${cap} bytes in ${kindName(header.kind)}, got ${header.bodyBytes}`;
       throw protocolError(message, { fault: "length" });
     }
+
     this.#isHeaderRead = true;
   }
 
@@ -150,14 +156,17 @@ export class FrameReader {
     const header = this.#header;
     const bytes = this.#bytes;
     const bodyEnd = bodyAt + header.bodyBytes;
+
     if (bodyChecksum(bytes, bodyAt, header.bodyBytes) !== header.bodyCrc) {
       throw protocolError("Frame body checksum mismatch", { fault: "body-checksum" });
     }
     for (let at = bodyEnd; at < end; at += 1) {
       if (bytes[at] !== 0) throw protocolError("Frame padding isn't zero", { fault: "padding" });
     }
+
     const body = unpack(header.kind, bytes, bodyAt, bodyEnd);
     if (!Array.isArray(body)) throw protocolError("Expected the body to be a tuple", { fault: "body" });
+
     const frame = this.#frame;
     frame.kind = header.kind;
     frame.seq = header.seq;
@@ -229,6 +238,7 @@ export class FrameWriter {
     const { bytes, start, end } = pack(kind, body);
     const length = end - start;
     if (length > maxBytes) throw tooLarge(length, maxBytes);
+
     this.#closeBatch();
     this.#reserve(frameBytes(length));
     copy(bytes, start, end, this.#bytes, this.#end + frameHeaderBytes);
@@ -249,6 +259,7 @@ export class FrameWriter {
     const { bytes, start, end } = pack(kind, [element]);
     const length = end - start - 1;
     if (length + batchHeadBytes > maxBytes) throw tooLarge(length, maxBytes - batchHeadBytes);
+
     if (!this.#isInBatch(kind, seq, length)) this.#openBatch(kind, seq, channel);
     this.#reserve(paddedBytes(length) + 8);
     copy(bytes, start + 1, end, this.#bytes, this.#end);
@@ -259,6 +270,7 @@ export class FrameWriter {
   /** Returns the encoded bytes, or undefined if there are none. They must be sent before the next call. */
   take(): Uint8Array | undefined {
     if (this.#end === 0) return undefined;
+
     this.#closeBatch();
     const bytes = this.#bytes.subarray(0, this.#end);
     this.#taken = this.#bytes;
@@ -306,9 +318,11 @@ export class FrameWriter {
   #closeBatch(): void {
     const at = this.#batchAt;
     if (at < 0) return;
+
     this.#batchAt = -1;
     const bodyAt = at + frameHeaderBytes;
     const length = this.#end - bodyAt;
+
     this.#reserve(8);
     this.#bytes[bodyAt] = 0xdc;
     this.#bytes[bodyAt + 1] = this.#batchCount >>> 8;
@@ -323,6 +337,7 @@ export class FrameWriter {
     const bodyAt = at + frameHeaderBytes;
     const end = bodyAt + paddedBytes(length);
     for (let pad = bodyAt + length; pad < end; pad += 1) bytes[pad] = 0;
+
     header.kind = kind;
     header.seq = seq;
     header.term = this.epoch;
@@ -336,6 +351,7 @@ export class FrameWriter {
   #reserve(count: number): void {
     const requiredBytes = this.#end + count;
     if (requiredBytes <= this.#bytes.length) return;
+
     const isFirst = this.#bytes.length === 0 && requiredBytes <= bufferBytes;
     const bytes = isFirst
       ? (spareBuffers.pop() ?? Buffer.allocUnsafeSlow(bufferBytes))

@@ -266,6 +266,7 @@ export function parseErrorFrame(body: readonly unknown[]): KronError {
   const [code, message, hint, details] = body;
   if (typeof code !== "string" || typeof message !== "string") throw protocolError("Expected a code and a message");
   if (hint !== null && typeof hint !== "string") throw protocolError("Expected the hint to be a string");
+
   const options = { ...(hint === null ? {} : { hint }), ...(isDetails(details) ? { details } : {}) };
   if (isKronErrorCode(code)) return new KronError(code, message, options);
   // A later version may send codes that this one doesn't know.

@@ -90,11 +90,13 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
       this.#request(frame);
       return;
     }
+
     const { kind, seq } = frame;
     if (seq === 0 || seq > this.#lastSeq) throw unexpectedFrameError(frame);
     const open = this.#open.get(seq);
     // A finished request can still receive frames that the client sent before it found out.
     if (open !== undefined && open.channel !== frame.channel) throw unexpectedFrameError(frame);
+
     switch (kind) {
       case FRAME_KIND.cancel:
         checkFieldCount(frame.body, 0, "a CANCEL frame");
@@ -177,6 +179,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
   closeLink(seq: number, error: KronError | undefined): void {
     const open = this.#open.get(seq);
     if (open?.channel !== CHANNEL.link) return;
+
     this.#remove(seq);
     // The client is still waiting for the reply to its opening request, so send the error as that reply.
     if (open.isOpening) this.#sendError(seq, CHANNEL.link, error ?? linkClosedError());
@@ -193,6 +196,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     const channel = frame.channel as Channel;
     const request = parseRequest(frame.body, channel, limits.maxWindow);
     this.#lastSeq = seq;
+
     const method = methods.get(request.method);
     if (method === undefined || channels[method.kind] !== channel) {
       this.#sendError(seq, channel, unknownMethod(request.method, method));
@@ -203,6 +207,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
       this.#sendError(seq, channel, new KronError("KRON_IPC_OVERLOADED", message));
       return;
     }
+
     const deadlineAtMs = request.deadlineMs === 0 ? never : now() + request.deadlineMs;
     if (method.kind === "unary") this.#call(seq, method, request, deadlineAtMs);
     else if (method.kind === "stream") this.#openStream(seq, method, request, deadlineAtMs);
@@ -218,11 +223,13 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
       this.#sendError(seq, CHANNEL.call, this.#toClientError(thrown, request.method));
       return;
     }
+
     // A synchronous response can't be cancelled, so there's no need to track the request.
     if (!isThenable(result)) {
       this.#respond(seq, CHANNEL.call, result);
       return;
     }
+
     const open: OpenRequest = { channel: CHANNEL.call, call, isPending: false };
     this.#add(seq, open);
     this.#awaitMethod(
@@ -247,6 +254,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     const call = new ServerStream(this, seq, peer, deadlineAtMs, request.window, limits.maxWindow);
     const open: OpenRequest = { channel: CHANNEL.stream, call, isPending: false };
     this.#add(seq, open);
+
     const onError = (thrown: unknown): void => call.fail(this.#toClientError(thrown, request.method));
     try {
       const opened: unknown = method.open(request.params, call);
@@ -263,12 +271,14 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
     const call = new ServerCall(peer, deadlineAtMs);
     const open: OpenRequest = { channel: CHANNEL.link, call, link, isOpening: true, isPending: false };
     this.#add(seq, open);
+
     const opened = (reply: unknown): void => {
       if (this.#open.get(seq) !== open) return;
       open.isOpening = false;
       this.#respond(seq, CHANNEL.link, reply);
     };
     const onError = (thrown: unknown): void => link.fail(this.#toClientError(thrown, request.method));
+
     try {
       const reply = method.open(request.params, link, peer);
       if (isThenable(reply)) this.#awaitMethod(reply, seq, open, opened, onError);
@@ -281,6 +291,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
   #add(seq: number, open: OpenRequest): void {
     this.#open.set(seq, open);
     if (open.channel === CHANNEL.stream) this.#streams.add(seq);
+
     const { deadlineAtMs } = open.call;
     if (deadlineAtMs >= this.#deadlineMs) return;
     this.#deadlineMs = deadlineAtMs;
@@ -291,6 +302,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
   #remove(seq: number): boolean {
     const open = this.#open.get(seq);
     if (open === undefined) return false;
+
     this.#open.delete(seq);
     this.#heldResponses.delete(seq);
     if (open.channel === CHANNEL.stream) this.#streams.delete(seq);
@@ -313,6 +325,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
       open.isPending = false;
       if (this.#open.get(seq) !== open) this.#lingering -= 1;
     };
+
     promise.then(
       (value) => {
         settled();
@@ -335,6 +348,7 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
   #closedByClient(seq: number, open: OpenRequest | undefined, body: readonly unknown[]): void {
     const error = body.length === 0 ? undefined : parseErrorFrame(body);
     if (open?.channel !== CHANNEL.link) return;
+
     // The client needs an acknowledgment to know that no more frames will follow.
     this.closeLink(seq, undefined);
     open.link.closed(error);

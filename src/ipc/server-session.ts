@@ -72,6 +72,7 @@ export class ServerSession extends Session {
     if (this.#state.kind !== "open") {
       return kind >= FRAME_KIND.hello && kind <= FRAME_KIND.close ? limits.maxHandshakeBytes : undefined;
     }
+
     switch (kind) {
       case FRAME_KIND.request:
       case FRAME_KIND.messages:
@@ -131,6 +132,7 @@ export class ServerSession extends Session {
     const hello = parseHello(frame.body);
     const protocol = this.#negotiateProtocol(hello);
     this.#checkPort(hello);
+
     const { identity, random, token, epoch } = this.#options;
     const challenge = packCopy(challengeBody({ ...identity, protocol, nonce: random.bytes(nonceBytes) }));
     const helloBytes = frame.packedBody();
@@ -141,6 +143,7 @@ export class ServerSession extends Session {
       this.#open(hello);
       return;
     }
+
     this.writer.frame(FRAME_KIND.proof, 0, CHANNEL.call, [proofOf(token, "server", helloBytes, challenge)], cap);
     this.#handshakeDueMs = this.now() + this.limits.handshakeTimeoutMs;
     this.#state = { kind: "proof", hello, expected: proofOf(token, "client", helloBytes, challenge) };
@@ -190,6 +193,7 @@ export class ServerSession extends Session {
       isCongested: () => !this.wantsInput,
       report: this.report,
     });
+
     this.#state = { kind: "open", requests };
     this.writer.frame(FRAME_KIND.welcome, 0, CHANNEL.call, welcomeBody(limits), limits.maxHandshakeBytes);
     this.wake();

@@ -79,6 +79,7 @@ export class IpcServer {
     if (!isPrivateDirectory(directory)) {
       throw new KronError("KRON_DIR_UNUSABLE", `The data directory ${directory} doesn't exist`);
     }
+
     const token = ensureToken(directory, options.random);
     return new IpcServer(directory, await listenIn(directory, options.clock), token, options);
   }
@@ -94,6 +95,7 @@ export class IpcServer {
     const { clock, logger } = this.#options;
     const renew = async (): Promise<void> => {
       if (this.#closing !== undefined) return;
+
       writeToken(this.#directory, this.#access.token);
       const old = this.#listening;
       old.removeFile();
@@ -102,6 +104,7 @@ export class IpcServer {
       // Close the old listener last, so that the CLI never concludes that nothing is running.
       old.server.close();
     };
+
     this.#relistenQueue = this.#relistenQueue
       .then(renew)
       .catch((err: unknown) =>
@@ -146,6 +149,7 @@ export class IpcServer {
       this.#listening.server.close();
       this.#listening.removeFile();
     };
+
     const stopped = this.#listening;
     stop();
     await Promise.all([this.#connections.close(), this.#relistenQueue]);
@@ -179,12 +183,14 @@ async function listenFor(directory: string, server: Server, clock: Clock): Promi
   const path = socketPath(directory);
   const portPath = join(directory, portFileName);
   if (path !== undefined && isSocketAt(path)) await removeStale(path, clock);
+
   if (path === undefined || !(await tryListenAt(path, server))) {
     await listenOrThrow(server, { host: loopback, port: 0, backlog, exclusive: true });
     const { port } = server.address() as { port: number };
     writePrivateFile(portPath, portFileContent(port, process.pid));
     return { server, endpoint: { kind: "tcp", host: loopback, port }, removeFile: createFileRemover(portPath) };
   }
+
   rmSync(portPath, { force: true });
   return { server, endpoint: { kind: "unix", path }, removeFile: createFileRemover(path) };
 }
@@ -211,6 +217,7 @@ async function tryListenAt(path: string, server: Server): Promise<boolean> {
   // a temporary name and rename it.
   const created = temporarySocketPath(path);
   rmSync(created, { force: true });
+
   try {
     await listenOrThrow(server, { path: created, backlog, exclusive: true });
     if (lstatSync(created).isSocket()) {
@@ -219,6 +226,7 @@ async function tryListenAt(path: string, server: Server): Promise<boolean> {
       renameSync(created, path);
       return true;
     }
+
     // exFAT over FUSE creates a regular file instead, which can't accept connections.
     await new Promise((resolve) => server.close(resolve));
     rmSync(created, { force: true });
@@ -247,6 +255,7 @@ async function removeStale(path: string, clock: Clock): Promise<void> {
       hint: "Find out which process is listening on it without holding the data directory's lock",
     });
   }
+
   rmSync(path, { force: true });
 }
 
@@ -262,6 +271,7 @@ async function probe(path: string, clock: Clock): Promise<string> {
     socket.once("connect", () => settle("connected"));
     socket.once("error", (error: NodeJS.ErrnoException) => settle(error.code ?? error.message));
   });
+
   await resolvesWithin(clock, settled, probeTimeoutMs);
   socket.destroy();
   return result;
@@ -317,6 +327,7 @@ class ServerConnections {
       maxConnections: maxUnauthenticated,
       timeoutMs,
     });
+
     const start = deps.random.bytes(4);
     this.#epoch = new DataView(start.buffer, start.byteOffset, 4).getUint32(0);
   }
@@ -332,9 +343,11 @@ class ServerConnections {
     const empty = new Promise<void>((resolve) => {
       this.#whenEmpty = resolve;
     });
+
     for (const { session } of this.#clients) session.close(shuttingDownError());
     for (const socket of this.#rejected) socket.destroy();
     if (this.#clients.size === 0) return;
+
     // A client that never reads would hold its connection open, so force it closed eventually.
     const { clock, limits } = this.#deps;
     const cancel = clock.wakeAfter(limits.closeTimeoutMs * 2, () => {
@@ -355,9 +368,11 @@ class ServerConnections {
   #startSession(socket: IpcSocket, access: Access): void {
     const { identity, random, clock, logger, limits, keepAlive } = this.#deps;
     if (!keepAlive) socket.unref();
+
     this.#epoch = (this.#epoch + 1) >>> 0 || 1;
     const needsToken = access.token !== undefined && socket instanceof Socket;
     if (needsToken) this.#unauthenticated.add(socket);
+
     const session = new ServerSession({
       limits,
       now: () => clock.monotonicMs(),
@@ -370,6 +385,7 @@ class ServerConnections {
         if (needsToken) this.#unauthenticated.markAuthenticated(socket);
       },
     });
+
     const onClosed = (): void => {
       this.#clients.delete(client);
       const { endError } = session;
@@ -390,6 +406,7 @@ class ServerConnections {
     socket.on("error", () => {
       // The rejected client may have disconnected already.
     });
+
     const writer = new FrameWriter();
     writer.frame(FRAME_KIND.error, 0, CHANNEL.call, errorBody(reason), limits.maxHandshakeBytes);
     const bytes = writer.take();
@@ -398,12 +415,14 @@ class ServerConnections {
       socket.destroy();
       return;
     }
+
     this.#rejected.add(socket);
     const cancel = clock.wakeAfter(limits.closeTimeoutMs, () => socket.destroy(), false);
     socket.on("close", () => {
       cancel();
       this.#rejected.delete(socket);
     });
+
     // Drain and ignore input, because closing with unread input would discard the reason we sent.
     socket.resume();
     socket.end(bytes);

@@ -105,6 +105,7 @@ export abstract class Session {
   /** Checks the deadlines. */
   tick(): void {
     if (this.#isEnded) return;
+
     const now = this.now();
     if (now >= this.#frameDueMs) {
       this.close(
@@ -135,9 +136,11 @@ export abstract class Session {
 
   protected end(error: KronError | undefined, { notifyPeer }: { readonly notifyPeer: boolean }): void {
     if (this.#isEnded) return;
+
     this.#isEnded = true;
     this.#endError = error;
     this.#reader.discard();
+
     this.onEnded(error);
     for (const listener of this.#endListeners.splice(0)) {
       try {
@@ -146,6 +149,7 @@ export abstract class Session {
         this.report(thrown, "A connection's close listener threw an error");
       }
     }
+
     if (notifyPeer && error !== undefined) {
       this.writer.frame(FRAME_KIND.error, 0, CHANNEL.call, errorBody(error), this.limits.maxRequestBytes);
     }
@@ -191,6 +195,7 @@ export abstract class Session {
       if (!isKronError(thrown)) this.report(thrown, "Failed to handle a frame");
       this.close(error);
     }
+
     if (this.#isEnded || this.#reader.unreadBytes === 0 || !this.wantsInput) {
       this.#frameDueMs = Number.POSITIVE_INFINITY;
     } else if (hasRead || this.#frameDueMs === Number.POSITIVE_INFINITY) {
@@ -272,6 +277,7 @@ export class SessionLink implements Link {
       this.#deliver(messages);
       return;
     }
+
     // Small messages take more memory than their encoded size, so add a fixed overhead for each.
     this.#bufferedBytes += bodyBytes + messages.length * 64;
     if (this.#bufferedBytes > this.#maxBufferedBytes) {

@@ -104,6 +104,7 @@ export class Database {
     this.#pool = pool;
     this.#ownPool = ownPool;
     this.notifications = new Notifications(ownPool && (() => ownPool.connect() as unknown as Promise<ListeningClient>));
+
     ownPool?.on("error", ignore);
     ownPool?.on("connect", (client) => {
       // A new connection can fail before `connect` has even resolved.
@@ -133,12 +134,15 @@ export class Database {
       application_name: "kron",
       types,
     };
+
     if (typeof target === "string") {
       const ownPool = new (loadDriver().Pool)({ connectionString: target, ...limits });
       return new Database(ownPool, ownPool);
     }
+
     const Pool = poolClassOf(target);
     if (Pool === undefined) return new Database(target, undefined);
+
     const appPool = target as DriverPool;
     // The password is non-enumerable, so the spread skips it.
     const ownPool = new Pool({ ...appPool.options, password: appPool.options.password, ...limits }, appPool.Client);
@@ -187,9 +191,11 @@ export class Database {
   /** A caller's pool may have no timeouts, and would wait forever for a partitioned server. */
   async #withTimeout<Result>(pending: Promise<Result>): Promise<Result> {
     if (this.#ownPool !== undefined) return pending.catch((error: unknown) => this.#throwWithAddress(error));
+
     // Ignore any error that arrives after the timeout.
     const isSettled = await resolvesWithin(systemClock(), pending.catch(ignore), queryTimeoutMs);
     if (!isSettled) throw new Error(`No response within ${queryTimeoutMs} ms`);
+
     const result = await pending;
     // Only our own pool reports its connections.
     this.#hasConnected = true;
@@ -215,6 +221,7 @@ export class Database {
   /** Like `query`, but uses a prepared statement. For hot paths. */
   async execute({ name, text }: Prepared, values: readonly unknown[]): Promise<PgResult> {
     if (this.#ownPool === undefined || !this.#canPrepare) return this.query(text, values);
+
     try {
       return await this.#ownPool.query({ name, text, values: [...values] });
     } catch (error) {
@@ -230,6 +237,7 @@ export class Database {
       isConnectionLost(error) ? this.#begin() : Promise.reject(error),
     );
     const query: Query = (text, values = []) => this.#withTimeout(client.query(text, [...values]));
+
     let failure: Error | undefined;
     try {
       const result = await work(query);
@@ -255,6 +263,7 @@ export class Database {
   async #begin(): Promise<Client> {
     const client = await this.#connect();
     client.on?.("error", ignore);
+
     try {
       // The driver only accepts multiple statements in one request if there are no parameters.
       const text = `begin isolation level read committed; set local idle_in_transaction_session_timeout = ${idleTransactionTimeoutMs}`;
@@ -283,12 +292,14 @@ export class Database {
   forThread(): ThreadConnection | undefined {
     const options = this.#ownPool?.options;
     if (options === undefined || options.stream !== undefined) return undefined;
+
     // The password and TLS key are non-enumerable, so the spread skips them.
     const { password, ssl } = options;
     const entries = Object.entries({ ...options, password, ssl: isPlainObject(ssl) ? { ...ssl, key: ssl.key } : ssl });
     const plain = Object.fromEntries(
       entries.filter(([name, value]) => typeof value !== "function" && name !== "types"),
     );
+
     try {
       const connection = { driver: loadDriver().path, options: structuredClone(plain) };
       if (typeof password === "function") this.#password ??= this.#sharePassword(async () => password(options));
@@ -309,6 +320,7 @@ export class Database {
         .then((password) => shared.write(`${password}\0`))
         .catch(ignore);
     };
+
     refresh();
     return shared;
   }
@@ -363,6 +375,7 @@ function loadDriver(): { readonly Pool: PoolClass; readonly path: string } {
       failure ??= error;
     }
   }
+
   throw new KronError("KRON_STORE_UNUSABLE", "A PostgreSQL store requires the `pg` package, which isn't installed", {
     cause: failure,
     hint: "Run `npm install pg`",

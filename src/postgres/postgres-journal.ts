@@ -112,10 +112,12 @@ export class PostgresJournal implements RuntimeJournal {
     { standby, succession }: Handover = {},
   ): Promise<LockedLog<PostgresJournal> & { readonly lease: LeaderLease }> {
     const { clock, disk, directory } = options;
+
     const acquiredAtMs = clock.monotonicMs();
     const leaderTerm = await table.acquire(exitedEpoch, address);
     if (leaderTerm === undefined) throw storeLockedError();
     const lease = new LeaderLease(table, clock, leaderTerm.epoch, acquiredAtMs);
+
     let followed: StandbyState | undefined;
     const abandon = async (): Promise<void> => {
       followed?.state.close();
@@ -127,22 +129,26 @@ export class PostgresJournal implements RuntimeJournal {
       await lease.close();
       if (isSuperseded) throw storeLockedError();
     };
+
     try {
       prepareDirectory(directory, disk);
       // Snapshots from an earlier term may contain entries that the database has since lost in a failover.
       for (const kind of backendKinds) {
         for (const pathOf of [snapshotPath, olderSnapshotPath]) removeIfExists(disk, pathOf(directory, kind));
       }
+
       const newest = await findSnapshot(table);
       followed = await standby?.finish();
       const standbyState = await usableStandbyState(table, followed, newest, disk);
       if (standbyState === undefined) followed?.state.close();
+
       const storedSnapshot = standbyState === undefined ? newest : standbyState.storedSnapshot;
       if (storedSnapshot !== undefined) {
         const path = snapshotPath(directory, storedSnapshot.kind);
         if (standbyState === undefined) await downloadSnapshot(table, storedSnapshot, disk, path);
         else disk.rename(standbyState.path, path);
       }
+
       const { uuid, seq } = leaderTerm;
       return {
         info: {
@@ -193,10 +199,12 @@ export class PostgresJournal implements RuntimeJournal {
   isCompactionDue(): boolean {
     const excessBytes = this.#excessBytes;
     if (excessBytes < 0) return false;
+
     if (excessBytes >= overdueBytes && !this.#hasRequestedStandby) {
       this.#hasRequestedStandby = true;
       this.#opened.succession?.setSnapshotOverdue(true);
     }
+
     if (!this.#isQuiet) this.#watchLoad();
     return this.#isQuiet;
   }
@@ -208,12 +216,14 @@ export class PostgresJournal implements RuntimeJournal {
 
   #watchLoad(): void {
     if (this.#cancelQuietCheck !== undefined || this.#isDrained) return;
+
     const before = this.writtenBytes;
     const check = (): void => {
       this.#cancelQuietCheck = undefined;
       this.#isQuiet = this.writtenBytes - before < busyBytes && this.#excessBytes >= 0;
       this.#recheckSnapshot();
     };
+
     this.#cancelQuietCheck = this.#opened.options.clock.wakeAfter(this.#nextQuietPeriodMs, check, false);
     this.#nextQuietPeriodMs = quietPeriodMs;
   }
@@ -223,6 +233,7 @@ export class PostgresJournal implements RuntimeJournal {
     this.#backend = snapshot.backend;
     this.#recheckSnapshot = () => snapshots.onApplied();
     this.lease.onLost(() => engine.step("yield"));
+
     const log = new PostgresLog({
       table,
       lease: this.lease,
@@ -232,6 +243,7 @@ export class PostgresJournal implements RuntimeJournal {
       isSynced: options.durability.kind !== "everysec",
     });
     this.#log = log;
+
     const skipped = numbersToSkip(leaderTerm, engine.state.recordCount);
     snapshots.recordSkipped(skipped);
     engine.open({ log, runtimeId, skipped, notLeaderError });
@@ -258,6 +270,7 @@ export class PostgresJournal implements RuntimeJournal {
         // File system errors have a `path`.
         throw isKronError(error) || "path" in Object(error) ? error : throwStoreError(error);
       });
+
     return new Promise((resolve, reject) => {
       this.#abortUpload = () =>
         reject(new KronError("KRON_STOPPED", "The log was closed before the snapshot was uploaded"));
@@ -272,6 +285,7 @@ export class PostgresJournal implements RuntimeJournal {
     const seq = index - 1;
     if (kind === undefined || this.lease.lost !== undefined) return;
     if (seq === this.#snapshotSeq) return this.#cleanUp();
+
     this.#uploadCount += 1;
     const manifest = { epoch: this.lease.epoch, number: this.#uploadCount, seq, kind };
     const shouldContinue = (): boolean => this.lease.lost === undefined;
@@ -282,6 +296,7 @@ export class PostgresJournal implements RuntimeJournal {
       olderSnapshotPath(options.directory, kind),
       shouldContinue,
     );
+
     this.#snapshotSeq = seq;
     this.#bytesAtSnapshot = writtenBytes;
     this.#isQuiet = false;

@@ -93,6 +93,7 @@ export class PostgresLog implements Log {
         `Too many writes are waiting for the database (limit: ${maxPendingBytes} bytes)`,
       );
     }
+
     this.#pendingBytes += this.#backlog.append(entry);
     this.#pendingCount += 1;
     if (this.#writing === undefined) this.#flushLater();
@@ -108,10 +109,12 @@ export class PostgresLog implements Log {
   async close(): Promise<void> {
     this.#isClosed = true;
     const { clock, lease } = this.#deps;
+
     for (let before = -1; before < this.#writtenIndex; ) {
       before = this.#writtenIndex;
       if (await resolvesWithin(clock, this.drain(), closeTimeoutMs)) return;
     }
+
     lease.lose("The database didn't respond during shutdown");
     if (this.#writing !== undefined) this.#settle(this.#writing, { kind: "lost", isUnknown: true });
   }
@@ -127,6 +130,7 @@ export class PostgresLog implements Log {
     if (this.#writing !== undefined || this.#deps.lease.lost !== undefined) return;
     const batch = this.#backlog.first();
     if (batch === undefined) return;
+
     this.#backlog.removeFirst();
     this.#writing = batch;
     void this.#write(batch).then((outcome) => this.#settle(batch, outcome));
@@ -137,11 +141,13 @@ export class PostgresLog implements Log {
     const seq = batch.firstIndex - 1;
     const last = lastIndexOf(batch);
     const frames = batch.bytes.subarray(0, batch.frameBytes);
+
     // Whether an earlier attempt got no response. The server may have executed it, or still might.
     let isInDoubt = false;
     for (let delayMs = minRetryDelayMs; lease.lost === undefined; delayMs = Math.min(maxRetryDelayMs, delayMs * 2)) {
       try {
         if (await table.append(seq, last, lease.epoch, frames, isSynced)) return { kind: "written" };
+
         const end = await table.findTermEnd(lease.epoch);
         if (end.isKnown && end.seq >= last) return { kind: "written" };
         lease.lose(end.isKnown && end.seq >= seq ? undefined : "The database has lost committed entries");
@@ -153,6 +159,7 @@ export class PostgresLog implements Log {
         await sleep(clock, delayMs);
       }
     }
+
     const end = await table.findTermEnd(lease.epoch).catch(() => undefined);
     if (end?.isKnown === true && end.seq >= last) return { kind: "written" };
     // Until the leader changes, the server could still execute an attempt whose connection dropped.
@@ -162,13 +169,16 @@ export class PostgresLog implements Log {
   #settle(batch: Batch, outcome: Outcome): void {
     // `close` has already abandoned this batch.
     if (this.#writing !== batch) return;
+
     const { table, lease, sink, clock } = this.#deps;
     const { entries, firstIndex, frameBytes } = batch;
     const last = lastIndexOf(batch);
+
     this.#writing = undefined;
     this.#pendingCount -= entries.length;
     this.#pendingBytes -= frameBytes;
     this.#backlog.recycle(batch);
+
     switch (outcome.kind) {
       case "written": {
         this.#writtenIndex = last;
@@ -177,6 +187,7 @@ export class PostgresLog implements Log {
         this.#backlog.stamp.durable = this.#writtenIndex;
         // Flush first, so that the next batch is written while we apply this one.
         this.#flush();
+
         let index = firstIndex;
         for (const entry of entries) {
           sink.committed(index, this.#term, entry);
@@ -198,6 +209,7 @@ export class PostgresLog implements Log {
         this.#rejectUnsent();
         break;
     }
+
     this.#settleIdle();
     if (this.#pendingCount > 0 && this.#writing === undefined) this.#flushLater();
   }
@@ -215,6 +227,7 @@ export class PostgresLog implements Log {
       this.#pendingBytes -= batch.frameBytes;
       unsent.push(...batch.entries);
     }
+
     if (unsent.length > 0) this.#deps.sink.rejected(unsent, notLeaderError());
     this.#settleIdle();
   }

@@ -39,19 +39,23 @@ export interface StoreReadResult {
 export async function readStoreState(node: StoreNode, createReplay = replayWithHistory): Promise<StoreReadResult> {
   const { table } = node;
   const { uuid, hasLeader } = await table.head();
+
   return inReadTransaction(table, async (query) => {
     const storedSnapshot = await findSnapshot(table, query);
     const firstIndex = (storedSnapshot?.seq ?? 0) + 1;
     const snapshotDir = mkdtempSync(join(node.directory, "snapshot-"));
+
     let snapshot: LoadedSnapshot = emptySnapshot();
     if (storedSnapshot !== undefined) {
       await downloadSnapshot(table, storedSnapshot, disk, snapshotPath(snapshotDir, storedSnapshot.kind), query);
       const context = { directory: snapshotDir, disk, clock: systemClock() };
       snapshot = await readSnapshot(context, { uuid, firstIndex, hasSegments: true });
     }
+
     try {
       const { state } = snapshot;
       const { cursor, bytes } = await readLog(table, createReplay(state), { from: storedSnapshot, query });
+
       const range = { firstIndex, lastIndex: cursor.seq, lastTerm: state.appliedTerm, durableIndex: cursor.seq };
       const size = { entries: cursor.seq - firstIndex + 1, segments: 0, bytes };
       const journalResult = { verdict: { kind: "clean" }, skipped: undefined, uuid, ...range, ...size } as const;
@@ -75,6 +79,7 @@ export function scanStoreLog(table: LogTable, visit: (...entry: Parameters<OnEnt
     const onEntry: OnEntry = (index, term, entry) => {
       shouldContinue &&= visit(index, term, entry);
     };
+
     await readLog(table, onEntry, {
       from: await findSnapshot(table, query),
       query,

@@ -102,6 +102,7 @@ export class Standby {
   async #follow(signal: AbortSignal): Promise<StandbyState | undefined> {
     const storedSnapshot = await findSnapshot(this.#deps.table);
     const state = await this.#load(storedSnapshot);
+
     let result: StandbyState | undefined;
     try {
       result = await this.#applyEntries(state, storedSnapshot, signal);
@@ -121,6 +122,7 @@ export class Standby {
     const recent = RecentBlocks.of(state);
     const onEntry: OnEntry = (index, term, entry) => apply(state, index, term, checkEntry(entry, `index ${index}`));
     const shouldContinue = (): boolean => !this.#isClosed;
+
     let from: LogCursor | undefined = storedSnapshot;
     for (let bytes = 0; ; ) {
       const startMs = clock.monotonicMs();
@@ -137,6 +139,7 @@ export class Standby {
       if (this.#isClosed || state.spill?.failure !== undefined) return undefined;
       if (signal.aborted) return { storedSnapshot, path: this.#path, state, cursor, bytes };
       if (recent.waiting.length === 0) continue;
+
       // If this process becomes the leader, it should only write history that the current leader hasn't.
       const lastSeqs = await readLastSeqs(table);
       recent.remove(({ header }) => header.lastSeq <= (lastSeqs.get(header.series) ?? 0));
@@ -146,9 +149,11 @@ export class Standby {
   async #load(storedSnapshot: StoredSnapshot | undefined): Promise<State> {
     const { table, clock } = this.#deps;
     if (storedSnapshot === undefined) return createState();
+
     prepareDirectory(this.#deps.directory, disk);
     removeIfExists(disk, this.#path);
     await downloadSnapshot(table, storedSnapshot, disk, this.#path);
+
     const backend = await openBackend(this.#path, storedSnapshot.kind, { disk, clock });
     try {
       const journal = { uuid: undefined, firstIndex: storedSnapshot.seq + 1, hasSegments: true };

@@ -53,15 +53,18 @@ export class StoreClock implements Clock {
   /** Reads the database's clock now, and then once a minute. Rejects with `KRON_STORE_FAILED`. */
   async measure(): Promise<void> {
     this.#scheduleMeasurement(measureIntervalMs);
+
     const sentMs = this.#localClock.monotonicMs();
     const text = "select extract(epoch from clock_timestamp()) * 1000 as ms";
     const databaseMs = Number((await this.#database.query(text).catch(throwStoreError)).rows[0]?.ms);
     // The database read its clock at some point during the call. Clamping to that range keeps a slow response from shifting the estimate.
     this.#baseMs = Math.min(Math.max(this.#baseMs, databaseMs - this.#localClock.monotonicMs()), databaseMs - sentMs);
+
     const { aheadMs } = this;
     if (this.#isSkewed === this.#wasSkewReported) return;
     this.#wasSkewReported = this.#isSkewed;
     if (!this.#isSkewed) return this.#logger.info({}, "This machine's clock is back in sync with the database");
+
     const difference = `${Math.abs(aheadMs)} ms ${aheadMs > 0 ? "ahead of" : "behind"}`;
     const hint = "Synchronize both machines' clocks with NTP";
     this.#logger.warn(
@@ -79,6 +82,7 @@ export class StoreClock implements Clock {
   #aheadMs(localMs: number): number {
     const aheadMs = Math.round(localMs - this.#localClock.monotonicMs() - this.#baseMs);
     const isSkewed = Math.abs(aheadMs) > (this.#isSkewed ? maxSkewMs / 2 : maxSkewMs);
+
     // Measure again: if the machine was asleep, it's the monotonic clock that has fallen behind.
     if (isSkewed !== this.#isSkewed) this.#scheduleMeasurement(0);
     this.#isSkewed = isSkewed;

@@ -166,9 +166,11 @@ export class StoreNode {
    */
   readonly lockJournal = async (options: JournalOptions, handover?: Handover): Promise<LockedLog<RuntimeJournal>> => {
     if ((await this.findVacancy()) === undefined) throw storeLockedError();
+
     prepareDirectory(this.directory, options.disk);
     // While the directory is locked, its files are restored if a temp cleaner deletes them.
     const directoryLock = options.acquireLock?.(this.directory);
+
     let stopHeartbeat: (() => void) | undefined;
     let stopPresence: (() => void) | undefined;
     const release = (): void => {
@@ -177,15 +179,18 @@ export class StoreNode {
       this.stopServing();
       directoryLock?.release();
     };
+
     try {
       const address = await createPresence(this.table, this.#id, this.identity.application);
       const locked = await PostgresJournal.lock(this.table, this.#exitedEpoch, options, address, handover);
       const { lease, recover, abandon } = locked;
+
       this.#lease = lease;
       this.#failure = undefined;
       this.#canServe = true;
       stopPresence = maintainPresence(this.table, lease.epoch, this.#deps.clock);
       stopHeartbeat = this.#deps.startHeartbeat?.(lease, this.table.database.forThread());
+
       return {
         ...locked,
         abandon: () => Promise.resolve(abandon()).finally(release),
@@ -386,6 +391,7 @@ export class StoreNode {
   #warnIfSchemaShared({ application: theirs }: Leader): void {
     const ours = this.#deps.logger && this.identity.application;
     if (ours === undefined || theirs === undefined || ours === theirs) return;
+
     const message = `The apps "${ours}" and "${theirs}" are both using schema ${this.table.schema}, so they share timers and tasks`;
     this.#warnOnce({ hint: twoApplicationsHint }, message);
   }
@@ -432,6 +438,7 @@ function applicationName({ application }: StoreSettings): string | undefined {
 function createDirectory(): string {
   const { pid, startTicks } = identifyProcess(process.pid);
   ignoreErrors(removeAbandoned);
+
   try {
     return mkdtempSync(join(scratchDirectory(), `${directoryPrefix}${pid}-${startTicks}-`));
   } catch (cause) {

@@ -35,9 +35,11 @@ export async function readStoreSummary(database: Database, schema: string): Prom
   const text = `select sum(pg_total_relation_size(c.oid))::text as bytes from pg_class c
     join pg_namespace n on n.oid = c.relnamespace where n.nspname = $1 and c.relkind = 'r'`;
   const { rows } = await database.query(text, [schema]).catch(throwStoreError);
+
   const table = new LogTable(database, schema, 0);
   const head = await table.head();
   const leader = parsePresence(head);
+
   return {
     schema,
     bytes: Number(rows[0]?.bytes ?? 0),
@@ -59,6 +61,7 @@ export async function findProblems(database: Database): Promise<StoreProblem[]> 
     )
     .catch(throwStoreError);
   const { version, commit, fsync, pages, names, standbys } = rows[0] ?? {};
+
   const problems: (StoreProblem | false)[] = [
     Number(version) < minVersion && {
       name: "version",
@@ -92,5 +95,6 @@ export async function findProblems(database: Database): Promise<StoreProblem[]> 
         hint: "Set synchronous_standby_names, for example to 'ANY 1 (*)'",
       },
   ];
+
   return problems.filter((problem) => problem !== false);
 }

@@ -74,6 +74,7 @@ export class BeforeStart {
   /** Applies the changes that this start hasn't applied yet. Rejects with the first error. */
   async applyTo(runtime: TimerCalls & Pick<Runtime, "register" | "canLoseResponses">): Promise<void> {
     await this.#withLock(() => this.#close());
+
     const applied = this.#applied;
     const callbacks = new Map<string, Callback>();
     for (const queued of applied) {
@@ -81,6 +82,7 @@ export class BeforeStart {
       if (queued.callback === undefined) callbacks.delete(queued.registration.id);
       else callbacks.set(queued.registration.id, queued.callback);
     }
+
     const remaining = this.#queue.filter((queued) => !applied.has(queued));
     if (callbacks.size > 0) await runtime.register(callbacks);
 
@@ -119,6 +121,7 @@ export class BeforeStart {
       for (let tries = maxTries; ; tries -= 1) {
         this.#loaded ??= await this.#open();
         const loaded = this.#loaded;
+
         try {
           await applyChanges(
             (queued) => applyChange(loaded.copy, queued),
@@ -169,10 +172,12 @@ async function applyChanges(
   // For each timer: its latest change, and the change that must be acknowledged before any more are sent.
   const latest = new Map<string, { readonly kind: QueuedChange["kind"]; readonly acknowledged: Promise<unknown> }>();
   const barriers = new Map<string, Promise<unknown>>();
+
   const send = (id: string, queued: QueuedChange): void => {
     const previous = latest.get(id);
     // An unacknowledged `cancel` gets resent, which must not happen after a later `schedule`.
     if (queued.kind === "schedule" && previous?.kind === "one") barriers.set(id, previous.acknowledged);
+
     const sent = barriers.get(id)?.then(() => apply(queued)) ?? apply(queued);
     const acknowledged = (previous === undefined ? sent : Promise.all([previous.acknowledged, sent])).then(() =>
       applied?.add(queued),
@@ -180,6 +185,7 @@ async function applyChanges(
     latest.set(id, { kind: queued.kind, acknowledged });
     inFlight.push(acknowledged);
   };
+
   for (const queued of queue) {
     if (queued.kind === "schedule") {
       const { registration } = queued;
@@ -189,14 +195,17 @@ async function applyChanges(
       if (queued.kind === "many") await Promise.all(inFlight);
       send(queued.kind === "one" ? queued.id : "", queued);
     }
+
     bytes += changeOverheadBytes;
     if (queued.kind !== "many" && bytes < maxBatchBytes && inFlight.length < maxBatchCalls) continue;
+
     await Promise.all(inFlight);
     inFlight = [];
     latest.clear();
     barriers.clear();
     bytes = 0;
   }
+
   await Promise.all(inFlight);
 }
 

@@ -81,6 +81,7 @@ export function parseStartOptions(
   const requestedDir = dataDir === undefined ? defaultDir : parseDataDir(dataDir, "dataDir");
   const signals = parseBoolean(rawSignals, "signals");
   const shouldAttach = parseBoolean(attach, "attach");
+
   // Attach to the supervisor even if its directory was named explicitly.
   if (
     supervision !== undefined &&
@@ -101,6 +102,7 @@ export function parseShutdownOptions(options: unknown): number {
   const { drain, timeout } = validateOptions(options, "the shutdown options", "", shutdownNames);
   if (timeout === undefined) return parseDrain(drain, "drain");
   if (drain !== undefined) throw optionError("timeout", "Pass either drain or timeout, not both", "Remove timeout");
+
   // A numeric string, such as one from an environment variable, also means seconds.
   const seconds = typeof timeout === "string" && /^[\d.]+$/.test(timeout.trim()) ? Number(timeout) : timeout;
   const isSeconds = typeof seconds === "number" && Number.isFinite(seconds);
@@ -115,6 +117,7 @@ export function checkCallback({ definition }: Registration, callback: Callback |
       hint: 'Pass a handler, as in schedule(id, { every: "10s" }, async (context) => { … }), or set module, command, http or task',
     });
   }
+
   if (kind === "callback" || callback === undefined) return callback;
   throw new KronError("KRON_OPTION_INVALID", `Pass either a handler or \`${kind}\`, not both`, {
     hint: `Remove ${kind} or the function`,

@@ -33,14 +33,17 @@ export async function drain(runtime: Pick<Runtime, "drain">, timeoutMs: number, 
   const waitWhile = async (isBusy: () => boolean): Promise<void> => {
     while (remainingMs() > 0 && isBusy()) await sleep(systemClock(), pollIntervalMs);
   };
+
   const servers = listeningServers();
   await resolvesWithin(clock, runtime.drain(), timeoutMs);
   await waitWhile(() => isAppClosingServers() && servers.length > 0 && servers.every(({ listening }) => listening));
+
   // A server that's still listening may never be idle, so we ignore requests that reach it from now on.
   const initialResponses = new Set(openRequests().map(({ response }) => response));
   const pendingRequests = () =>
     openRequests().filter(({ response, server }) => initialResponses.has(response) || !server.listening);
   await waitWhile(() => pendingRequests().length > 0);
+
   const requests = pendingRequests().length;
   if (requests > 0) {
     logger.warn(
@@ -48,6 +51,7 @@ export async function drain(runtime: Pick<Runtime, "drain">, timeoutMs: number, 
       "Shutting down with HTTP requests still in flight. Any calls they make to Kron will be rejected",
     );
   }
+
   await resolvesWithin(systemClock(), waitForCalls(deps), callsTimeoutMs);
   return remainingMs();
 }

@@ -19,6 +19,7 @@ export async function callHealth(runtime: Runtime, tenant: string | undefined, c
     if (isKronError(error, "KRON_UNREACHABLE") || isKronError(error, "KRON_NOT_LEADER")) return undefined;
     throw error;
   });
+
   const settled = response.catch(() => undefined);
   const hasResponded = (await resolvesWithin(systemClock(), settled, leaderTimeoutMs)) || runtime.hasEngine;
   const health = hasResponded ? await response : undefined;

@@ -29,6 +29,7 @@ parentPort?.on("message", ({ key, heartbeat }: HeartbeatMessage) => {
   running.get(key)?.abort();
   running.delete(key);
   if (heartbeat === undefined) return;
+
   const stop = new AbortController();
   running.set(key, stop);
   // A rejection crashes the thread, and the main thread logs it.
@@ -43,12 +44,14 @@ async function keepLeaderLease(heartbeat: LeaderHeartbeat, signal: AbortSignal):
     const ageOf = (time: number): number => nowMs - (times[time] ?? 0);
     if (ageOf(RenewalTime.main) > leaseMs * maxBlockedLeases) break;
     if (Math.min(ageOf(RenewalTime.main), ageOf(RenewalTime.thread)) <= leaseMs * lateFraction) continue;
+
     pool ??= openThreadPool(connection);
     // Entry 0 always exists. Only the main thread checks whether the database has lost entries.
     const result = await pool.query(statement, [epoch, 0]).catch(ignore);
     if (result?.rowCount === 0) break;
     times[result === undefined ? RenewalTime.threadFailure : RenewalTime.thread] = nowMs;
   }
+
   await pool?.end().catch(ignore);
 }
 
@@ -58,6 +61,7 @@ async function keepAppLease({ appId, route, ticks }: AppHeartbeat, signal: Abort
     await client?.close();
     client = undefined;
   };
+
   await watchTicks(ticks, signal, async (isBlocked) => {
     if (!isBlocked) return disconnect();
     try {

@@ -64,6 +64,7 @@ export function startLeaderHeartbeat(
     if (!hasWarned) logger.warn({ ...fields }, message);
     hasWarned = true;
   };
+
   const { leaseMs } = lease.shared;
   lease.onStall((blockedMs, threadOutcome) => {
     if (connection === undefined || threadOutcome === "failed") {
@@ -78,6 +79,7 @@ export function startLeaderHeartbeat(
       );
     }
   });
+
   return connection === undefined ? () => undefined : start({ kind: "leader", connection, ...lease.shared }, logger);
 }
 
@@ -97,12 +99,14 @@ function start(heartbeat: LeaderHeartbeat | AppHeartbeat, logger: Logger): () =>
   lastKey += 1;
   const key = lastKey;
   active.set(key, { heartbeat, logger });
+
   try {
     if (thread === undefined) thread = startThread();
     else thread.postMessage({ key, heartbeat } satisfies HeartbeatMessage);
   } catch (error) {
     warnAboutFailure(logger, error);
   }
+
   return () => {
     if (!active.delete(key)) return;
     thread?.postMessage({ key } satisfies HeartbeatMessage);
@@ -118,6 +122,7 @@ function startThread(): Worker {
   if (entry === undefined) {
     throw new Error("Cannot find heartbeat-thread.js. If you bundle your app, mark kron-scheduler as external");
   }
+
   leaveDeletedDirectory();
   // An empty `execArgv` keeps the application's `--import` and `--require` hooks out of the thread.
   const worker = new Worker(entry, { name: "kron-heartbeat", execArgv: [] });
@@ -127,6 +132,7 @@ function startThread(): Worker {
     for (const logger of new Set([...active.values()].map((entry) => entry.logger))) warnAboutFailure(logger, error);
   });
   worker.unref();
+
   for (const [key, { heartbeat }] of active) worker.postMessage({ key, heartbeat } satisfies HeartbeatMessage);
   return worker;
 }

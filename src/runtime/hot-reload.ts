@@ -45,6 +45,7 @@ const instances = globalInstances(globalThis as { [name: symbol]: unknown });
 export function findCallSite(callee: (...args: never[]) => unknown): CallSite | undefined {
   // Node's --frozen-intrinsics flag.
   if (Object.isFrozen(Error)) return;
+
   const { prepareStackTrace } = Error;
   let callSite: CallSite | undefined;
   Error.prepareStackTrace = (_, [site]) => {
@@ -55,6 +56,7 @@ export function findCallSite(callee: (...args: never[]) => unknown): CallSite | 
     const position = `${site.getLineNumber()}:${site.getColumnNumber()}`;
     callSite = { file, position, scriptHash: site.getScriptHash?.() };
   };
+
   const trace: { stack?: unknown } = {};
   Error.captureStackTrace(trace, callee);
   // V8 formats the stack lazily, on first access.
@@ -83,6 +85,7 @@ export async function openWithHotReload<Opened>(
     // Interrupted runs restart with the new code.
     await old.shutdown({ drain: reloadDrainMs }).catch(() => undefined);
   }
+
   const opened = await open();
   if (callSite !== undefined) instances.set(dataDir, { callSite, runtime: new WeakRef(runtime) });
   return opened;

@@ -246,12 +246,14 @@ export class Lifecycle {
     calls: InFlightCalls | null = this.calls,
   ): Promise<Result> {
     if (this.#starting !== undefined) await this.#starting;
+
     calls?.begin();
     try {
       return await request(this.requireRuntime());
     } catch (error) {
       const { outbox } = this.#deps;
       if (outbox === undefined || !isKronError(error, "KRON_TIMER_NOT_FOUND")) throw error;
+
       // If its transaction has only just committed, the timer may still be in the outbox.
       const failure = await outbox.flush();
       return await request(this.requireRuntime()).catch((retryError: unknown) => {
@@ -359,6 +361,7 @@ export class Lifecycle {
         hint: "Create a new instance with new Kron()",
       });
     }
+
     if (action === "open") this.#started = this.#start(options);
     await this.#started;
   }
@@ -383,6 +386,7 @@ export class Lifecycle {
       await this.#starting?.catch(() => undefined);
       action = this.#step("shutdown");
     }
+
     if (action === "close") this.#closing = this.#close(drainMs);
     await this.#closing;
 
@@ -395,6 +399,7 @@ export class Lifecycle {
   #step(event: LifecycleEvent): LifecycleAction | undefined {
     const [state, action] = lifecycleTable[this.#state][event];
     this.#state = state;
+
     if (state === "starting") this.#stopTrackingHttp ??= trackHttpActivity();
     else if (state === "new" || state === "stopped") {
       this.#stopTrackingHttp?.();
@@ -420,14 +425,17 @@ export class Lifecycle {
       this.#step("startFailed");
       throw error;
     }
+
     this.#startCallSite = findCallSite(kron.start);
     this.#startAbort = new AbortController();
     this.#starting = this.#openWithRetries(startSettings);
+
     const onSignal = (isAppClosingServers: () => boolean): void => {
       this.#isAppClosingServers = isAppClosingServers;
     };
     const signalHandled =
       startSettings.signals && shutDownOnSignals(kron, this.#starting, this.#settings.logger, onSignal);
+
     try {
       await this.#starting;
     } finally {
@@ -438,6 +446,7 @@ export class Lifecycle {
       // Rejecting before the shutdown completes could make the process exit too early.
       if (this.#isStopping) await kron.shutdown().catch(() => undefined);
     }
+
     if (this.#isStopping) throw stoppedEarlyError();
   }
 
@@ -457,10 +466,12 @@ export class Lifecycle {
           const shouldResend = isKronError(error, "KRON_OUTCOME_UNKNOWN") && retriesLeft-- > 0;
           const attachModule = wasAttached || shouldResend ? await import("./election/attach-or-lead.ts") : undefined;
           if (this.#step("openFailed") === "cleanUp") await this.#cleanUp();
+
           // Any other error might prompt the application to start again.
           if (this.#isStopping) throw stoppedEarlyError(error);
           if (isKronError(error, "KRON_DIR_LOCKED")) this.#canLead = true;
           if (attachModule === undefined || !(shouldResend || attachModule.isLeaderGone(error))) throw error;
+
           // The other process has exited, as happens during a deployment. Join its successor, or become the leader.
           await attachModule.backOffBeforeAttaching(this.#startAbort.signal);
         }
@@ -493,12 +504,15 @@ export class Lifecycle {
     });
     if (!(this.#runtime instanceof LocalRuntime)) this.#forwardListenerChanges();
     this.#step("opened");
+
     if (!this.#isProducer) tasks.registerWith(this.#runtime);
     if (outbox !== undefined) await outbox.open();
     if (metrics !== undefined && cluster === undefined) await this.#serveMetrics(metrics);
+
     if (this.producer?.hasPendingRows && this.beforeStart.timerCount > 0)
       await this.producer.whenDelivered(this.#startAbort.signal);
     await this.beforeStart.applyTo(this.#runtime);
+
     if (!this.#isService && !this.#isStopping) await this.#runtime.ready();
     if (!this.#isStopping) outbox?.start();
   }
@@ -541,6 +555,7 @@ export class Lifecycle {
   /** Handles a shutdown request from another process, such as the CLI. */
   #onShutdownRequested(drainMs: number): void {
     if (this.#state !== "open") return;
+
     const { clock, logger } = this.#settings;
     this.#deps.events.emit("shutdown", { atMs: clock.nowMs(), drainMs });
     this.#deps.kron.shutdown({ drain: drainMs }).catch((error: unknown) => {
@@ -557,6 +572,7 @@ export class Lifecycle {
     } catch (error) {
       this.#settings.logger.error({ err: error }, "Failed to close the runtime cleanly");
     }
+
     this.#runtime = undefined;
     this.#node = undefined;
   }
@@ -570,6 +586,7 @@ export class Lifecycle {
         isAppClosingServers: () => this.#isAppClosingServers?.() === true,
       });
       await this.#deps.outbox?.close();
+
       this.#step("drained");
       await this.requireRuntime().close(remainingMs);
     } finally {

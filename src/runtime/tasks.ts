@@ -201,9 +201,11 @@ export class Tasks {
       this.queues.ensureRegistered(queue);
       return queue;
     }
+
     const settings = parseQueueOptions(options);
     const { options: defaults } = extractRetryWhen(settings.defaults, () => undefined);
     parseScheduleOptions("queue", { ...defaults, task: queue, after: 0 }, () => undefined);
+
     const declaration = this.queues.define(queue, settings);
     runtime?.queue(declaration);
     return queue;
@@ -225,11 +227,13 @@ export class Tasks {
     const { task, options, callback } = parseTaskArguments(name, args, this.#tasks);
     const settings = parseTaskOptions(options);
     const withDefaults = this.queues.withDefaults(task, settings.placement, settings.attempts);
+
     // A producer never calls the handler, so its module doesn't have to be deployed there.
     const module = this.#settings.role === "producer" ? undefined : settings.module;
     const inner = module === undefined ? (callback as Callback) : this.#modules.createHandler(task, module);
     const handler = withMiddleware(this.#settings.middleware, inner);
     const { options: defaults, callback: withRetry } = extractRetryWhen(withDefaults, handler);
+
     // Validate them as timer options now, so that errors point at this call.
     const { definition } = parseScheduleOptions("task", { ...defaults, task, after: 0 }, () => undefined);
     const validating = withSchema(settings.schema, task, withRetry);

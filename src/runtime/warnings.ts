@@ -42,10 +42,12 @@ export class FailureLog {
   onRunEvent(event: RunEvent): void {
     const { type, atMs, error } = event;
     if (type !== "RUN_FAILED" && type !== "RUN_TIMED_OUT") return;
+
     const second = Math.floor(atMs / 1_000);
     if (second !== this.#second) this.#count = 0;
     this.#second = second;
     this.#count += 1;
+
     if (this.#count <= maxLinesPerSecond) {
       const text = (error?.stack ?? error?.message)?.slice(0, maxErrorChars);
       this.#logger.warn({ type, ...logFieldsOf(event), error: text }, formatFailure(event));
@@ -61,6 +63,7 @@ function formatFailure({ type, timerId, attempt, maxAttempts = 0, atMs, retryAtM
   const attemptLabel = attempt <= maxAttempts ? `attempt ${attempt} of ${maxAttempts}` : `attempt ${attempt}`;
   const verb = type === "RUN_TIMED_OUT" ? "timed out" : "failed";
   if (retryAtMs === undefined) return `${timerId}: ${attemptLabel} ${verb}, giving up`;
+
   const delayMs = Math.max(0, retryAtMs - atMs);
   const roundedMs = delayMs < 1_000 ? delayMs : Math.round(delayMs / 1_000) * 1_000;
   return `${timerId}: ${attemptLabel} ${verb}, retrying in ${formatDuration(roundedMs)}`;
@@ -90,6 +93,7 @@ export class ScheduleWarnings {
     const waitMs = schedule.kind === "after" ? schedule.afterMs : atMs - requestedAtMs;
     if (this.#hasWarnedAboutCallbacks || waitMs < minDelayToWarnMs) return;
     this.#hasWarnedAboutCallbacks = true;
+
     const [task] = id.split(":");
     const when = schedule.kind === "after" ? `after: "${formatDuration(schedule.afterMs)}"` : "at";
     this.#settings.logger.warn(
@@ -105,6 +109,7 @@ export class ScheduleWarnings {
     const { cron, timezone } = (options ?? {}) as RawOptions;
     if (typeof cron !== "string" || timezone !== undefined || !dependsOnZone(cron)) return;
     this.#hasCheckedZone = true;
+
     const local = localZoneName();
     if (local === "UTC") return;
     this.#settings.logger.warn(
@@ -119,6 +124,7 @@ export class ScheduleWarnings {
     const file = target.kind === "module" ? target.path : `${target.command[0]}\n${target.cwd}`;
     if (this.#files.has(file) || this.#files.size >= maxCheckedFiles) return;
     this.#files.add(file);
+
     this.#checkFile(id, target).catch((err: unknown) => {
       // Kron's own files may have been replaced by an update that the app hasn't restarted for yet.
       this.#settings.logger.debug({ err, timerId: id }, "Cannot check a timer's files");

@@ -70,6 +70,7 @@ export class HistoryTable implements Archive {
       where ${this.#isLeaderSql} and not exists (select ${this.#fromSql} where series = $1 and last_seq >= $3)
         and (select last from "${schema}".log order by position desc limit 1) >= $13
       on conflict do nothing`;
+
     const terms = bloomFilterOf(termsOf(bytes, header));
     const summary = [series, firstSeq, lastSeq, rows, outcomes, minMs, maxMs, minRun, maxRun, ageMs];
     await this.#query(text, [...summary, terms, bytes, confirmedSeq]);
@@ -88,6 +89,7 @@ export class HistoryTable implements Archive {
         outcomes | case when first_seq <= lag(last_seq) over ordered then ${overlapBit} else 0 end as outcomes,
         ntile(${pruneGroupCount}) over ordered as part ${this.#fromSql} window ordered as (partition by series order by last_seq)) blocks
       group by series, part order by series, part`;
+
     return (await this.#query(text)).rows.map(({ series, ...numbers }) => {
       const fields = Object.entries(numbers).map(([name, value]) => [name, Number(value)]);
       return { series, ...Object.fromEntries(fields) } as Summary;
@@ -122,6 +124,7 @@ export class HistoryTable implements Archive {
     return new Promise((resolve, reject) => {
       const cancel = (): void => reject(new KronError("KRON_STOPPED", "The log was closed"));
       if (this.#isClosed) return cancel();
+
       this.#pendingCancels.add(cancel);
       const send = (): Promise<PgResult> => database.query(text, values).catch(throwStoreError);
       database

@@ -83,6 +83,7 @@ export class LeaderLease {
   /** Steps down, because another node has become the leader or soon could. */
   lose(reason?: string): void {
     if (this.#lost !== undefined) return;
+
     this.#lost = notLeaderError(reason);
     this.#times[RenewalTime.main] = Number.NEGATIVE_INFINITY;
     this.#cancelCheck();
@@ -93,8 +94,10 @@ export class LeaderLease {
   async close(): Promise<void> {
     this.#cancelCheck();
     if (this.#lost !== undefined) return;
+
     this.#lost = new KronError("KRON_STOPPED", "The log was closed");
     this.#times[RenewalTime.main] = Number.NEGATIVE_INFINITY;
+
     const release = (): Promise<void> => this.#table.release(this.epoch);
     // If the database doesn't respond, other nodes have to wait for the lease to expire.
     const released = release()
@@ -110,6 +113,7 @@ export class LeaderLease {
   #check(): void {
     const nowMs = this.#clock.monotonicMs();
     this.#reportStall(nowMs);
+
     const ageMs = nowMs - Math.max(this.#times[RenewalTime.main] ?? 0, this.#times[RenewalTime.thread] ?? 0);
     // Another node can become the leader as soon as the lease expires, so we step down before then. If this process was suspended, we
     // try a renewal first, since it may still be the leader.
@@ -121,6 +125,7 @@ export class LeaderLease {
       this.lose("The lease is about to expire because the database isn't responding");
       return;
     }
+
     if (nowMs - (this.#times[RenewalTime.main] ?? 0) > this.#table.leaseMs / 4 && !this.#isRenewing) void this.#renew();
     // After a long stall, a response may be waiting to be read. Give it one event loop iteration before stepping down.
     this.#scheduleCheck(this.#isNearExpiry ? 0 : undefined);
@@ -130,6 +135,7 @@ export class LeaderLease {
     const sinceMs = this.#checkedMs;
     this.#checkedMs = nowMs;
     if (nowMs - sinceMs <= this.#table.leaseMs / 2) return;
+
     const { [RenewalTime.thread]: renewedMs = 0, [RenewalTime.threadFailure]: failedMs = 0 } = this.#times;
     const outcome = failedMs > renewedMs ? "failed" : "renewed";
     this.#onStall?.(Math.round(nowMs - sinceMs), Math.max(renewedMs, failedMs) > sinceMs ? outcome : "none");

@@ -77,9 +77,11 @@ export class LogTable {
     this.database = database;
     this.schema = schema;
     this.leaseMs = leaseMs;
+
     this.#tailSql = `(select position, last, epoch, created_at from "${schema}".log order by position desc limit 1) tail`;
     this.#leaseSequence = `"${schema}".lease`;
     this.#isWitnessIntactSql = `exists (select from "${schema}".witness where xmin::text::bigint = xact % 4294967296)`;
+
     // The server's setting can change at any time.
     const synced = `case when $5 and current_setting('synchronous_commit') = 'off'
       then set_config('synchronous_commit', 'on', true) = 'on' else true end`;
@@ -108,6 +110,7 @@ export class LogTable {
     const text = `select uuid, epoch, address, ${this.#hasLeaderSql} as has_leader from "${this.schema}".head`;
     const [row] = (await this.database.query(text).catch(throwStoreError)).rows;
     if (row === undefined) throw missingDataError("a row in the head table", "none");
+
     return {
       uuid: new Uint8Array(row.uuid as Buffer),
       epoch: Number(row.epoch),
@@ -142,6 +145,7 @@ export class LogTable {
       ), witnessed as (${this.#writeWitnessSql("mark")})
       update "${schema}".head set epoch = mark.epoch, seq = mark.last, address = $2 from mark, before
       returning uuid, mark.epoch, mark.last, before.epoch as earlier, may_lack_entries, ${unixMsSql("created_at")} as created_at, ${this.#extendLeaseSql}`;
+
     // Under `repeatable read`, the loser of a race gets a serialization error.
     const onError = (error: unknown) => (codeOf(error) === "40001" ? { rows: [] } : throwStoreError(error));
     const [row] = (await this.database.query(text, [exitedEpoch, address]).catch(onError)).rows;
@@ -155,6 +159,7 @@ export class LogTable {
     // If we were the previous leader, `findLoss` can tell exactly what was lost.
     const wasLeader = this.#confirmed.at(-1)?.epoch === Number(row.earlier);
     if (mayLackEntries && !wasLeader) this.#possibleLoss = possibleLossError(seq, Number(row.created_at));
+
     this.#confirmed.push({ epoch, seq });
     return { seq, epoch, uuid: new Uint8Array(row.uuid as Buffer), mayLackEntries };
   }
@@ -233,6 +238,7 @@ export class LogTable {
     const text = `select coalesce(next.last, tail.last) as last, tail.epoch = $1 as is_leader, exists (select ${markerRows} and epoch = $1) as known,
         (select ${unixMsSql("created_at")} from "${schema}".log where position = coalesce(next.position - 1, tail.position)) as created_at
       from ${this.#tailSql} left join (select position, last ${markerRows} and epoch > $1 order by epoch limit 1) next on true`;
+
     const {
       last = 0,
       created_at: createdAt,
@@ -258,6 +264,7 @@ export class LogTable {
       const end = await this.findTermEnd(epoch);
       if (end.seq < seq) loss = changesLostError(end, seq);
     }
+
     this.#confirmed = this.#confirmed.filter((term) => !earlierTerms.includes(term));
     loss ??= this.#possibleLoss;
     this.#possibleLoss = undefined;

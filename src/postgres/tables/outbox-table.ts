@@ -100,12 +100,14 @@ export async function drainOutbox(database: Database, schema: string, consume: O
     `select 1 from ${table} where error is null and ${requirePrimarySql(table)} limit 1`,
   );
   if (rows.length === 0) return 0;
+
   try {
     return await drainBatches(database, table, consume);
   } catch (error) {
     // The other reader may be suspended, and mustn't hold up every job.
     if (codeOf(error) === lockTimeoutCode) return drainBatches(database, table, consume, { takesTurns: false });
     if (!isDataError(error)) throw error;
+
     await rejectUnreadable(database, table);
     return drainBatches(database, table, consume);
   }
@@ -134,12 +136,14 @@ async function drainBatches(
          from (select *, sum(bytes) over (order by id) - bytes as before, count(*) over () as locked_count from locked) sized
          where before < ${maxBatchBytes} order by id`,
       );
+
       const jobs = rows.map(({ id, text, created_at: createdAt, now }) => ({
         key: `${Math.round(Number(createdAt))}-${String(id)}`,
         text: text === null ? undefined : String(text),
         ageMs: Math.max(0, Math.floor(Number(now) - Number(createdAt))),
         isInOrder: takesTurns,
       }));
+
       const results = await consume(jobs);
       const acceptedIds = rows.filter((_, at) => results[at] === "taken").map(({ id }) => id);
       await query(`delete from ${table} where id = any($1)`, [acceptedIds]);
@@ -147,6 +151,7 @@ async function drainBatches(
         if (typeof result === "string") continue;
         await rejectRow(query, table, rows[at]?.id, result.rejection);
       }
+
       count += acceptedIds.length;
       const hasMore = rows.length === limit || rows.length < Number(rows[0]?.locked_count ?? 0);
       isLast = !hasMore || results.includes("later");
@@ -192,6 +197,7 @@ export async function readOutboxFacts(database: Database, schema: string): Promi
        (select left(error, ${maxReportedErrorLength}) from ${table} where error is not null order by id desc limit 1) as error
      from ${table}`,
   );
+
   const { waiting, rejected, age, error } = rows[0] ?? {};
   return {
     waiting: Number(waiting),

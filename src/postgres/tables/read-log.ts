@@ -58,23 +58,28 @@ export async function readLog(table: LogTable, onEntry: OnEntry, options: ReadLo
     maxPageBytes = 8 << 20,
     shouldContinue,
   } = options;
+
   // Each page starts by re-reading the previous row, in case the database has been replaced by one with different rows.
   const text = `select position, epoch, last, frames from (
       select *, coalesce(sum(length(frames)) over (order by position rows between unbounded preceding and 1 preceding), 0) as before
       from (select position, epoch, last, case when position > $1 then frames end as frames from "${table.schema}".log
         where position >= $1 order by position limit ${maxPageRows}) b
     ) c where before < ${maxPageBytes} order by position`;
+
   const expected = await table.lastSeq(query);
   let cursor: LogCursor = options.from ?? { position: 0, epoch: 0, seq: 0 };
   let bytes = 0;
   const gapError = (): KronError => missingDataError(`entries up to ${expected}`, `a gap after entry ${cursor.seq}`);
+
   do {
     const [previous, ...rows] = (await query(text, [cursor.position]).catch(throwStoreError)).rows;
     if (!isDeepStrictEqual(previous && cursorOf(previous), cursorOf({ ...cursor, last: cursor.seq }))) throw gapError();
     if (rows.length === 0 && cursor.seq < expected) throw gapError();
+
     for (const row of rows) {
       const next = cursorOf(row);
       if (next.position !== cursor.position + 1) throw gapError();
+
       // A new leader's marker row has no frames.
       const frames = (row.frames as Buffer | null) ?? Buffer.alloc(0);
       const last = readFrames(frames, cursor.seq, onEntry);
@@ -83,6 +88,7 @@ export async function readLog(table: LogTable, onEntry: OnEntry, options: ReadLo
       bytes += frames.length;
     }
   } while ((await shouldContinue?.()) !== false && cursor.seq < expected);
+
   return { cursor, bytes };
 }
 
@@ -107,6 +113,7 @@ function readFrames(bytes: Uint8Array, index: number, onEntry: OnEntry): number 
     if (fault !== undefined) throw damagedEntryError(last + 1, fault);
     if (header.seq !== last + 1 || (prev !== undefined && header.prev !== prev))
       throw damagedEntryError(last + 1, `found entry ${header.seq} instead`);
+
     const bodyAt = at + frameHeaderBytes;
     onEntry(header.seq, header.term, unpackEntry(bytes, bodyAt, bodyAt + header.bodyBytes));
     last = header.seq;

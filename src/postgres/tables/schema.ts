@@ -107,12 +107,14 @@ export async function createOutbox(database: Database, options: SchemaOptions, c
     if (outboxColumns.every((name) => rows.some(({ attname }) => attname === name))) return true;
     throw foreignTableError(schema, "outbox");
   };
+
   const create = async (query: Query): Promise<void> => {
     await createSchema(query, options);
     await query(`create table "${schema}".outbox (
       id bigint generated always as identity primary key, created_at timestamptz not null default clock_timestamp(),
       job json not null, error text)`);
   };
+
   await findOrCreate(database, schema, clock, find, create);
 
   // Another process may be adding it. If not, the next start tries again.
@@ -165,6 +167,7 @@ async function findOrCreate<Found>(
   for (let attemptsLeft = maxAttempts; ; attemptsLeft -= 1) {
     const found = await find();
     if (found !== undefined) return found;
+
     try {
       await database.transaction(create);
     } catch (error) {

@@ -53,6 +53,7 @@ export async function downloadSnapshot(
 ): Promise<void> {
   const text = `select part, bytes from "${table.schema}".snapshot
     where epoch = $1 and number = $2 and part >= $3 and part < $3 + ${partsPerBatch}`;
+
   const file = disk.openWrite(path, { create: true });
   try {
     for (let first = 0; first < snapshot.parts; first += partsPerBatch) {
@@ -64,6 +65,7 @@ export async function downloadSnapshot(
           Promise.reject(missingPartError(snapshot, part, cause)),
         );
       };
+
       const length = Math.min(partsPerBatch, snapshot.parts - first);
       const parts = await Promise.all(Array.from({ length }, (_, at) => inflatePart(first + at)));
       for (const [at, bytes] of parts.entries()) writeFully(disk, file, bytes, (first + at) * partBytes);
@@ -90,11 +92,13 @@ export async function uploadSnapshot(
   const log = `from "${schema}".log`;
   const lastRow = await query(`select position ${log} where last <= $1 order by position desc limit 1`, [seq]);
   const position = Number(lastRow.rows[0]?.position ?? 0);
+
   const insert = async (part: number, bytes: Uint8Array, condition: string): Promise<void> => {
     const text = `insert into "${schema}".snapshot (epoch, number, part, bytes)
       select epoch, $2::int, $3::int, $4::bytea from "${schema}".head where epoch = $1 ${condition}`;
     if (!shouldContinue() || (await query(text, [epoch, number, part, bytes])).rowCount !== 1) throw notLeaderError();
   };
+
   const file = disk.openRead(path);
   try {
     const bytes = disk.size(file);
@@ -105,11 +109,13 @@ export async function uploadSnapshot(
         return promisify(deflateRaw)(chunk, zlibOptions);
       return Promise.reject(new KronError("KRON_SNAPSHOT_FAILED", "The snapshot file was truncated during upload"));
     };
+
     for (let first = 0; first < parts; first += partsPerBatch) {
       const length = Math.min(partsPerBatch, parts - first);
       const compressed = await Promise.all(Array.from({ length }, async (_, at) => compress(first + at)));
       for (const [at, part] of compressed.entries()) await insert(first + at, part, "");
     }
+
     const manifest = { ...snapshot, position, parts };
     // The database may have failed over since the first part was written.
     const isComplete = `and exists (select ${log} where position = ${position} and last = ${seq})
@@ -129,17 +135,20 @@ export async function deleteBefore({ database, schema }: LogTable, snapshot: Sto
   const { epoch, number, position } = snapshot;
   const isAllowed = `exists (select from "${schema}".head where epoch = $1 for share)
     and exists (select from "${schema}".snapshot where epoch = $1 and number = $2 and part = ${manifestPart})`;
+
   // Snapshots are deleted last, so the oldest one shows where the previous call left off. Searching the log would scan all its dead rows.
   const selectOldest = `select bytes from "${schema}".snapshot where part = ${manifestPart}
     and (epoch, number) < ($1, $2) order by epoch, number limit 1`;
   const { rows } = await database.query(selectOldest, [epoch, number]);
   const oldest = JSON.parse(String(rows[0]?.bytes ?? "{}")) as Partial<StoredSnapshot>;
+
   // Keep the last row, which the next append depends on, and the marker rows, which fence out earlier leaders.
   const deleteEntries = `delete from "${schema}".log
     where position >= $3 and position < $4 and frames is not null and ${isAllowed}`;
   for (let first = oldest.position ?? 0; first < position; first += deleteBatchRows) {
     await database.query(deleteEntries, [epoch, number, first, Math.min(first + deleteBatchRows, position)]);
   }
+
   const deleteSnapshots = `delete from "${schema}".snapshot where (epoch, number) < ($1, $2) and ${isAllowed}`;
   await database.query(deleteSnapshots, [epoch, number]);
 }

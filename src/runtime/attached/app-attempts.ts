@@ -113,6 +113,7 @@ export class AppAttempts {
     this.id = id;
     this.#clock = clock;
     this.#realClock = realClock;
+
     this.#slots = new AppSlots({
       clock: realClock,
       start: (spec) => {
@@ -122,6 +123,7 @@ export class AppAttempts {
       },
       onExpired: (spec) => this.#report(FromApp.EXPIRED, spec),
     });
+
     this.#timeouts = new AttemptTimeouts({
       clock,
       logger,
@@ -164,6 +166,7 @@ export class AppAttempts {
       executeCallback(source.callbackOf(spec as StoppableSpec), context, done, spec.span);
       return context;
     };
+
     const sender = new MessageSender(link, this.#realClock);
     const lastReadMs = this.#realClock.monotonicMs();
     const engineLink: EngineLink = { sender, source, runner: { start }, lastReadMs, unconfirmed: undefined };
@@ -175,6 +178,7 @@ export class AppAttempts {
       if (attempt.phase === "overdue") this.#report(FromApp.OVERDUE, attempt.spec);
     for (const [spec, id] of this.#awaitedIds) this.#reportAwaiting(spec, id);
     for (const { message } of this.#cursorSaves.values()) sender.send(message);
+
     // A batch may recall a job that an earlier message in it would start.
     link.onMessages((messages) => this.#slots.whilePaused(() => this.#onMessages(engineLink, messages)));
     link.onClose(() => {
@@ -242,6 +246,7 @@ export class AppAttempts {
   async finish(timeoutMs: number, mayBeRecorded: () => boolean): Promise<readonly string[]> {
     const deadlineMs = this.#realClock.monotonicMs() + timeoutMs;
     const abandoned = await this.#stopAfter(timeoutMs);
+
     const waitMs = Math.min(Math.max(deadlineMs - this.#realClock.monotonicMs(), abortGraceMs), recordTimeoutMs);
     if (mayBeRecorded()) await resolvesWithin(this.#realClock, this.whenRecorded(), waitMs);
     return abandoned;
@@ -250,6 +255,7 @@ export class AppAttempts {
   async #stopAfter(timeoutMs: number): Promise<readonly string[]> {
     this.#releasePrefetched();
     if (await resolvesWithin(this.#realClock, this.whenIdle(), timeoutMs)) return [];
+
     const aborted = [...this.#executing.values()];
     this.abortAll("shutdown");
     await resolvesWithin(this.#realClock, this.whenIdle(), abortGraceMs);
@@ -299,6 +305,7 @@ export class AppAttempts {
       engineLink.sender.send([FromApp.CONFIRM]);
     }
     engineLink.lastReadMs = nowMs;
+
     for (const message of messages) {
       const { unconfirmed } = engineLink;
       if (unconfirmed === undefined) this.#receive(engineLink, message);
@@ -308,6 +315,7 @@ export class AppAttempts {
         for (const held of unconfirmed) this.#receive(engineLink, held);
       }
     }
+
     this.#arm();
     this.#checkWaiters();
   }
@@ -392,6 +400,7 @@ export class AppAttempts {
 
     const attempt = this.#executing.get(token);
     if (attempt === undefined) return;
+
     this.#executing.delete(token);
     this.#cursorSaves.get(token)?.saved.reject(staleCursorError());
     this.#slots.free(token);
@@ -404,6 +413,7 @@ export class AppAttempts {
       this.#abandoned.add(attempt);
       this.#reportAbandoned(attempt, { isExecuting: true });
     }
+
     const result = resultMessage(spec, report);
     this.#executing.delete(spec.fencingToken);
     this.#cursorSaves.get(spec.fencingToken)?.saved.reject(staleCursorError());
@@ -441,6 +451,7 @@ export class AppAttempts {
     const atMs = this.#timeouts.nextDeadlineMs();
     // Waking too early is harmless: nothing is due, and we re-arm.
     if (atMs >= this.#wakeAtMs) return;
+
     this.#cancelWake?.();
     this.#wakeAtMs = atMs;
     const wake = (): void => {
@@ -463,12 +474,14 @@ export class AppAttempts {
         null,
       ];
       if (dropped > 0 && this.#sendOutput(FromApp.LINE, spec, atMs, notice)) this.#droppedLineCount = 0;
+
       const extraFields = fields === undefined ? null : plainFields(fields);
       const wasSent = this.#sendOutput(FromApp.LINE, spec, atMs, [level, plainText(String(text)), extraFields]);
       if (!wasSent && this.#engineLink !== undefined) this.#droppedLineCount += 1;
     },
     awaiting: (spec, id) => {
       if (!(spec instanceof ReceivedAttemptSpec)) return;
+
       if (id === undefined) this.#awaitedIds.delete(spec);
       else this.#awaitedIds.set(spec, id);
       this.#reportAwaiting(spec, id);

@@ -107,6 +107,7 @@ export class AppConnection implements AppCalls {
       keepAlive,
       report: (err, message) => logger.error({ err }, message),
     };
+
     const { endpoint, startHeartbeat, onAttached }: DialedLeader = (await dial?.()) ?? {
       endpoint: dataDir,
       startHeartbeat: (appId) => startAppHeartbeat(appId, { kind: "directory", dataDir }, logger),
@@ -114,6 +115,7 @@ export class AppConnection implements AppCalls {
     const client = await (typeof endpoint === "string"
       ? IpcClient.connect(endpoint, session)
       : IpcClient.overSocket(endpoint, session));
+
     try {
       const { id, tokens } = attempts;
       const params = {
@@ -124,6 +126,7 @@ export class AppConnection implements AppCalls {
         ...(supervision && { key: supervision.key, instance: supervision.instance }),
       };
       const { link, reply } = await client.link("app.attach", params);
+
       const isRemote = isPlainObject(reply) && reply.isRemote === true;
       let stopHeartbeat: (() => void) | undefined;
       const ensureHeartbeat = (): void => {
@@ -131,6 +134,7 @@ export class AppConnection implements AppCalls {
       };
       client.onClose(() => stopHeartbeat?.());
       if (attempts.executing.length > 0) ensureHeartbeat();
+
       attempts.connect(link, {
         callbackOf: (spec) => {
           ensureHeartbeat();
@@ -138,6 +142,7 @@ export class AppConnection implements AppCalls {
         },
         free: (timerIds) => handlers.free(timerIds),
       });
+
       await onAttached?.(client);
       return new AppConnection(client, options);
     } catch (error) {
@@ -154,9 +159,11 @@ export class AppConnection implements AppCalls {
     const { callbacks } = this.#options.handlers;
     const { id } = registration;
     const previous = callbacks.get(id);
+
     // Store the callback first, because the first run can arrive before the response.
     const entry = callback === undefined ? undefined : { callback, isScheduling: true };
     if (entry !== undefined) callbacks.set(id, entry);
+
     try {
       const params = { timer: this.#pack(registration), requestId: requestId?.() };
       return (await this.client.call("app.schedule", params)) as ScheduleResult;
@@ -211,6 +218,7 @@ export class AppConnection implements AppCalls {
       const reply = await this.client.call("app.register", { ids: ids.slice(from, from + maxIdsPerRequest) });
       unknownIds.push(...parseUnknownIds(reply));
     }
+
     for (const id of unknownIds) this.#options.handlers.callbacks.delete(id);
     return unknownIds;
   }

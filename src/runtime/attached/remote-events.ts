@@ -108,6 +108,7 @@ export class RemoteEvents {
   readonly onReplay: OnReplay = (snapshot) => {
     const lastPosition = this.#position;
     if (lastPosition === undefined) return () => undefined;
+
     const { appliedIndex } = snapshot;
     if (isAfter(endOfEntry(appliedIndex), lastPosition)) {
       // A leader that shut down cleanly left a snapshot of everything, so its last events have to be read from the log asynchronously.
@@ -115,6 +116,7 @@ export class RemoteEvents {
       this.#position = endOfEntry(appliedIndex);
       void this.#catchUp(subscription, lastPosition, appliedIndex);
     }
+
     const types = this.#wantedTypes();
     const names = namesOf([...types, ...this.#positionTypes]);
     const forward = this.#createReplayEmitter(this.#position ?? lastPosition, types);
@@ -123,6 +125,7 @@ export class RemoteEvents {
       has: (name) => names.has(name),
       emit: (name, event) => void forward(index, name, event),
     };
+
     return (state, entry, applied) => {
       index = state.appliedIndex;
       emitEntry(sink, state, entry, applied);
@@ -132,9 +135,11 @@ export class RemoteEvents {
   /** Call when the listeners have changed. */
   update(): void {
     if (this.#client === undefined) return;
+
     const types = this.#wantedTypes();
     const previous = this.#subscription;
     if (types.join() === (previous?.types.join() ?? "")) return;
+
     if (types.length === 0) {
       previous?.abort.abort();
       void previous?.stream.return?.();
@@ -143,6 +148,7 @@ export class RemoteEvents {
       this.#onLive();
       return;
     }
+
     // The leader ends the previous stream exactly where this one starts, so reading them in sequence leaves no gap.
     const stream = (this.#client as Caller).stream("events", { types, begin: true, streamId: this.#streamId });
     this.#subscription = { types, stream, abort: previous?.abort ?? new AbortController() };
@@ -188,10 +194,12 @@ export class RemoteEvents {
   async #onFeedStart(subscription: Subscription, index: number): Promise<void> {
     const { signal } = subscription.abort;
     if (signal.aborted) return;
+
     const lastPosition = this.#position;
     if (this.#isBehind && lastPosition !== undefined && isAfter(endOfEntry(index), lastPosition)) {
       await this.#catchUp(subscription, lastPosition, index);
     }
+
     // If aborted, the next subscription resumes from the current position.
     if (signal.aborted) return;
     this.#isBehind = false;
@@ -210,12 +218,14 @@ export class RemoteEvents {
     untilIndex: number,
   ): Promise<void> {
     if (types.every((type) => unloggedTypes.includes(type))) return;
+
     const emitIfNew = this.#createReplayEmitter(lastPosition, types);
     const replayedTypes = [...new Set([...types, ...this.#positionTypes])];
     const isReconnect = this.#positionTypes.length > 0;
     let lostEntries = 0;
     let events = 0;
     let emittedIndex = lastPosition.index;
+
     const forward = (replayed: JournalEvent): void => {
       if (signal.aborted) return;
       if (replayed.kind === "dropped") lostEntries += replayed.lastIndex - replayed.firstIndex + 1;
@@ -234,6 +244,7 @@ export class RemoteEvents {
       lostEntries = untilIndex - emittedIndex;
       this.#logger.debug({ err }, "Cannot replay events from the journal");
     }
+
     if (events > 0 && isReconnect)
       this.#logger.info({ events }, "Reconnected and replayed the missed events from the journal");
     if (lostEntries > 0) {
@@ -252,6 +263,7 @@ export class RemoteEvents {
     const positionOfNext = createPositionCounter();
     const earlier = { types: this.#positionTypes, names: namesOf(this.#positionTypes) };
     const current = { types, names: namesOf(types) };
+
     return (index, name, event) => {
       const filter = index === after.index ? earlier : current;
       if (!filter.names.has(name)) return false;

@@ -153,6 +153,7 @@ export class RemoteRuntime implements Runtime {
         runtime.#startReconnecting(undefined);
         return runtime;
       }
+
       if (!isKronError(error, "KRON_UNREACHABLE") || deps.dial !== undefined) throw error;
       throw new KronError("KRON_UNREACHABLE", error.message, {
         cause: error,
@@ -191,6 +192,7 @@ export class RemoteRuntime implements Runtime {
     for (;;) {
       const calls = await this.#waitForTarget();
       if (calls === undefined) throw this.#unreachable();
+
       try {
         return await calls.finished(timerId, options);
       } catch (error) {
@@ -242,6 +244,7 @@ export class RemoteRuntime implements Runtime {
       this.#hasUnsentTasks = true;
       return;
     }
+
     this.#connection.registerTasks(tasks, queues).catch((err: unknown) => {
       const message =
         "Failed to register a task or queue with the leader. It will be registered on the next connection";
@@ -269,6 +272,7 @@ export class RemoteRuntime implements Runtime {
     const connection = this.#requireConnection();
     // Rules are declared only once, so that an old process reconnecting after a deploy doesn't restore its outdated ones.
     await Promise.all([this.#registerAllTasks(connection), connection.declareRules()]);
+
     if (this.#phase === "starting") this.#phase = "ready";
     this.#registerLateTasks();
     await Promise.all([connection.ready(), this.#deps.remoteEvents.whenLive()]);
@@ -291,6 +295,7 @@ export class RemoteRuntime implements Runtime {
     const stopped = this.#stopAcceptingRuns();
     this.#phase = "closing";
     await stopped;
+
     const mayBeRecorded = (): boolean =>
       this.#target.kind !== "disconnected" || (this.#deps.supervision ?? this.#target.fatalError) === undefined;
     const abandoned = await this.#attempts.finish(timeoutMs, mayBeRecorded);
@@ -313,6 +318,7 @@ export class RemoteRuntime implements Runtime {
     const target = this.#target;
     const attempts = this.#attempts;
     if (isFinal) attempts.leave();
+
     const isUnrecorded =
       target.kind === "disconnected"
         ? target.fatalError === undefined
@@ -320,6 +326,7 @@ export class RemoteRuntime implements Runtime {
     // With a store or cluster, there's no shared directory to spool results to. See `NodeElection.close`.
     if (isUnrecorded && this.#deps.dial === undefined && !this.#isProducer)
       spoolResults(this.#dataDir, attempts.id, [...attempts.results, [FromApp.LEAVE]]);
+
     await this.#connection?.close();
   }
 
@@ -408,6 +415,7 @@ export class RemoteRuntime implements Runtime {
   #whenReconnected(signal: AbortSignal | undefined): Promise<void> {
     if (this.#target.kind !== "disconnected" || this.#target.fatalError !== undefined || this.#phase === "closed")
       return Promise.resolve();
+
     return new Promise((resolve, reject) => {
       this.#reconnectWaiters.push(resolve);
       signal?.addEventListener("abort", () => reject(signal.reason), { once: true });
@@ -434,6 +442,7 @@ export class RemoteRuntime implements Runtime {
   async #connect(): Promise<AppConnection> {
     const appOptions = { dataDir: this.#dataDir, handlers: this.#handlers, attempts: this.#attempts };
     const connection = await AppConnection.open({ ...this.#deps, ...appOptions });
+
     const { server } = connection.client;
     if (this.#lastLeader !== undefined && this.#lastLeader.uuid !== server.uuid) {
       // Continue with the new journal's timers, since they're already running.
@@ -442,6 +451,7 @@ export class RemoteRuntime implements Runtime {
       const hint = "If that wasn't intended, stop all processes, then put the directory back or restore a backup";
       this.#report(new KronError("KRON_DIR_LOST", message, { hint }));
     }
+
     this.#lastLeader = server;
     return connection;
   }
@@ -479,9 +489,11 @@ export class RemoteRuntime implements Runtime {
     this.#target = disconnected;
     remoteEvents.disconnect();
     if (this.#phase === "closed") return;
+
     // A supervised process will exit in a few seconds, so abort its attempts now.
     const abort = (): void => this.#attempts.abortAll("lost");
     const cancelAbort = supervision === undefined ? undefined : this.#clock.wakeAfter(0, abort, false);
+
     const reconnector = new Reconnector({
       clock: this.#clock,
       logger: settings.logger,
@@ -507,6 +519,7 @@ export class RemoteRuntime implements Runtime {
     } catch (error) {
       return await this.#tryPromote(disconnected, error);
     }
+
     try {
       await this.#registerAllTasks(connection);
       const unknownIds = await connection.register([...this.#handlers.callbacks.keys()]);
@@ -517,6 +530,7 @@ export class RemoteRuntime implements Runtime {
       await connection.close();
       throw error;
     }
+
     if (this.#phase === "closed") await connection.close();
     else this.#use(connection);
   }
@@ -532,9 +546,11 @@ export class RemoteRuntime implements Runtime {
       throw error;
     // A process that's shutting down starts no runs, so it only becomes the leader to record its final results.
     if (this.#phase === "closed" || (this.#phase === "closing" && attempts.executing.length > 0)) throw error;
+
     const callbacks = new Map(Array.from(this.#handlers.callbacks, ([id, { callback }]) => [id, callback]));
     const promoted = promote({ callbacks, attempts, journalId: lastLeader.uuid });
     disconnected.promotion = promoted.then((calls) => this.#setTarget({ kind: "promoted", calls }));
+
     try {
       await disconnected.promotion;
     } catch (failure) {

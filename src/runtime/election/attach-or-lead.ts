@@ -27,6 +27,7 @@ export async function attachOrLead<Follower extends Runtime, Leader extends Runt
   const deadlineMs = clock.monotonicMs() + timeoutMs;
   for (;;) {
     if (signal.aborted) throw stoppedEarlyError();
+
     let lastError: unknown;
     try {
       return await strategies.attach();
@@ -34,6 +35,7 @@ export async function attachOrLead<Follower extends Runtime, Leader extends Runt
       if (!isLeaderGone(error)) throw error;
       lastError = isKronError(error, "KRON_UNREACHABLE") ? error : leaderLeftError(error);
     }
+
     try {
       if (strategies.lead !== undefined) return await strategies.lead();
     } catch (error) {
@@ -41,6 +43,7 @@ export async function attachOrLead<Follower extends Runtime, Leader extends Runt
       // Prefer this error, which names the service that isn't running.
       if (error.details?.service !== undefined) lastError = error;
     }
+
     if (clock.monotonicMs() > deadlineMs) throw lastError;
     await sleep(clock, retryDelayMs, signal);
   }

@@ -222,6 +222,7 @@ export class ElectedRuntime implements Runtime {
     const deadlineMs = this.#clock.monotonicMs() + timeoutMs;
     const remainingMs = (): number => Math.max(0, deadlineMs - this.#clock.monotonicMs());
     const abandoned: string[] = [];
+
     this.#isDraining = true;
     await this.#close(async (runtime) => {
       await runtime?.close(remainingMs());
@@ -323,6 +324,7 @@ export class ElectedRuntime implements Runtime {
       await (this.#isClosing ? runtime.stepDown() : this.#switchTo(runtime, successor.callbacks));
       return runtime;
     };
+
     return attachOrLead(
       { attach: () => this.#attach({ promote }), lead: () => this.#lead(election) },
       this.#closeSignal,
@@ -355,10 +357,12 @@ export class ElectedRuntime implements Runtime {
   async #activate(runtime: LocalRuntime, callbacks: ReadonlyMap<string, Callback>): Promise<void> {
     const { logger } = this.#deps.settings;
     logger.warn({}, `This process is now the leader of ${this.#election.location}`);
+
     await runtime.register(callbacks);
     if (this.#areCallbacksRemoved) await runtime.removeHandlers();
     for (const declaration of this.#queues.values()) runtime.queue(declaration);
     for (const [name, task] of this.#tasks) runtime.task(name, task);
+
     this.#use(runtime);
     // The caller of `drain` is already waiting for the runs, which predate this runtime.
     if (this.#isDraining) void runtime.drain();

@@ -52,6 +52,7 @@ export async function joinCluster(
   const election = new RaftElection(dataDir, cluster, deps);
   const giveUp = (): void => election.stopDialing();
   signal.addEventListener("abort", giveUp);
+
   try {
     await onNode(election);
     for (const [id, messages] of spool) await election.deliver(id, messages);
@@ -92,6 +93,7 @@ class RaftElection implements NodeElection {
       onLeader: (leader) => this.#setLeader(leader),
       onFailed: (error) => this.#fail(error),
     });
+
     // Events that a failover made us miss are in this node's own journal.
     const replay: Replay = async (...args) => {
       const [{ replayInChildProcess }] = await Promise.all([
@@ -100,6 +102,7 @@ class RaftElection implements NodeElection {
       ]);
       return replayInChildProcess({ dataDir })(...args);
     };
+
     // Don't forward the leader's `error` events. To a listener, `error` means that this instance has failed.
     const withoutErrors = new EventHub({
       has: (name, isRoutine) => name !== "error" && primary.has(name, isRoutine),
@@ -141,9 +144,11 @@ class RaftElection implements NodeElection {
           logger.debug({ err }, "Cannot attach to the leader yet");
         }
       }
+
       await sleep(clock, delayMs, signal);
       delayMs = signal.aborted ? minRedialMs : Math.min(2 * delayMs, maxRedialMs);
     }
+
     throw this.failure ?? stoppedError();
   };
 
@@ -214,6 +219,7 @@ class RaftElection implements NodeElection {
 
   #setLeader(leader: KnownLeader | undefined): void {
     if (leader?.address === this.#leader?.address) return;
+
     const previous = this.#tenure;
     this.#leader = leader;
     this.#tenure = new AbortController();

@@ -55,6 +55,7 @@ export async function joinStore(
   });
   const { database } = node.table;
   const clock = settings.clock.onIdle === undefined ? new StoreClock(settings.clock, database, logger) : undefined;
+
   let election: StoreElection | undefined;
   try {
     const check = async (): Promise<void> => {
@@ -64,6 +65,7 @@ export async function joinStore(
       await clock?.measure();
     };
     await database.retryWhileUnavailable(check, signal);
+
     const withClock = { ...deps, settings: { ...settings, clock: clock ?? settings.clock } };
     election = new StoreElection(store, node, withClock);
     const runtime = await ElectedRuntime.open(election, withClock, signal);
@@ -263,6 +265,7 @@ export class StoreElection implements NodeElection, AppHooks {
     if (this.#startupTimerIds?.has(timerId) !== false || isOneShot(definition)) return;
     this.#startupTimerIds.add(timerId);
     if (action !== "updated") return;
+
     this.#startupTimerIds = undefined;
     const message = `This process replaced timer "${timerId}", which a running process had defined. Unless this is a deploy, two apps are sharing schema ${this.#node.table.schema}`;
     this.#deps.settings.logger.warn({ timerId, hint: twoApplicationsHint }, message);

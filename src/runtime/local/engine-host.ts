@@ -143,6 +143,7 @@ export class EngineHost {
     this.#log = (fields, message) =>
       logLifecycle({ ...(journal.logFields ?? { dataDir: directory }), ...fields }, message);
     this.#clock = withRealTime(clock);
+
     const isBusy = createBusyCheck(engine, opened.callbacks);
     const isWriting = (): boolean =>
       journal.pendingCount > 0 || snapshots.isBusy || this.history.catchingUp !== undefined;
@@ -155,6 +156,7 @@ export class EngineHost {
     // Startup takes real time, even under a virtual clock.
     const realClock = systemClock();
     const startMs = realClock.monotonicMs();
+
     const listeners: DirectoryListeners = {};
     const directorySettings = createDirectorySettings(directory, deps, listeners);
     const opener = new DirectoryOpener<RuntimeJournal>(directory, directorySettings);
@@ -163,30 +165,39 @@ export class EngineHost {
     const hasOwnFiles = deps.isTemporary !== true && settings.disk === undefined;
     let origin: DataOrigin | undefined;
     const awaitedApps = new Set<string>();
+
     try {
       // 1. Lock the log, which is either in the directory or in a database.
       const log = await opener.lock(deps.lockJournal ?? lockLocalJournal);
       if (hasOwnFiles) origin = directoryOrigin(directory, isReplica);
+
       // 2. Load the state from the snapshot.
       const snapshot = await opener.loadSnapshot(log);
+
       // 3. Create the engine and its runners.
       const components = createEngine(directory, snapshot.state, () => opened.history, origin, awaitedApps, deps);
+
       // 4. Apply the entries after the snapshot.
       const replay = replayInto(components.engine, deps.onReplay?.(snapshot.state));
       opened = { ...(await opener.recover(log, snapshot, replay, ({ archive }) => archive)), ...components };
+
       // Start counting now, so that the first `counts()` doesn't have to scan every job.
       jobCountsOf(snapshot.state);
     } catch (error) {
       return await opener.abandon(error);
     }
+
     const { engine, journal, snapshot } = opened;
     const startupFields = startupLogFields(opened);
+
     // 5. Start checkpointing.
     const snapshots = createCheckpointer(directory, opened, directorySettings, journal.members?.bind(journal));
     engine.onSettled(() => snapshots.onApplied());
     listeners.onLowSpace = () => snapshots.reclaimSpace();
+
     // An app that stopped along with its cluster may have left results in another node's directory.
     if (journal.members !== undefined) for (const id of findExitedApps(engine.state)) awaitedApps.add(id);
+
     // 6. Open the log for writing. The engine leads immediately or, in a cluster, once its node is elected.
     const lead = (): void => engine.step(deps.startsPaused === true ? "leadPaused" : "lead");
     try {
@@ -205,10 +216,12 @@ export class EngineHost {
       await journal.close();
       throw error;
     }
+
     // Wait until the inherited heartbeats are removed (see `inherited-hooks.ts`), or redeclaring one would look like a no-op.
     if (origin?.isCopy() === true) await engine.logWriter.caughtUp();
     removeSpooledResults(directory, engine.state);
     snapshots.pruneHistory();
+
     const host = new EngineHost(directory, opened, snapshots, deps);
     listeners.onRecreated = () => host.#onRecreated();
     host.#log(
@@ -347,10 +360,12 @@ export class EngineHost {
     const { engine } = this;
     const { dispatcher, apps } = engine;
     const deadlineMs = this.#clock.monotonicMs() + timeoutMs;
+
     this.#leadershipTransfer ??= this.#opened.journal.retire?.();
     if (this.#leadershipTransfer !== undefined) await this.#leadershipTransfer;
     const remainingMs = (): number => Math.max(0, deadlineMs - this.#clock.monotonicMs());
     if (this.#canRetire) await resolvesWithin(this.#clock, this.#retire(), timeoutMs);
+
     // Changes that are queued behind others are still applied.
     const idle = this.#step("drain").then(() => this.engine.admission.settled());
     if (apps.isBusy(() => true)) {
@@ -359,6 +374,7 @@ export class EngineHost {
       const awaitedAppsIdle = apps.whenIdle((app) => this.#shouldWaitFor(app));
       await resolvesWithin(this.#clock, awaitedAppsIdle, remainingMs());
     }
+
     let abandoned: string[] = [];
     if (!(await resolvesWithin(this.#clock, idle, remainingMs()))) {
       engine.interruptAll();
@@ -370,6 +386,7 @@ export class EngineHost {
         await resolvesWithin(this.#clock, idle, abortGraceMs);
       }
     }
+
     await this.closeNow();
     if (abandoned.length > 0) throw shutdownTimeoutError(abandoned);
   }
@@ -410,21 +427,25 @@ export class EngineHost {
         failures.push(error);
       }
     };
+
     const isFirst = this.#onDrained !== undefined;
     const waiting = this.#onDrained ?? [];
     this.#onDrained = undefined;
     for (const resolve of waiting) resolve();
     if (waiting.length > 0) await yieldToEventLoop();
+
     await tryStep(this.#beforeClosing);
     engine.abortAll();
     engine.step("stop");
     await tryStep(closeRunners);
     await tryStep(() => journal.drain());
+
     const shouldCheckpoint = engine.phase !== "failed" && journal.isRemote !== true;
     await tryStep(() => (shouldCheckpoint ? snapshots.close() : snapshots.abandon()));
     await tryStep(() => snapshot.close());
     await tryStep(() => journal.close());
     this.#stopWatching?.();
+
     if (isFirst) {
       const { appliedIndex } = engine.state;
       const fields = { snapshotIndex: snapshots.snapshotIndex, entries: appliedIndex - snapshots.snapshotIndex };
@@ -435,6 +456,7 @@ export class EngineHost {
         hasFailed ? "The engine has stopped after a failure" : "The engine has stopped",
       );
     }
+
     if (failures.length > 0) throw toOpenError(failures[0], this.#directory, "close");
   }
 }
@@ -459,6 +481,7 @@ function createDirectorySettings(
     // Defer this, because we may be inside a journal call.
     if (event.kind === "recreated") inMicrotask(() => listeners.onRecreated?.());
   };
+
   return {
     ...deps.settings,
     reportJournal: (notice) => {
@@ -513,6 +536,7 @@ function createEngine(
   const { settings, events, recurrences } = deps;
   const output: OutputSink = createOutputRecorder(deps.output, () => engine, deps.attemptAdopter);
   const { clock, logger, concurrency, isConcurrencyCeiling, orphanAfterMs, keepAlive } = settings;
+
   const { timers } = state;
   const referenceOf = (timerIndex: number): number => timers.reference(timerIndex);
   const targetOf = (timerIndex: number) => state.definitionOf(timerIndex).target;
@@ -523,6 +547,7 @@ function createEngine(
   const runners = new RunnerSet(callbacks, createTargetRunners(targetDeps, resources), targetOf, () =>
     resources.close(),
   );
+
   const { attemptAdopter, allowsRemoteApps = false } = deps;
   let inherited: readonly Attempt[] = [];
   const engine = new Engine({
@@ -551,6 +576,7 @@ function createEngine(
         attemptAdopter.adopt(attempts);
       }),
   });
+
   const closeRunners = async (): Promise<void> => {
     if (attemptAdopter === undefined || inherited.length === 0) return await runners.close();
     const warn = (err: unknown): void => logger.warn({ err }, "Failed to close the previous engine's runners");

@@ -61,10 +61,12 @@ export function createBusyCheck(engine: Engine, callbacks: CallbackRunner): () =
       workingSince.delete(attempt);
       return false;
     }
+
     workingSince.set(attempt, sinceMs ?? nowMs);
     const limits = limitsOf(attempt);
     const workedMs = nowMs - (sinceMs ?? nowMs);
     if (workedMs < Math.min(limits.workMs, definition.timeoutMs || limits.workMs)) return true;
+
     workingSince.set(attempt, null);
     if (workedMs >= limits.workMs) {
       limits.workMs /= 2;
@@ -85,6 +87,7 @@ export function createBusyCheck(engine: Engine, callbacks: CallbackRunner): () =
       checks = 0;
       return true;
     }
+
     const working = executing.filter((attempt) => !ignored.has(attempt));
     checks = working.length === previous.length && working.at(-1) === previous.at(-1) ? checks + 1 : 0;
     previous = working;
@@ -94,6 +97,7 @@ export function createBusyCheck(engine: Engine, callbacks: CallbackRunner): () =
       limits.checks = checks / 2;
       ignored.add(attempt);
     }
+
     return working.length > 0;
   };
 }

@@ -69,6 +69,7 @@ export class LocalRuntime implements Runtime {
     const { settings, recurrences, events, onReplay, successor } = deps;
     const output = createOutputEmitter(events, settings.logger);
     if (successor !== undefined) requireJournal(successor.journalId, dataDir, deps);
+
     const host = await EngineHost.open(dataDir, {
       settings,
       recurrences,
@@ -79,8 +80,10 @@ export class LocalRuntime implements Runtime {
     });
     successor?.attempts.connectLocally(host.engine.apps, host.output);
     if (successor !== undefined) host.engine.apps.expectReconnects();
+
     const service = createLocalService(host, { ...deps, dataDir, disk: settings.disk, mode: "embedded" });
     if (!settings.ipc) return new LocalRuntime(host, undefined, service);
+
     const serving = listen(service, settings.logger, settings.random);
     host.onRecreated(() => void serving.then((server) => server?.relisten()));
     host.beforeClosing(async () => {

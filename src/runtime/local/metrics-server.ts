@@ -39,6 +39,7 @@ export async function serveMetrics(
   const startedAtMs = systemClock().nowMs();
   const hostNames = new Set([address.host, hostname(), ...extraHostNames].map((name) => name.toLowerCase()));
   let scrapes = 0;
+
   const respond = async ({
     method,
     url = "",
@@ -47,9 +48,11 @@ export async function serveMetrics(
     if (!isAllowedHostName(host, hostNames) && !privateHost.test(host ?? "")) {
       return [421, "Unknown host name. Scrape by IP address, or use this name in the metrics address.\n"];
     }
+
     const [path, query] = url.split("?", 2);
     if (path !== "/metrics" || (method !== "GET" && method !== "HEAD")) return [404, "Not found. Use GET /metrics\n"];
     if (scrapes >= maxConcurrentScrapes) return [503, `Too many concurrent scrapes (limit: ${maxConcurrentScrapes})\n`];
+
     scrapes += 1;
     try {
       const maxTimers = toNumberIfNumeric(new URLSearchParams(query).get("max_timers") ?? undefined);
@@ -61,6 +64,7 @@ export async function serveMetrics(
       scrapes -= 1;
     }
   };
+
   const headers = {
     "content-type": "text/plain; version=0.0.4; charset=utf-8",
     "x-content-type-options": "nosniff",
@@ -74,6 +78,7 @@ export async function serveMetrics(
   );
   // A replayed request arrives on a plain stream instead of a socket (see `createHttpServer`).
   server.on("connection", (socket) => socket instanceof Socket && socket.unref());
+
   try {
     await once(server.listen(address.port, address.host), "listening");
   } catch (cause) {
@@ -81,6 +86,7 @@ export async function serveMetrics(
     throw new KronError("KRON_LISTEN_FAILED", message, { cause, hint: "Give each process its own port" });
   }
   server.unref().on("error", (err) => logger.warn({ err }, "The metrics server failed to accept a connection"));
+
   const { port } = server.address() as { readonly port: number };
   logger.info({ url: `http://${formatAddress({ ...address, port })}/metrics` }, "Serving metrics");
   return () => server.close().closeAllConnections();

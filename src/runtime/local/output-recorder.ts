@@ -14,6 +14,7 @@ export function createOutputRecorder(next: OutputSink, getEngine: () => Engine, 
     const run = getEngine().state.runs.get(parseRunId(runId) ?? 0);
     return run?.state === "running" && run.token === fencingToken ? run : undefined;
   };
+
   return {
     toDate: next.toDate,
     line(spec, level, message, fields, atMs) {

@@ -30,6 +30,7 @@ export async function serveRuntime(
 ): Promise<IpcServer> {
   const { uuid, mode, realClock } = runtime;
   const methods = lazyMethods(runtime, logger);
+
   const cluster = runtime.cluster();
   cluster?.handleRequests("read", async (read, signal) =>
     (await importService()).serveForwardedRead(runtime, read as ForwardedRead, signal),
@@ -37,6 +38,7 @@ export async function serveRuntime(
   cluster?.handleRequests("output", async (query) =>
     (await importRunOutput()).queryOwnOutput(runtime, query as OutputQuery),
   );
+
   return await IpcServer.listen(runtime.dataDir, {
     methods: new Map([...(cluster === undefined ? methods : forwardToLeader(cluster, methods)), ...extraMethods]),
     identity: { uuid, mode },
@@ -58,11 +60,13 @@ function forwardToLeader(cluster: ClusterControl, methods: Methods): Methods {
   const served = new Map(methods);
   // A forwarded request doesn't identify the original client.
   const peer = { id: 0, pid: undefined, close: () => undefined };
+
   for (const name of methodNames) {
     const method = methods.get(name);
     if (method?.kind !== "unary") continue;
     cluster.handleRequests(name, async (params, signal) => method.call(params, { peer, signal }));
     if (!operations[name].requiresLeader) continue;
+
     const call: typeof method.call = async (params, context) => {
       if (cluster.isLeading) return method.call(params, context);
       const response = await cluster.request(name, params);
@@ -72,6 +76,7 @@ function forwardToLeader(cluster: ClusterControl, methods: Methods): Methods {
     };
     served.set(name, { kind: "unary", call });
   }
+
   return served;
 }
 
@@ -105,6 +110,7 @@ export function lazyMethods(runtime: Required<ServedRuntime>, logger: Logger): M
     }
     return methods;
   };
+
   /** Calls `use` synchronously once the code is loaded, so that calls stay in order. */
   const withMethods = <Result>(use: (all: Methods) => Result | Promise<Result>): Result | Promise<Result> =>
     methods === undefined ? load().then(use) : use(methods);
@@ -121,6 +127,7 @@ export function lazyMethods(runtime: Required<ServedRuntime>, logger: Logger): M
     kind: "link",
     open: (params, link, peer) => withMethods((all) => find<"link">(all, "app.attach").open(params, link, peer)),
   };
+
   return new Map([
     ...methodNames.map((name) => [name, operations[name].kind === "stream" ? stream(name) : unary(name)] as const),
     ...appMethodNames.map((name) => [name, unary(name)] as const),

@@ -98,15 +98,18 @@ export function parseNodeFlags(
 ): NodeSettings {
   const list = parsePeers(rawFlags);
   const flags = list === undefined ? rawFlags : withPeerDefaults(rawFlags, list);
+
   const { KRON_CLUSTER_TOKEN: envToken = "", KRON_WORKER_LEASE_SECONDS: seconds = "" } = environment;
   const token = tokenFromFlags(flags) ?? (envToken === "" ? undefined : envToken);
   const hasEnvLease = flags.lease === undefined && seconds !== "";
   const lease = hasEnvLease ? `${seconds}s` : flags.lease;
   const leaseName = hasEnvLease ? "KRON_WORKER_LEASE_SECONDS" : "--lease";
   const connections = toNumberIfNumeric(flags.connectionsPerAddress) ?? httpLimits.maxConnectionsPerAddress;
+
   const { advertiseHttp: http, advertiseRaft: raft } = flags;
   const isClustered = flags.raft !== undefined || flags.join !== undefined;
   if (isClustered) checkIsReachable(flags);
+
   return {
     nodeId: flags.nodeId === undefined ? undefined : parseName(flags.nodeId),
     http: parseAddress(flags.http ?? "127.0.0.1:7379", "--http"),
@@ -137,10 +140,12 @@ function parsePeers({ peers, nodeId, join, advertiseRaft }: NodeFlags): PeerList
       "--peers",
       `Pass either --peers or ${join === undefined ? "--advertise-raft" : "a node to join"}, not both`,
     );
+
   const entries = peers.split(",").map((entry) => entry.trim().split("="));
   const byName = Object.fromEntries(entries);
   if (entries.every(({ length }) => length === 2) && Object.keys(byName).length === entries.length)
     return parsePeerList(nodeId, "--node-id", byName, "--peers");
+
   const hint = "For example: --peers n1=10.0.0.1:7380,n2=10.0.0.2:7380,n3=10.0.0.3:7380";
   throw optionError("--peers", `Expected --peers to list each node once as id=host:port, got "${peers}"`, hint);
 }
@@ -222,6 +227,7 @@ function parseTlsFiles({ tlsCert, tlsKey, tlsCa, requireClientCert = false }: No
     const strayFlag = tlsCa === undefined ? "--require-client-cert" : "--tls-ca";
     throw optionError(strayFlag, `${strayFlag} requires --tls-cert and --tls-key`);
   }
+
   if (tlsCert === undefined || tlsKey === undefined)
     throw optionError("--tls-cert", "--tls-cert and --tls-key must be used together");
   if (requireClientCert && tlsCa === undefined)
@@ -229,6 +235,7 @@ function parseTlsFiles({ tlsCert, tlsKey, tlsCa, requireClientCert = false }: No
       "--require-client-cert",
       "--require-client-cert requires --tls-ca with the CA that signs client certificates",
     );
+
   return { certPath: tlsCert, keyPath: tlsKey, caPath: tlsCa, requiresClientCert: requireClientCert };
 }
 
@@ -254,6 +261,7 @@ function readTokenFile(path: string): string {
       `Cannot use the cluster token file ${path}: ${reason}`,
       `If the file is yours, run chmod 600 ${path}`,
     );
+
   const bytes = path === "-" ? readFileSync(0) : readPrivateFile(path, maxTokenFileBytes, fileError);
   const token = bytes?.toString("utf8").trim() ?? "";
   if (token !== "") return token;
@@ -272,6 +280,7 @@ export function resolveClusterToken(
 ): ClusterToken {
   if (explicitToken !== undefined) return { token: explicitToken, path: undefined };
   if (hasTokens || existsSync(join(directory, tokenFileName))) return { token: undefined, path: undefined };
+
   const path = join(directory, clusterTokenName);
   const fileError = (reason: string): KronError =>
     new KronError("KRON_TOKEN_INVALID", `Cannot use the token file ${path}: ${reason}`, {
@@ -282,6 +291,7 @@ export function resolveClusterToken(
     if (/^[\x21-\x7e]{16,}$/.test(stored)) return { token: stored, path };
     throw fileError("it doesn't contain a valid token");
   }
+
   const token = randomId(random, 32);
   writePrivateFile(path, Buffer.from(`${token}\n`));
   return { token, path };

@@ -104,9 +104,11 @@ export class ServerNode {
         { address: formatAddress(http) },
         "NOT ENCRYPTED: anyone on the network can read tokens and payloads",
       );
+
     const raftIps = settings.isClustered ? [await resolveHost(await resolveListenHost(settings.raft.host))] : [];
     if (hasWeakToken(settings, [ip, ...raftIps]))
       runtime.logger.warn({}, "The cluster token is short enough to guess. Only use it on this machine");
+
     const events = createEventHub(deps.events, deps.wantsRoutineRuns);
     const engineNode = await EngineNode.open({
       dataDir,
@@ -119,10 +121,12 @@ export class ServerNode {
       drainMs: () => deps.drainMs,
       shutdown: (timeoutMs) => deps.onStopRequested(timeoutMs),
     });
+
     const { host } = engineNode;
     reserveDirectory(dataDir, "kron server start");
     const node: ServerNode = new ServerNode(deps, host);
     host.onRecreated(() => events.emit("error", filesLostError(dataDir)));
+
     try {
       await node.#serve(engineNode, ip);
       return node;
@@ -188,6 +192,7 @@ export class ServerNode {
       unavailable = await this.#openUnavailable().catch(() => undefined);
       await this.#host.close(0);
     });
+
     // The leader records any attempts that don't stop as interrupted.
     await this.#stopping.catch(() => undefined);
     return unavailable;
@@ -208,6 +213,7 @@ export class ServerNode {
     const { service } = engineNode;
     const { dataDir, runtime, node, replay } = this.#deps;
     const api = openApi(service, { leaseMs: node.leaseMs, targets: node.targets, replay });
+
     const raft = formatAddress(node.advertised.raft ?? node.raft);
     const status: IpcMethod = {
       kind: "unary",
@@ -218,14 +224,17 @@ export class ServerNode {
       },
     };
     const socket = await engineNode.serve([["server.status", status]]);
+
     const server = await this.#listen(service, api, socket.methods, ip);
     // Respond to waiting workers and event subscribers before closing their connections.
     this.#closers.push(() => api.close());
     if (runtime.metrics !== undefined)
       this.#closers.push(await serveRuntimeMetrics(runtime.metrics, service, runtime.logger, node.hostNames));
+
     this.#listenAddress = server.address;
     this.#address = formatAddress({ host: node.http.host, port: server.address.port });
     this.#phase = "running";
+
     writePrivateFile(join(dataDir, httpFileName), Buffer.from(`${this.#address}\n`));
     // `kron server status` must not try to contact a server that has exited.
     this.#closers.push(() => ignoreErrors(() => rmSync(join(dataDir, httpFileName))));
@@ -250,11 +259,13 @@ export class ServerNode {
     };
     const audit = new ThrottledAuditLog(new AuditWriter({ ...deps, ...location }), clock);
     this.#closers.push(() => audit.close());
+
     const { state } = service.engine;
     this.#token = resolveClusterToken(dataDir, node.clusterToken, state.tokens !== undefined, random);
     const authenticator = new TokenAuthenticator({ ...deps, state, dataDir, random, clusterToken: this.#token.token });
     this.#closers.push(() => authenticator.close());
     void authenticator.importFile(createLocalCaller((name) => methods.get(name) as IpcMethod));
+
     const { credentialFiles: files } = node;
     const advertised = node.advertised.http ?? node.http;
     const hostNames = [node.http.host, advertised.host, hostname(), ...node.hostNames];
@@ -267,6 +278,7 @@ export class ServerNode {
       // With TLS, the certificate already verifies the host name.
       hostNames: files === undefined ? new Set(hostNames.map((name) => name.toLowerCase())) : undefined,
     };
+
     let dashboard: Promise<RequestListener> | undefined;
     await unavailable?.close();
     const server = await HttpServer.listen(
@@ -298,6 +310,7 @@ export class ServerNode {
       },
       { host: ip, port: node.http.port },
     );
+
     this.#closers.push(() => server.close(closeTimeoutMs));
     if (files !== undefined)
       this.#closers.push(watchCredentials(files, (renewed) => server.updateCredentials(renewed), { clock, logger }));
@@ -308,6 +321,7 @@ export class ServerNode {
   async #close(closeRuntime: () => Promise<void>): Promise<void> {
     const [closeAudit, ...others] = this.#closers;
     for (const close of others.reverse()) await close();
+
     try {
       await closeRuntime();
     } finally {
@@ -345,6 +359,7 @@ function clusterSettings(
     const message = "A cluster node requires a cluster token";
     throw optionError("--cluster-token", message, "Set KRON_CLUSTER_TOKEN to the same value on every node");
   }
+
   return {
     name: node.nodeId,
     peers: node.peers,

@@ -94,6 +94,7 @@ export class Supervisor {
     this.#channel = new AppChannel(runtime.clock, runtime.random, (key, peer) =>
       this.#processOf(String(key))?.accept(peer),
     );
+
     this.#log = new RotatingLog({
       path: join(dataDir, "logs", "app.log"),
       maxBytes: maxLogBytes,
@@ -108,6 +109,7 @@ export class Supervisor {
       isJournal: deps.logFormat === "journal",
       writeToLog: (bytes) => this.#log.write(bytes),
     });
+
     this.#processes = Array.from({ length: app.instances }, (_, instance) => {
       return new AppProcesses({
         app,
@@ -134,6 +136,7 @@ export class Supervisor {
         warn: (line) => print(line, "warn"),
       });
     });
+
     this.#instances = new AppInstances({
       processes: this.#processes,
       policy: app.policy,
@@ -151,6 +154,7 @@ export class Supervisor {
     const previousPid = readHolder(join(dataDir, lockName));
     // Don't retry a command while a killed supervisor's attempt is still running.
     await poll(runtime.clock, maxOrphanLifetimeMs, () => !hasOrphans(previousPid, "target"));
+
     const recurrences = new Recurrences(systemZones());
     const failures = new FailureLog(logger);
     const events = new EventHub({
@@ -163,6 +167,7 @@ export class Supervisor {
     const output = createOutputEmitter(events, logger);
     const logLifecycle: Logger["info"] = (fields, message) =>
       deps.print(`${message.toLowerCase()}: ${formatFields({ ...fields, dataDir: undefined })}`);
+
     const host = await EngineHost.open(dataDir, {
       // Run modules in separate processes, so that they can't crash the supervisor.
       settings: { ...runtime, hostModules: true },
@@ -172,6 +177,7 @@ export class Supervisor {
       logLifecycle,
       waitsForApps: true,
     });
+
     try {
       const started = new Supervisor(deps, host, await host.reaper());
       const service = createLocalService(host, {
@@ -190,6 +196,7 @@ export class Supervisor {
         },
         apps: () => started.#apps(),
       });
+
       if (runtime.metrics !== undefined) {
         const log = { info: logLifecycle, warn: logger.warn.bind(logger) };
         started.#stopMetrics = await serveRuntimeMetrics(runtime.metrics, service, log);
@@ -197,6 +204,7 @@ export class Supervisor {
       started.#server = await serveRuntime(service, logger, random, started.#methods());
       host.onRecreated(() => void started.#server?.relisten());
       host.beforeClosing(() => started.#closeApps());
+
       void started.#startApp(previousPid);
       void started.#instances.whenFinished().then(() => started.#onAppFinished());
       return started;
@@ -220,6 +228,7 @@ export class Supervisor {
     // Until the app has been ready once, the service is still starting, and `#report` announces its readiness.
     const onPhase = this.#wasReady ? this.#deps.onPhase : undefined;
     onPhase?.("reloading");
+
     try {
       await this.#instances.reload(mayRestart);
       this.#host.hosts?.recycle();
@@ -240,6 +249,7 @@ export class Supervisor {
     const { engine } = this.#host;
     this.#hasInterruptedRuns = true;
     void this.stop(0);
+
     this.#instances.force();
     for (const processes of this.#processes) processes.force();
     engine.interruptAll();
@@ -253,12 +263,14 @@ export class Supervisor {
   async #startApp(previousPid: number | undefined): Promise<void> {
     // A deploy could replace our files as soon as the app is ready.
     await preloadPackageFiles(this.#deps.app.workingDirectory);
+
     const isDoneWaiting = (): boolean => this.#phase !== "running" || !hasOrphans(previousPid, "app");
     if (!isDoneWaiting()) {
       this.#deps.print("waiting for the previous supervisor's app to exit");
       this.#host.engine.suspendOrphaning(true);
       await poll(this.#deps.runtime.clock, maxOrphanLifetimeMs, isDoneWaiting);
     }
+
     // Start watching first, so that we don't miss a change to a file that the app has already read.
     if (this.#phase === "running") await this.#watcher.start();
     if (this.#phase === "running") this.#instances.start();
@@ -270,6 +282,7 @@ export class Supervisor {
     this.#deps.onPhase?.("stopping");
     this.#watcher.stop();
     this.#instances.prepareStop();
+
     const { engine } = this.#host;
     const hasFailed = engine.phase === "failed";
     const { runningCount } = engine;
@@ -281,12 +294,14 @@ export class Supervisor {
       print(`drain timed out; stopping ${engine.runningCount} ${engine.runningCount === 1 ? "run" : "runs"}`, "warn");
       this.#hasInterruptedRuns = true;
     }
+
     try {
       await this.#host.close(0);
     } catch (error) {
       print(messageOf(error), "error");
       this.#hasInterruptedRuns = true;
     }
+
     await this.#output.close();
     for (const { timerId, runId } of engine.interruptedRuns)
       print(`run ${runId} of ${timerId} was interrupted`, "warn");
@@ -305,6 +320,7 @@ export class Supervisor {
   async #closeApps(): Promise<void> {
     await this.#instances.stop();
     await Promise.all(this.#processes.map((processes) => processes.whenGone()));
+
     this.#channel.close();
     this.#preload.close();
     this.#sockets.close();
@@ -336,6 +352,7 @@ export class Supervisor {
     // The process itself exited in time. Its children have their own timeout.
     if (report.kind === "killed" && this.#processes[instance]?.findByPid(pid)?.hasExited === true) return;
     this.#deps.print(formatReport(instance, report, pid), reportLevel(report));
+
     if (report.kind !== "ready" || this.#wasReady) return;
     this.#wasReady = true;
     this.#deps.onPhase?.("ready");
@@ -351,6 +368,7 @@ export class Supervisor {
       const startedAtMs = this.#processes[view.instance]?.findByPid(view.pid)?.startedAtMs ?? null;
       return { ...app, ...view, pid: view.pid ?? null, startedAtMs };
     });
+
     return [...instances, ...attached.filter(({ pid }) => !pids.has(pid ?? undefined))];
   }
 

@@ -58,6 +58,7 @@ export class EngineNode {
         allowsRemoteApps: cluster !== undefined,
         lockJournal,
       });
+
     const context = { ...settings, disk: settings.disk ?? nodeDisk, signal };
     return new EngineNode(await (cluster === undefined ? open() : openNode(dataDir, cluster, context, open)), deps);
   }
@@ -72,8 +73,10 @@ export class EngineNode {
       closing.abort();
       return socket.close();
     });
+
     log?.acceptApps((app) => socket.admit(app));
     log?.handleRequests("app.alive", async (appId) => host.engine.apps.onThreadHeartbeat(String(appId)) ?? null);
+
     if (log !== undefined && cluster?.peers !== undefined) {
       const { signal } = closing;
       waitForQuorum(cluster, { ...settings, signal }, host.uuid, () => log.leaderAddress !== undefined).catch(
@@ -82,6 +85,7 @@ export class EngineNode {
         },
       );
     }
+
     return socket;
   }
 }

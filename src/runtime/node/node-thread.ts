@@ -49,6 +49,7 @@ export class NodeThread<Node> {
       const message = `Cannot start the ${spec.kind} node, because Kron is bundled into this application`;
       throw optionError(spec.kind, message, "Mark kron-scheduler as external in your bundler");
     }
+
     this.#deps = deps;
     this.#listener = listener;
 

@@ -101,6 +101,7 @@ export class OutboxReader {
   /** Starts polling. */
   start(): void {
     if (this.#isOpen) return;
+
     this.#isOpen = true;
     if (!this.#deps.isPrimaryPoller()) this.#pollIntervalMs = maxPollIntervalMs;
     this.#schedulePoll();
@@ -129,8 +130,10 @@ export class OutboxReader {
       failure = this.#failure;
       if (this.#database !== undefined) await waitUntilDrained(this.#database, this.#deps.schema, this.#clock);
     };
+
     // A producer has no regular poll that would notice a recovery.
     if (this.#isUnavailable && this.#deps.settings.role !== "producer") return this.#lastFailure;
+
     // The next poll will report any database error.
     const settled = drain().catch(ignore);
     if (!(await resolvesWithin(this.#clock, settled, databaseTimeoutMs))) this.#isUnavailable = true;
@@ -197,9 +200,11 @@ export class OutboxReader {
   async #poll(isForced: boolean): Promise<void> {
     const { schema, settings, isPrimaryPoller } = this.#deps;
     if (this.#pollIntervalMs === maxPollIntervalMs && !isForced && !this.#isUnavailable && !isPrimaryPoller()) return;
+
     this.#pollIntervalMs = Math.min(this.#pollIntervalMs * 2, maxPollIntervalMs);
     this.#failure = undefined;
     this.#pollStartedMs = this.#clock.monotonicMs();
+
     try {
       this.#database = await this.#deps.connect();
       this.#updateListening();
@@ -209,9 +214,11 @@ export class OutboxReader {
     } catch (error) {
       this.#failure = error;
     }
+
     const hasFailed = this.#failure !== undefined;
     this.#isUnavailable = hasFailed;
     if (hasFailed) this.#pollIntervalMs = maxPollIntervalMs;
+
     const hadFailed = this.#lastFailure !== undefined;
     if (hasFailed && !hadFailed) {
       const message = isKronError(this.#failure, "KRON_QUEUE_FULL")
@@ -221,6 +228,7 @@ export class OutboxReader {
     } else if (!hasFailed && hadFailed) {
       settings.logger.info({}, "The outbox table is readable again");
     }
+
     this.#lastFailure = this.#failure;
     this.#reportIfDue();
   }
@@ -247,6 +255,7 @@ export class OutboxReader {
     // and cause an extra run.
     const last = new Map(rows.map((row) => [oneShotKey(row), row]));
     const isReplaced = (row: Row): boolean => oneShotKey(row) !== undefined && last.get(oneShotKey(row)) !== row;
+
     // Propose them all in one event loop iteration, so that they share a write. A row only waits for earlier ones with its own ID or
     // a dependency's, which it must not overtake if they don't fit in the backlog.
     return this.#deps.call((runtime) => {
@@ -283,6 +292,7 @@ export class OutboxReader {
         traceparent: parseTraceparent(traceparent),
       };
       if (isJob && rawJob.after === undefined) return { timer, isJob };
+
       // A virtual clock hasn't moved since the transaction.
       const waitedMs = this.#deps.settings.clock.beforeAdvance === undefined ? ageMs : 0;
       if (waitedMs > timer.requestedAtMs) throw optionError("created_at", "The row's timestamp is before 1970");
@@ -300,9 +310,11 @@ export class OutboxReader {
       this.#nextReportMs = 0;
       return { rejection };
     };
+
     if ("error" in row) return reject(row.error);
     const { timer, isJob } = row;
     const requestId = (): string => `row ${key}`;
+
     try {
       if (isJob) await runtime.enqueue([timer], false, requestId);
       else await runtime.schedule({ ...timer, isOutboxRow: true }, undefined, requestId);

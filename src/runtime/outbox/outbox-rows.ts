@@ -34,6 +34,7 @@ export function parseRowOptions({ settings, recurrences }: RowContext, row: RawO
   // Other programs can write rows too, and must not be able to make the app send HTTP requests.
   if (rawJob.heartbeat !== undefined)
     throw optionError("heartbeat", "The heartbeat option can't be used in a transaction");
+
   const options = withDefaultZone(rawJob, settings.timezone) as RawOptions;
   const parse = isScheduleRow(row) ? parseRegistration : parseJobRegistration;
   return scopeToTenant(tenant, parse(id, options, recurrences, nowMs));

@@ -117,16 +117,19 @@ export class Outbox {
   within(transaction: Transaction, tenant: Tenant): WithinTransaction {
     const execute = createExecutor(transaction);
     const { outbox, tasks } = this.#deps;
+
     const write = async (
       { jobs, rows }: PreparedJobs,
       schemas: readonly (StandardSchema | undefined)[],
     ): Promise<void> => {
       if (jobs.length === 0) return;
+
       for (const [index, job] of jobs.entries()) await tasks.check(job, schemas[index]);
       await this.#ensureTable();
       await execute(insertIntoOutbox(outbox.schema, rows));
       this.#reader.pollSoon();
     };
+
     const enqueue = async (call: EnqueueCall) => {
       const prepared = this.prepare(call, tenant);
       const timers = prepared.jobs;
@@ -139,6 +142,7 @@ export class Outbox {
       await write(prepared, schemas);
       return timers.map(({ id }) => toEnqueuedJob(id, "queued", this.#deps.finished));
     };
+
     return {
       enqueue: (async (task: unknown, payload: unknown, options?: JobOptions) =>
         (await enqueue({ task, payload, options }))[0]) as WithinTransaction["enqueue"],
@@ -152,6 +156,7 @@ export class Outbox {
         const timer = parseRowOptions(this.#deps, rawJob, tenant);
         const existing = (await this.#lookUp([timer])).get(timer.id);
         if (existing !== undefined) checkChange(existing.definition, timer);
+
         await write({ jobs: [timer], rows: [toRowJson(rawJob, tenant, timer.payload)] }, [schema]);
         return { timerId: splitScopedId(timer.id).name, action: "queued" };
       },
@@ -208,6 +213,7 @@ export class Outbox {
     const opening = this.#opening;
     this.#opening = undefined;
     this.#database = undefined;
+
     const closed = this.#reader.stop().then(() => opening?.then((database) => database.close(), ignore));
     await resolvesWithin(this.#clock, closed, databaseTimeoutMs);
   }
@@ -245,6 +251,7 @@ export class Outbox {
       const row = await this.#deps.call((runtime) => runtime.execute("timer.get", { id, orNull: true })).catch(ignore);
       if (row && row.timer.state !== "cancelled") existing.set(id, row);
     };
+
     if (timers.length > 0) await resolvesWithin(this.#clock, Promise.all(timers.map(find)), lookupTimeoutMs);
     return existing;
   }
@@ -257,6 +264,7 @@ async function openTable(outbox: OutboxSettings, clock: Clock): Promise<Database
     import("../../postgres/database.ts"),
     import("../../postgres/tables/schema.ts"),
   ]);
+
   const database = Database.open(outbox.connection, maxConnections);
   try {
     await createOutbox(database, outbox, clock);
@@ -317,6 +325,7 @@ function createExecutor(transaction: unknown): (statement: string) => Promise<vo
   if (typeof properties.afterCommit === "function" && typeof sequelize?.query === "function") {
     return createExecutor((statement: string) => sequelize.query(statement, { transaction, raw: true }));
   }
+
   const method = methods.find((name) => typeof properties[name] === "function");
   if (method === undefined && typeof transaction !== "function") {
     const expected = `Expected a database transaction, got ${describe(transaction)}`;
@@ -326,6 +335,7 @@ function createExecutor(transaction: unknown): (statement: string) => Promise<vo
       "Pass a function that executes one SQL statement: kron.within((statement) => tx.run(statement))",
     );
   }
+
   return async (statement) => {
     const query = method === "executeQuery" ? toKyselyQuery(statement) : statement;
     try {

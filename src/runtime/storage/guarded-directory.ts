@@ -109,6 +109,7 @@ export class GuardedDirectory {
     const canRecreate = recreation !== undefined && baseDisk === nodeDisk && process.platform !== "win32";
     this.#recreation = canRecreate ? { ...recreation, files: new RetainedFiles(directory) } : undefined;
     const disk = this.#recreation?.files.disk ?? baseDisk;
+
     this.disk = overrideDisk(disk, {
       openWrite: (path, options) => {
         this.#ensureIntact();
@@ -153,6 +154,7 @@ export class GuardedDirectory {
       this.#unlock();
       throw error;
     }
+
     this.#schedulePoll(checkIntervalMs);
     return {
       release: () => {
@@ -173,6 +175,7 @@ export class GuardedDirectory {
       return opened;
     });
     this.#unlock();
+
     let dir: number | undefined;
     let watcher: FSWatcher | undefined;
     if (this.#recreation !== undefined) {
@@ -182,6 +185,7 @@ export class GuardedDirectory {
         watcher = watch(this.#lockPath, { persistent: false }, () => this.#check()).on("error", () => undefined);
       });
     }
+
     this.#locked = { lock, descriptor, file: fstatSync(descriptor), dir, watcher };
   }
 
@@ -197,6 +201,7 @@ export class GuardedDirectory {
   #check(): KronError | undefined {
     if (this.#locked === undefined || this.#lostError !== undefined || this.#hasLock(this.#locked))
       return this.#lostError;
+
     if (this.#recreation === undefined) this.#lostError = lostError(this.#directory);
     // Timers and watchers call this, so it must not throw. `#recreate` checks again before it writes anything.
     else if (existsSync(this.#lockPath) && !this.#hasLock(this.#locked)) this.#markLost();
@@ -233,6 +238,7 @@ export class GuardedDirectory {
 
   #markAbsent(): Absence {
     if (this.#absence !== undefined) return this.#absence;
+
     const sinceMs = this.#recreation?.clock.monotonicMs() ?? 0;
     this.#absence = { sinceMs, fingerprint: this.#fingerprint(), unchangedSinceMs: sinceMs, writeError: undefined };
     this.#schedulePoll(goneMs);
@@ -247,6 +253,7 @@ export class GuardedDirectory {
 
   #poll(): void {
     if (this.#recreation === undefined || this.#check() !== undefined) return;
+
     const { clock, files } = this.#recreation;
     if (this.#isIntact()) {
       // It may have been moved back.
@@ -255,6 +262,7 @@ export class GuardedDirectory {
       this.#schedulePoll(this.#locked?.watcher === undefined ? checkIntervalMs : idleCheckIntervalMs);
       return;
     }
+
     const absence = this.#markAbsent();
     const nowMs = clock.monotonicMs();
     const fingerprint = this.#fingerprint();
@@ -262,9 +270,11 @@ export class GuardedDirectory {
       absence.fingerprint = fingerprint;
       absence.unchangedSinceMs = nowMs;
     }
+
     const isSettled = nowMs - absence.unchangedSinceMs >= (fingerprint === "" ? goneMs : unchangedMs);
     this.#schedulePoll(absence.writeError === undefined ? goneMs : checkIntervalMs / 2);
     if (files.isBusy || (!isSettled && nowMs - absence.sinceMs < maxUnchangedMs)) return;
+
     const error = this.#recreate();
     if (error !== undefined && error !== this.#lostError && nowMs - absence.sinceMs >= rejectAfterMs) {
       if (absence.writeError === undefined) this.#recreation.report({ kind: "missing", error });
@@ -293,6 +303,7 @@ export class GuardedDirectory {
     const locked = this.#locked;
     const recreation = this.#recreation;
     if (locked === undefined || recreation === undefined) return undefined;
+
     this.#markAbsent();
     try {
       if (recreation.files.hasForeignFiles()) return this.#markLost();
@@ -303,6 +314,7 @@ export class GuardedDirectory {
       }
       if (recreation.files.isBusy)
         return missingDirectoryError(directory, "a snapshot is being written", "Wait a moment");
+
       prepareDirectory(directory, nodeDisk);
       if (!this.#hasLock(locked)) this.#lock();
       // Another process may have created a journal before we acquired the lock.
@@ -312,6 +324,7 @@ export class GuardedDirectory {
       if (isKronError(error, "KRON_DIR_LOCKED")) return this.#markLost();
       return missingDirectoryError(directory, messageOf(error), "Check the disk and its permissions");
     }
+
     this.#absence = undefined;
     recreation.report({ kind: "recreated" });
     return undefined;
@@ -342,6 +355,7 @@ export class GuardedDirectory {
         savedIn = copy;
       });
     }
+
     this.#lostError = lostError(this.#directory, savedIn);
     this.#absence = undefined;
     this.#cancelPoll?.();

@@ -94,6 +94,7 @@ export class InMemoryCopy implements TimerCalls {
       import("../../postgres/store-node.ts"),
       import("../../postgres/read-store.ts"),
     ]);
+
     const { random, retention, clock } = this.#settings;
     this.#node = await StoreNode.open(store, { clock: systemClock(), random });
     const { state, snapshot } = await readStoreState(this.#node);

@@ -66,6 +66,7 @@ export class DirectoryOpener<Journal> {
       const hint = "Remove the flag, or attach to a process that runs without it: start({ attach: true })";
       throw new KronError("KRON_DIR_UNUSABLE", message, { hint });
     }
+
     const { reportDirectory: report, isTemporary } = settings;
     this.#directory = directory;
     this.#settings = settings;
@@ -134,6 +135,7 @@ export class DirectoryOpener<Journal> {
       count,
       retention: this.#settings.retention,
     });
+
     const journal = await log.recover(snapshot.base, replay);
     const { retention, clock, reportSnapshot } = this.#settings;
     const history = new History({

@@ -23,6 +23,7 @@ export function markAsCopy(directory: string): void {
 export function directoryOrigin(directory: string, isReplica: () => boolean): DataOrigin {
   const path = join(directory, originName);
   const inode = (): string => `${statSync(path, { bigint: true }).ino}\n`;
+
   let state: "unmarked" | "copy" | "original" = "unmarked";
   try {
     const content = readFileSync(path, "utf8");
@@ -35,6 +36,7 @@ export function directoryOrigin(directory: string, isReplica: () => boolean): Da
       throw new KronError("KRON_DIR_UNUSABLE", `Cannot read ${path}: ${messageOf(cause)}`, { cause, hint });
     }
   }
+
   return {
     isCopy: () => state === "copy" && !isReplica(),
     claim() {

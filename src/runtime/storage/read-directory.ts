@@ -67,14 +67,17 @@ export async function readDirectory(
   const { progress } = options;
   const disk = withReadProgress(baseDisk, progress);
   const context = { directory, disk, clock };
+
   for (let tries = maxTries; ; tries -= 1) {
     const journalInfo = readJournalInfo(directory, disk);
     progress?.begin("reading the snapshot", "bytes");
     const snapshot = await readSnapshot(context, journalInfo);
+
     const base = baseOf(snapshot);
     const result = await replayAfter(context, snapshot, base, options);
     const { verdict } = result.journalResult;
     if (verdict.kind !== "dropped") return result;
+
     // The journal already started there before we chose the snapshot, so this is a real gap and not a race.
     if (tries === 1 || verdict.firstIndex === journalInfo.firstIndex)
       return { ...result, journalResult: withGap(result.journalResult, verdict.firstIndex, base) };
@@ -99,16 +102,19 @@ export async function readFromOlderSnapshot(
   const context = { directory, disk, clock };
   options.progress?.begin("reading the snapshot", "bytes");
   const journalInfo = readJournalInfo(directory, disk);
+
   let snapshot: LoadedSnapshot | undefined;
   if (journalInfo.firstIndex > 1 || !preferFullReplay) {
     for (const kind of backendKinds) snapshot ??= await readOlder(context, kind, journalInfo).catch(ignoreUnusable);
   }
   if (snapshot === undefined && journalInfo.firstIndex > 1) return undefined;
   snapshot ??= emptySnapshot();
+
   const result = await replayAfter(context, snapshot, baseOf(snapshot) ?? emptyBase(journalInfo), options);
   const { kind } = result.journalResult.verdict;
   // The latest snapshot may already cover the damaged entries.
   if (kind !== "dropped" && kind !== "corrupt") return result;
+
   await closeSnapshot(snapshot);
   return undefined;
 }
@@ -145,6 +151,7 @@ async function replayAfter(
 ): Promise<DirectoryReadResult> {
   const { state } = snapshot;
   if (withHistory) RecentBlocks.of(state);
+
   let firstIndexAfterGap: number | undefined;
   try {
     beginJournalProgress(progress, directory, disk, base);
@@ -154,6 +161,7 @@ async function replayAfter(
       if (index !== state.appliedIndex + 1) firstIndexAfterGap ??= index;
       else onApplied(state, entry, apply(state, index, term, checkEntry(entry, `index ${index}`)));
     };
+
     const journalResult = readJournal(directory, disk, replay, { base, withUncommitted });
     if (firstIndexAfterGap === undefined) return { state, snapshot, journalResult };
     return {

@@ -54,6 +54,7 @@ export async function replayEvents<ReadResult extends DirectoryReadResult>(
   let reportedUntil = after;
   let latest: ReplayedEvent[] = [];
   let firstIndex: number | undefined;
+
   // Reading starts over if the runtime prunes a segment in the meantime.
   const onReplayStart = (): OnApplied => {
     latest = [];
@@ -66,6 +67,7 @@ export async function replayEvents<ReadResult extends DirectoryReadResult>(
         const type = typeOfEvent(name, event);
         if (types?.has(type) === false) return;
         if (timerId !== undefined && (event as { timerId?: unknown }).timerId !== timerId) return;
+
         const position = nextPosition(index);
         if (!isAfter(position, reportedUntil)) return;
         if (limit === undefined) {
@@ -74,12 +76,14 @@ export async function replayEvents<ReadResult extends DirectoryReadResult>(
         } else if (latest.push({ type, event, index }) >= 2 * limit) latest = latest.slice(-limit);
       },
     };
+
     return (state, entry, applied) => {
       index = state.appliedIndex;
       firstIndex ??= index;
       if (index >= after.index && index <= untilIndex && entry[0] >= sinceMs) emitEntry(sink, state, entry, applied);
     };
   };
+
   // `untilIndex` names an entry that a runtime has applied, so it's committed even if a cluster node's journal doesn't say so yet.
   const readResult = await read({ onReplayStart, withUncommitted: Number.isFinite(untilIndex) });
   for (const event of latest.slice(-(limit ?? 0))) onEvent(event);
@@ -110,9 +114,11 @@ export function replayInChildProcess(log: LogLocation): Replay {
     const exited = new Promise<number | null>((resolve) => {
       child.once("error", () => resolve(null)).once("close", resolve);
     });
+
     for await (const line of createInterface({ input: child.stdout })) {
       if (eventLinePattern.test(line)) onEvent(parseLine(line));
     }
+
     const exitCode = await exited;
     if (exitCode !== 0) throw new KronError("KRON_STOPPED", `Replaying past events failed with exit code ${exitCode}`);
   };

@@ -102,6 +102,7 @@ export class RetainedFiles {
     for (const [path, file] of this.#inRestoreOrder()) {
       const exists = optionalNames.includes(basename(path)) ? nodeDisk.exists(path) : this.#isAtPath(path);
       if (exists) continue;
+
       const copy = copyFile(file.descriptor, path);
       ignoreErrors(() => nodeDisk.close(file.descriptor));
       file.descriptor = copy;
@@ -166,6 +167,7 @@ export class RetainedFiles {
     const descriptor = nodeDisk.openWrite(path, options);
     if (path.endsWith("-lock")) this.#lmdbLocks.add(path);
     if (!this.#shouldRetain(path)) return descriptor;
+
     const file = this.#isAtPath(path) ? this.#byPath.get(path) : undefined;
     if (file === undefined) {
       this.#untrack(path);
@@ -176,6 +178,7 @@ export class RetainedFiles {
       file.descriptor = descriptor;
       file.isWritable = true;
     }
+
     return this.#handleOf(this.#byPath.get(path)) ?? descriptor;
   }
 
@@ -195,6 +198,7 @@ export class RetainedFiles {
 
   #rename(from: string, to: string): void {
     nodeDisk.rename(from, to);
+
     const file = this.#byPath.get(from);
     this.#byPath.delete(from);
     this.#untrack(to);
@@ -225,6 +229,7 @@ function copyFile(from: FileHandle, path: string): FileHandle {
     removeIfExists(nodeDisk, tempPath);
     const window = new FileWindow(nodeDisk, from);
     copyToFile(nodeDisk, window, 0, window.size, tempPath);
+
     copy = nodeDisk.openWrite(tempPath, { create: false });
     nodeDisk.rename(tempPath, path);
     nodeDisk.syncDirectory(dirname(path));

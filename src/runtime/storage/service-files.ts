@@ -37,6 +37,7 @@ export function checkNotReserved(directory: string): void {
     // A reservation that can't be read is ignored.
     return;
   }
+
   const lockPath = join(directory, lockName);
   const pid = readHolder(lockPath);
   if (isAlive(pid)) throw lockedError(directory, lockPath);
