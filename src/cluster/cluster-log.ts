@@ -20,7 +20,7 @@ import { clusterView } from "./cluster-view.ts";
 import { describeNode } from "./discovery.ts";
 import { callLeader } from "./leader-rpc.ts";
 import { type ClusterSettings, createCredentials, Membership } from "./membership.ts";
-import type { SnapshotOffers } from "./replace-state.ts";
+import type { SnapshotOffers } from "./snapshot-offers.ts";
 
 interface ClusterLogDeps {
   readonly settings: ClusterSettings;

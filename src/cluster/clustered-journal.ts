@@ -11,14 +11,8 @@ import { ClusterLog } from "./cluster-log.ts";
 import type { ClusterSettings, Membership } from "./membership.ts";
 import { NodeMonitor } from "./node-monitor.ts";
 import { QuorumNotifier } from "./quorum-notifier.ts";
-import {
-  fetchState,
-  knownPeerAddresses,
-  markBehind,
-  type ReplaceContext,
-  SnapshotOffers,
-  savePeers,
-} from "./replace-state.ts";
+import { fetchState, knownPeerAddresses, markBehind, type ReplaceContext, savePeers } from "./replace-state.ts";
+import { SnapshotOffers } from "./snapshot-offers.ts";
 
 const incarnationBytes = 16;
 

@@ -11,7 +11,7 @@ import type { ClusterNode, Timing } from "../raft/log/node.ts";
 import { notLeaderError } from "../raft/log/replicated-log.ts";
 import type { Credentials } from "../raft/transport/handshake.ts";
 import { pollUntil, sleep } from "../system/waiting.ts";
-import type { SnapshotOffers } from "./replace-state.ts";
+import type { SnapshotOffers } from "./snapshot-offers.ts";
 
 /** A learner within this many entries of the commit index counts as caught up. */
 const caughtUpEntries = 1_000;

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { SnapshotOffers } from "../../src/cluster/replace-state.ts";
+import { SnapshotOffers } from "../../src/cluster/snapshot-offers.ts";
 import { createFile } from "../../src/journal/fs/files.ts";
 import type { SnapshotBackend } from "../../src/ports.ts";
 import { VirtualClock } from "../../src/testing.ts";

@@ -11,8 +11,15 @@ import { isNotReceived, KronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
 import { resolvesWithin, sleep } from "../../system/waiting.ts";
 import { stoppedError } from "../call-arguments.ts";
-import type { Lifecycle } from "../lifecycle.ts";
+import type { LifecycleState } from "../lifecycle-table.ts";
+import type { Runtime } from "../runtime.ts";
 import type { Outbox, PreparedJobs } from "./outbox.ts";
+
+/** The parts of `Lifecycle` that decide a job's route. */
+interface LifecycleView {
+  readonly runtime: Runtime | undefined;
+  readonly state: LifecycleState;
+}
 
 /** How long a job waits for the earlier ones to leave the outbox before it follows them there. */
 const enqueueWaitMs = 250;
@@ -32,7 +39,7 @@ interface Batch {
 /** Enqueues jobs for a process with `role: "producer"` and an outbox. */
 export class Producer {
   readonly #outbox: Outbox;
-  readonly #lifecycle: Pick<Lifecycle, "runtime" | "state">;
+  readonly #lifecycle: LifecycleView;
   readonly #clock = systemClock();
   #nextBatch: Batch | undefined;
   /** The latest insert, until it settles. Never rejects. */
@@ -43,7 +50,7 @@ export class Producer {
   /** Shared by the jobs that are waiting to switch routes, so that they continue in order. */
   #switching: Promise<void> | undefined;
 
-  constructor(outbox: Outbox, lifecycle: Pick<Lifecycle, "runtime" | "state">) {
+  constructor(outbox: Outbox, lifecycle: LifecycleView) {
     this.#outbox = outbox;
     this.#lifecycle = lifecycle;
   }
