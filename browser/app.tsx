@@ -18,7 +18,7 @@ import { overviewScreen } from "./overview/screen.tsx";
 import { PauseBanner } from "./pause-all.tsx";
 import { currentRoute, href, type Route } from "./route.ts";
 import { findZone } from "./schedule-text.ts";
-import { cronScreen } from "./screens/cron.tsx";
+import { cronScreen } from "./screens/cron-tester.tsx";
 import { failuresScreen } from "./screens/failures.tsx";
 import { jobScreen } from "./screens/job.tsx";
 import { jobsScreen } from "./screens/jobs.tsx";

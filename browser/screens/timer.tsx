@@ -35,7 +35,7 @@ import { href, jobHref, type Route, redirect, runHref, searchHref, searchTerm } 
 import { describePolicies, describeSchedule, findZone } from "../schedule-text.ts";
 import { RunHistory } from "../small-charts.tsx";
 import { outcomeLabels } from "../text.ts";
-import { CronField, NextRuns, nextDueTimes, tryParseCron } from "./cron.tsx";
+import { CronField, NextRuns, nextDueTimes, tryParseCron } from "./cron-tester.tsx";
 
 const historyCount = 30;
 const nextRunCount = 7;
