@@ -2,7 +2,7 @@
 
 import { type Command, type CommanderError, Help, type HelpConfiguration, type Option } from "commander";
 import { didYouMean } from "../src/primitives/suggest.ts";
-import { wrapText } from "../src/text/format.ts";
+import { wrapText } from "../src/text/width.ts";
 import type { Example, KronCommand } from "./command.ts";
 import type { GlobalOptions } from "./context.ts";
 import { CommandError, ExitCode } from "./exit-codes.ts";

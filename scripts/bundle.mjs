@@ -26,6 +26,7 @@ const commonJsFiles = [
   "src/core/time/load-cron-packages.cjs",
   "src/runners/module/module-thread-entry.cjs",
   "src/supervisor/app-preload.cjs",
+  "src/text/load-string-width.cjs",
 ];
 
 const keepCommonJs = {

@@ -7,7 +7,8 @@
  */
 
 import type { CancelWait, Clock, Progress } from "../../src/ports.ts";
-import { displayWidth, formatBytes, formatCount, formatShortDuration, truncateToWidth } from "../../src/text/format.ts";
+import { formatBytes, formatCount, formatShortDuration } from "../../src/text/format.ts";
+import { displayWidth, truncateToWidth } from "../../src/text/width.ts";
 
 /** Where progress is drawn. */
 export interface ProgressScreen {

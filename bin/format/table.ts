@@ -5,8 +5,8 @@
  * IDs are never truncated, because users copy them. A row with a long ID continues on the next line.
  */
 
-import { displayWidth, truncateToWidth, wrapText } from "../../src/text/format.ts";
 import type { Tone } from "../../src/text/palette.ts";
+import { displayWidth, truncateToWidth, wrapText } from "../../src/text/width.ts";
 import type { Output } from "./output.ts";
 import { printable } from "./printable.ts";
 

@@ -10,7 +10,6 @@ import { EventEmitter } from "node:events";
 import type { ReadStream, WriteStream } from "node:tty";
 import blessed, { type Cell, type Key, type Line, type MouseEvent, type Screen as Window } from "blessed";
 import type { CancelWait, Clock } from "../ports.ts";
-import { displayWidth } from "../text/format.ts";
 import {
   type Background,
   backgroundOf,
@@ -20,6 +19,7 @@ import {
   parseBackgroundResponse,
   type TerminalEnvironment,
 } from "../text/palette.ts";
+import { graphemesOf, graphemeWidth } from "../text/width.ts";
 import type { Row } from "./layout/row.ts";
 
 /** A key press, click, or paste. Columns and rows are zero-based. */
@@ -172,13 +172,13 @@ export class BlessedScreen implements Screen {
     const cells: Cell[] = [];
     for (const [text, tone] of spans) {
       const color = this.#styles.attributeFor(cellCode(tone, depth, this.#background ?? "unknown", style));
-      for (const char of this.#isUnicode ? text : toAscii(text)) {
-        const width = displayWidth(char);
+      for (const char of graphemesOf(this.#isUnicode ? text : toAscii(text))) {
+        const width = graphemeWidth(char);
         const before = cells.at(-1);
         if (width > 0) cells.push([color, char]);
         else if (before !== undefined) before[1] += char;
-        // A wide character occupies a second, empty cell.
-        if (width > 1) cells.push([color, ""]);
+        // A wide character is followed by an empty cell for each extra column.
+        for (let column = 1; column < width; column += 1) cells.push([color, ""]);
       }
     }
     return cells;

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { displayWidth, pluralize, truncateToWidth } from "../../src/text/format.ts";
+import { displayWidth, truncateToWidth } from "../../src/text/width.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("display width");
@@ -25,11 +25,11 @@ test("truncated text never exceeds the given width", () => {
   assert.is(truncateToWidth("ab", 0), "");
 });
 
-test("pluralizes every count except one", () => {
-  assert.equal(
-    [0, 1, 2].map((count) => pluralize(count, "run")),
-    ["0 runs", "1 run", "2 runs"],
-  );
+test("an emoji sequence is one wide character, and is never split", () => {
+  for (const emoji of ["👩\u200d👩\u200d👧", "👍🏽", "🇱🇻", "❤\ufe0f"]) {
+    assert.is(displayWidth(emoji), 2);
+    assert.is(truncateToWidth(emoji.repeat(3), 4), `${emoji}…`);
+  }
 });
 
 test.run();

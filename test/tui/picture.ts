@@ -1,8 +1,8 @@
 /** Renders terminal UI screens as SVG for the docs, cell by cell, in 256 colors. */
 
-import { displayWidth } from "../../src/text/format.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { cellCode, type RowStyle, type Tone } from "../../src/text/palette.ts";
+import { displayWidth } from "../../src/text/width.ts";
 import type { Row } from "../../src/tui/layout/row.ts";
 import { screenRows } from "./screens.ts";
 import { xtermColor } from "./xterm-color.ts";

@@ -1,8 +1,9 @@
 /** Renders the timer detail view (definition, history, output, and live events) and the Events view. */
 
 import type { Zone } from "../../core/time/zone.ts";
-import { formatCount, formatElapsed, wrapText } from "../../text/format.ts";
+import { formatCount, formatElapsed } from "../../text/format.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
+import { wrapText } from "../../text/width.ts";
 import { type Model, runKey } from "../model/model.ts";
 import type { EventInfo, HistoryInfo, TimerDetail } from "../source.ts";
 import { cell, clockTime, countdown, dayTime, heading, type Row, row, type Span, sideBySide } from "./row.ts";
@@ -48,7 +49,9 @@ function logSection({ zone }: Model, log: readonly EventInfo[], columns: number,
 function definitionSection({ runs: { progress } }: Model, { timer, lines, runs }: TimerDetail, width: number): Row[] {
   const state: Row = row([cell("state", 11), "dim"], [timer.state, toneOf(timer.state)], ...liveSpans(runs, progress));
   const rest = lines.flatMap(([name, value]) =>
-    wrapText(value, width - 11, true).map((part, at) => row([cell(at === 0 ? name : "", 11), "dim"], part)),
+    wrapText(value, width - 11, { breaksWords: true }).map((part, at) =>
+      row([cell(at === 0 ? name : "", 11), "dim"], part),
+    ),
   );
   return [heading(timer.id, width), state, ...rest];
 }

@@ -10,9 +10,9 @@ import {
   type RelatedJobList,
 } from "../../api/dashboard/job-text.ts";
 import { summarizeMessage } from "../../core/model/error-fingerprint.ts";
-import { wrapText } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import { formatDurationLabel } from "../../text/prose.ts";
+import { wrapText } from "../../text/width.ts";
 import type { Model } from "../model/model.ts";
 import { activityOf } from "./activity.ts";
 import { cell, clockTime, dayTime, heading, type Row, row, timesOf, wrapRows } from "./row.ts";
@@ -46,7 +46,7 @@ export function jobLines(model: Model, columns: number): Row[] {
     );
   });
   const fieldRows = data.fields.flatMap(([name, value]) =>
-    wrapText(value, columns - labelWidth - 2, true).map((part, at) =>
+    wrapText(value, columns - labelWidth - 2, { breaksWords: true }).map((part, at) =>
       row([`  ${cell(at === 0 ? name : "", labelWidth)}`, "dim"], part),
     ),
   );
@@ -92,7 +92,7 @@ function attemptRows({ zone }: Model, { run, history }: JobDetails): Row[] {
 
 function logRows({ zone }: Model, { run, history }: JobDetails, columns: number): Row[] {
   return ((run ?? history[0])?.log ?? []).flatMap(({ atMs, level, message }) =>
-    wrapText(message, columns - 12, true).map((part, at) =>
+    wrapText(message, columns - 12, { breaksWords: true }).map((part, at) =>
       row(
         [`  ${cell(at === 0 ? clockTime(atMs, zone) : "", 10)}`, "dim"],
         [part, level === "error" ? "bad" : level === "warn" ? "warn" : "plain"],

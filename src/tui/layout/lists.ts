@@ -1,8 +1,9 @@
 /** Renders the list views: timers, unfinished runs, and search results. */
 
 import type { RunOutcome } from "../../core/model/outcome.ts";
-import { displayWidth, formatCount, formatElapsed } from "../../text/format.ts";
+import { formatCount, formatElapsed } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
+import { displayWidth } from "../../text/width.ts";
 import { type Model, runKey, timerRows } from "../model/model.ts";
 import type { RunInfo, TimerInfo } from "../source.ts";
 import {

@@ -1,7 +1,7 @@
 /** Key hints for the footer, and the overlays: help, command palette, confirmation, and error details. */
 
 import { jobActions } from "../../api/dashboard/job-text.ts";
-import { displayWidth, wrapText } from "../../text/format.ts";
+import { displayWidth, wrapText } from "../../text/width.ts";
 import { paletteMatches, timerKeys } from "../model/commands.ts";
 import type { Model, Overlay } from "../model/model.ts";
 import { canCopyJob, selectedJobActions } from "../model/queue-commands.ts";
@@ -192,8 +192,8 @@ export function overlayRows(model: Model, body: readonly Row[], columns: number)
 function confirmRows(overlay: Extract<Overlay, { readonly kind: "confirm" }>, width: number): Row[] {
   const { prompt, details = [], textToType, text } = overlay;
   return [
-    ...wrapText(prompt, width, true).map((line) => row([line, "strong"])),
-    ...details.flatMap((paragraph) => wrapText(paragraph, width, true)).map((line) => row(line)),
+    ...wrapText(prompt, width, { breaksWords: true }).map((line) => row([line, "strong"])),
+    ...details.flatMap((paragraph) => wrapText(paragraph, width, { breaksWords: true })).map((line) => row(line)),
     row(),
     textToType === undefined
       ? row(["y", "accent"], " yes   ", ["n", "accent"], " no")
@@ -206,7 +206,7 @@ function errorRows({ overlay, view }: Model, maxRows: number, width: number): Ro
   if (overlay.kind !== "error") return [];
   const lines = overlay.lines.slice(overlay.scroll).flatMap((line, at) => {
     const isFirst = overlay.scroll + at === 0 && view !== "search";
-    return wrapText(line, width, true).map((part) => row([part, isFirst ? "bad" : "plain"]));
+    return wrapText(line, width, { breaksWords: true }).map((part) => row([part, isFirst ? "bad" : "plain"]));
   });
   return lines.slice(0, Math.max(1, maxRows));
 }

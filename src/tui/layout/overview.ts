@@ -2,8 +2,9 @@
 
 import { describeCheck, describeHealth, describeIssue, describeResolved } from "../../core/health/describe.ts";
 import type { Health, HealthCheck, HealthIssue } from "../../core/health/health.ts";
-import { displayWidth, formatCount } from "../../text/format.ts";
+import { formatCount } from "../../text/format.ts";
 import { formatRoughDuration } from "../../text/prose.ts";
+import { displayWidth } from "../../text/width.ts";
 import type { Model } from "../model/model.ts";
 import { currentHealth, listedItems, selectedIndex } from "../model/queues.ts";
 import { activityRows } from "./activity.ts";

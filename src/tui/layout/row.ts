@@ -7,8 +7,9 @@ import type { Times } from "../../api/dashboard/job-text.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import type { Zone } from "../../core/time/zone.ts";
 import { unsafeOnTerminal } from "../../primitives/describe.ts";
-import { displayWidth, formatCount, formatShortDuration, truncateToWidth, wrapText } from "../../text/format.ts";
+import { formatCount, formatShortDuration } from "../../text/format.ts";
 import type { RowStyle, Tone } from "../../text/palette.ts";
+import { clipToWidth, displayWidth, truncateToWidth, wrapText } from "../../text/width.ts";
 import type { ClickTarget, Model } from "../model/model.ts";
 
 /** A run of text with a single tone. */
@@ -58,12 +59,12 @@ function sanitize(text: string): string {
 
 /** Wraps a paragraph into indented rows. */
 export function wrapRows(text: string, columns: number, tone: Tone): Row[] {
-  return wrapText(sanitize(text), columns - 2, true).map((line) => row([`  ${line}`, tone]));
+  return wrapText(sanitize(text), columns - 2, { breaksWords: true }).map((line) => row([`  ${line}`, tone]));
 }
 
 /** Truncates without an ellipsis. */
 function clip(text: string, width: number): string {
-  const short = truncateToWidth(text, width + 1).slice(0, -1);
+  const short = clipToWidth(text, width);
   return short + " ".repeat(Math.max(0, width - displayWidth(short)));
 }
 

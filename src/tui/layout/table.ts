@@ -1,6 +1,6 @@
 /** A table whose columns are sized to fit their content and the terminal. */
 
-import { displayWidth } from "../../text/format.ts";
+import { displayWidth } from "../../text/width.ts";
 import { abbreviate } from "./abbreviate.ts";
 import { cell, listRow, type Row, row, type Span } from "./row.ts";
 

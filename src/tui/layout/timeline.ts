@@ -1,6 +1,7 @@
 /** The Timeline view: a chart of upcoming runs, and the seconds in which the most timers are due. */
 
-import { displayWidth, formatCount } from "../../text/format.ts";
+import { formatCount } from "../../text/format.ts";
+import { displayWidth } from "../../text/width.ts";
 import { horizonsMs, type Model } from "../model/model.ts";
 import {
   cell,

@@ -5,7 +5,7 @@ import * as assert from "uvu/assert";
 import { createContext } from "../../../bin/context.ts";
 import { formatProgressLine, ProgressLine, type ProgressState } from "../../../bin/format/progress.ts";
 import { VirtualClock } from "../../../src/testing.ts";
-import { displayWidth } from "../../../src/text/format.ts";
+import { displayWidth } from "../../../src/text/width.ts";
 import { suite } from "../../support/suite.ts";
 import { hasTmux, Terminal } from "../../tui/tmux.ts";
 import { exampleDirectory, kron, scratchDirectory } from "../command-line.ts";

@@ -3,7 +3,7 @@ import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import * as assert from "uvu/assert";
 import { printable } from "../../../bin/format/printable.ts";
 import { type Column, tableLines } from "../../../bin/format/table.ts";
-import { displayWidth, wrapText } from "../../../src/text/format.ts";
+import { displayWidth, wrapText } from "../../../src/text/width.ts";
 import { suite } from "../../support/suite.ts";
 import { goldenPath, goldenText, tables } from "../tables.ts";
 
@@ -92,8 +92,8 @@ test("wraps at spaces, keeps words intact, and preserves double spaces within a 
   assert.equal(wrapText("a /very/long/path b", 6), ["a", "/very/long/path", "b"]);
   assert.equal(wrapText("日本 語", 5), ["日本", "語"]);
   assert.equal(wrapText("", 5), [""]);
-  assert.equal(wrapText("  a /very/long/path b", 6, true), ["  a", "/very/", "long/p", "ath b"]);
-  assert.equal(wrapText("日本語", 5, true), ["日本", "語"]);
+  assert.equal(wrapText("  a /very/long/path b", 6, { breaksWords: true }), ["  a", "/very/", "long/p", "ath b"]);
+  assert.equal(wrapText("日本語", 5, { breaksWords: true }), ["日本", "語"]);
 });
 
 test.run();
