@@ -2,6 +2,7 @@
 
 import { type Command, type CommanderError, Help, type HelpConfiguration, type Option } from "commander";
 import { didYouMean } from "../src/primitives/suggest.ts";
+import { capitalize } from "../src/text/prose.ts";
 import { wrapText } from "../src/text/width.ts";
 import type { Example, KronCommand } from "./command.ts";
 import type { GlobalOptions } from "./context.ts";
@@ -316,7 +317,7 @@ function formatCommanderMessage({ message }: CommanderError): string {
     .replace(/^error: /, "")
     .replaceAll("'", '"')
     .replace(/\.$/, "");
-  return `${text.charAt(0).toUpperCase()}${printable(text.slice(1))}`;
+  return capitalize(printable(text));
 }
 
 /** Suggests Kron's equivalent of another tool's command, looking in `command` and then in its groups. */

@@ -4,6 +4,7 @@ import { type ComponentChildren, Fragment, type VNode } from "preact";
 import { useRef, useState } from "preact/hooks";
 import { formatCount, formatIndentedJson } from "../src/text/format.ts";
 import { sentence, sentences } from "../src/text/prose.ts";
+import { shellQuote } from "../src/text/shell.ts";
 import { type ApiError, connection } from "./connection.ts";
 import { useForceUpdate, usePageState } from "./live.ts";
 import { currentRoute, hrefWithQuery, replaceQuery } from "./route.ts";
@@ -173,9 +174,7 @@ export function formatJson(value: unknown): string {
 
 /** Shows the equivalent CLI command, shell-quoted, with a Copy button. */
 export function ShellCommand({ args }: { readonly args: readonly string[] }): VNode {
-  const command = args
-    .map((arg) => (/^[\w@%+=:,./-]+$/.test(arg) ? arg : `'${arg.replaceAll("'", "'\\''")}'`))
-    .join(" ");
+  const command = args.map(shellQuote).join(" ");
   const element = useRef<HTMLElement>(null);
   const [copied, setCopied] = useState("");
   const copy = (): void => {

@@ -17,7 +17,8 @@ import { hourMs, minuteMs } from "../src/core/time/units.ts";
 import type { Zone } from "../src/core/time/zone.ts";
 import { stableHash } from "../src/primitives/hash.ts";
 import { dependsOnZone } from "../src/system/zone-source.ts";
-import { formatDurationLabel, formatList, pluralize } from "../src/text/prose.ts";
+import { pluralize } from "../src/text/format.ts";
+import { formatDurationLabel, formatList } from "../src/text/prose.ts";
 import { formatLocalClock, zoneCity, zones } from "./text.ts";
 
 const crons = new CronCache();

@@ -28,11 +28,6 @@ function escapeControl(character: string): string {
   return shortEscapes[character] ?? escapeCharacter(character);
 }
 
-/** Uppercases the first letter. */
-export function capitalize(text: string): string {
-  return text.charAt(0).toUpperCase() + text.slice(1);
-}
-
 // `ESC [ … m` (SGR in ECMA-48) only sets colors and text styles, so it's safe to pass through.
 const colorStart = "\u001b\\[[0-9;:]{0,64}";
 const colorPattern = new RegExp(`(${colorStart}m)`, "u");

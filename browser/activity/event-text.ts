@@ -2,7 +2,8 @@
 
 import type { ActivityEvent } from "../../src/api/dashboard/activity-view.ts";
 import { unreachable } from "../../src/primitives/assert.ts";
-import { pluralize, shortId } from "../../src/text/prose.ts";
+import { pluralize } from "../../src/text/format.ts";
+import { shortId } from "../../src/text/prose.ts";
 
 /** Returns text like `shop-web started` or `dana paused exports`. */
 export function describeEvent(event: ActivityEvent): string {

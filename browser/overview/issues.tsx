@@ -5,7 +5,8 @@ import { useState } from "preact/hooks";
 import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
 import { describeCheck, describeIssue } from "../../src/core/health/describe.ts";
 import { type HealthCheck, type HealthIssue, healthCheckNames } from "../../src/core/health/health.ts";
-import { pluralize, shortId } from "../../src/text/prose.ts";
+import { pluralize } from "../../src/text/format.ts";
+import { shortId } from "../../src/text/prose.ts";
 import {
   ActionButton,
   ActionResult,

@@ -6,6 +6,7 @@ import { type JobPage, type JobRow, type JobState, jobStates } from "../../src/a
 import {
   actionsFor,
   describeJobRow,
+  formatTotal,
   type JobAction,
   jobActions,
   jobStateText,
@@ -132,10 +133,6 @@ export function JobList(props: { readonly queue?: string; readonly defaultState:
       )}
     </section>
   );
-}
-
-function formatTotal({ totals, partialStates }: JobPage, state: JobState): string {
-  return `${formatCount(totals[state])}${partialStates.includes(state) ? "+" : ""}`;
 }
 
 function StateTabs({ selected, page }: { readonly selected: JobState; readonly page: JobPage | undefined }): VNode {

@@ -14,8 +14,8 @@ import {
 } from "../../src/api/dashboard/queue-text.ts";
 import type { QueueChanges } from "../../src/core/options/queue-options.ts";
 import { minuteMs } from "../../src/core/time/units.ts";
-import { formatCount } from "../../src/text/format.ts";
-import { pluralize, sentence, sentences, shortId } from "../../src/text/prose.ts";
+import { formatCount, pluralize } from "../../src/text/format.ts";
+import { sentence, sentences, shortId } from "../../src/text/prose.ts";
 import { ConfirmDialog, DialogButton, type DialogProps } from "../actions.tsx";
 import { ApiError, callApi } from "../connection.ts";
 import { useLive, usePageState } from "../live.ts";

@@ -21,7 +21,8 @@ import {
 import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
 import type { HistoryEntry, RunView } from "../../src/core/views/views.ts";
-import { capitalize, formatDurationLabel, formatRoughDuration, pluralize, shortId } from "../../src/text/prose.ts";
+import { pluralize } from "../../src/text/format.ts";
+import { capitalize, formatDurationLabel, formatRoughDuration, shortId } from "../../src/text/prose.ts";
 import { ActionButton, ConfirmDialog, DialogButton, type DialogProps } from "../actions.tsx";
 import {
   Breadcrumbs,

@@ -3,8 +3,8 @@
 import type { VNode } from "preact";
 import type { ProcessList, ProcessRow } from "../../src/api/dashboard/responses.ts";
 import { type ClusterView, type NodeView, nodeLabel } from "../../src/core/views/cluster-view.ts";
-import { formatCount } from "../../src/text/format.ts";
-import { capitalize, formatDurationLabel, pluralize, sentences } from "../../src/text/prose.ts";
+import { formatClockSkew, formatCount, pluralize } from "../../src/text/format.ts";
+import { capitalize, sentences } from "../../src/text/prose.ts";
 import { formatProcessState } from "../causes.ts";
 import { Icon, type ScreenView, Section, StableList, Time, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
@@ -144,7 +144,7 @@ function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
                 <td class="soft">{role}</td>
                 <td class={state === "ready" ? "soft" : "warn"}>{state}</td>
                 <td class="medium soft truncate">{address}</td>
-                <td class="wide soft">{clockOffsetMs !== null && formatClockSkew(clockOffsetMs)}</td>
+                <td class="wide soft">{formatClockSkew(clockOffsetMs)}</td>
                 <td class="right medium">{lag !== null && formatCount(lag)}</td>
               </tr>
             );
@@ -158,12 +158,6 @@ function Nodes({ cluster }: { readonly cluster: ClusterView }): VNode {
 function nodeState({ isUp, health }: NodeView): string {
   if (!isUp) return "disconnected";
   return health === "ok" || health === null ? "ready" : health;
-}
-
-function formatClockSkew(offsetMs: number): string {
-  return Math.abs(offsetMs) < 1
-    ? "none"
-    : `${formatDurationLabel(Math.abs(offsetMs))} ${offsetMs > 0 ? "ahead" : "behind"}`;
 }
 
 function keyOf({ kind, name, pid }: ProcessRow): string {

@@ -13,8 +13,8 @@ import {
   queueStatus,
 } from "../../src/api/dashboard/queue-text.ts";
 import { describeIssue } from "../../src/core/health/describe.ts";
-import { formatCount } from "../../src/text/format.ts";
-import { bidiIsolate, formatDurationLabel, pluralize, sentence, sentences, shortId } from "../../src/text/prose.ts";
+import { formatCount, pluralize } from "../../src/text/format.ts";
+import { bidiIsolate, formatDurationLabel, sentence, sentences, shortId } from "../../src/text/prose.ts";
 import { ActivityChart } from "../activity/chart.tsx";
 import { Breadcrumbs, type ScreenView, Section, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";

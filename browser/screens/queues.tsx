@@ -15,8 +15,8 @@ import {
   sumCounts,
 } from "../../src/api/dashboard/queue-text.ts";
 import { formatPercent } from "../../src/core/health/describe.ts";
-import { formatCount } from "../../src/text/format.ts";
-import { capitalize, formatDurationLabel, pluralize, sentences } from "../../src/text/prose.ts";
+import { formatCount, pluralize } from "../../src/text/format.ts";
+import { capitalize, formatDurationLabel, sentences } from "../../src/text/prose.ts";
 import { formatRate } from "../activity/shapes.ts";
 import { ActivitySparkline } from "../activity/sparkline.tsx";
 import { Code, Filter, Icon, Name, type ScreenView, StableList, Title } from "../components.tsx";

@@ -7,15 +7,8 @@ import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
 import { waitReasons } from "../../src/core/model/run-details.ts";
 import type { AttemptView, ErrorInfo, HistoryEntry, RunView } from "../../src/core/views/views.ts";
-import {
-  bidiIsolate,
-  capitalize,
-  formatDurationLabel,
-  pluralize,
-  sentence,
-  sentences,
-  shortId,
-} from "../../src/text/prose.ts";
+import { pluralize } from "../../src/text/format.ts";
+import { bidiIsolate, capitalize, formatDurationLabel, sentence, sentences, shortId } from "../../src/text/prose.ts";
 import {
   ActionButton,
   ActionResult,

@@ -6,16 +6,8 @@ import type { JobSummary } from "../../src/api/dashboard/responses.ts";
 import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { parseSearchQuery } from "../../src/core/views/search-syntax.ts";
 import type { SearchItem, SearchPage } from "../../src/core/views/views.ts";
-import { formatCount, formatIndentedJson } from "../../src/text/format.ts";
-import {
-  bidiIsolate,
-  capitalize,
-  formatDurationLabel,
-  formatList,
-  pluralize,
-  sentence,
-  sentences,
-} from "../../src/text/prose.ts";
+import { formatCount, formatIndentedJson, pluralize } from "../../src/text/format.ts";
+import { bidiIsolate, capitalize, formatDurationLabel, formatList, sentence, sentences } from "../../src/text/prose.ts";
 import { Icon, type IconName, iconTone, type ScreenView, Section, StableList, Time, Title } from "../components.tsx";
 import { callApi } from "../connection.ts";
 import { usePageState } from "../live.ts";

@@ -6,7 +6,8 @@ import { hasJobPage } from "../../src/api/dashboard/job-text.ts";
 import type { CronSpec, TargetSpec } from "../../src/core/model/definition.ts";
 import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
-import { bidiIsolate, capitalize, formatDurationLabel, pluralize, sentence, shortId } from "../../src/text/prose.ts";
+import { pluralize } from "../../src/text/format.ts";
+import { bidiIsolate, capitalize, formatDurationLabel, sentence, shortId } from "../../src/text/prose.ts";
 import {
   ActionButton,
   ActionResult,

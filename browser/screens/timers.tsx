@@ -2,8 +2,8 @@
 
 import type { VNode } from "preact";
 import type { TableGroup, TableSummary, TableTimer, TimerTable } from "../../src/api/dashboard/responses.ts";
-import { formatCount } from "../../src/text/format.ts";
-import { capitalize, formatDurationLabel, pluralize, sentence, sentences } from "../../src/text/prose.ts";
+import { formatCount, pluralize } from "../../src/text/format.ts";
+import { capitalize, formatDurationLabel, sentence, sentences } from "../../src/text/prose.ts";
 import {
   Filter,
   Icon,

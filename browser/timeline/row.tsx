@@ -3,8 +3,8 @@
 import type { VNode } from "preact";
 import type { Mark, TimelineRow, TimelineView } from "../../src/api/dashboard/responses.ts";
 import { dayMs, minuteMs } from "../../src/core/time/units.ts";
-import { formatCount } from "../../src/text/format.ts";
-import { capitalize, formatDurationLabel, pluralize, sentence, sentences } from "../../src/text/prose.ts";
+import { formatCount, pluralize } from "../../src/text/format.ts";
+import { capitalize, formatDurationLabel, sentence, sentences } from "../../src/text/prose.ts";
 import { runHref, searchHref, timerGroupSearchTerm } from "../route.ts";
 import { clockChangesFor, describeSchedule } from "../schedule-text.ts";
 import { jobOutcomeLabels, outcomeLabels, type TimeFormatter } from "../text.ts";

@@ -50,9 +50,19 @@ export function formatElapsed(ms: number): string {
   return formatShortDuration(ms);
 }
 
-/** Formats a count with its noun: `1 segment`, `2 segments`. */
-export function pluralize(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? "" : "s"}`;
+/** Formats how far a clock is ahead or behind: `+40ms`, `-12s`. Returns an empty string if that's unknown. */
+export function formatClockSkew(offsetMs: number | null): string {
+  if (offsetMs === null) return "";
+  if (offsetMs === 0) return "0ms";
+
+  const sign = offsetMs < 0 ? "-" : "+";
+  const sizeMs = Math.abs(offsetMs);
+  return sizeMs < 10_000 ? `${sign}${Math.round(sizeMs)}ms` : `${sign}${formatCount(sizeMs / 1_000)}s`;
+}
+
+/** Formats a count with a singular or plural noun: `1 timer`, `1,284 timers`. Also works for phrases: `1 is running`, `2 are running`. */
+export function pluralize(count: number, singular: string, plural = `${singular}s`): string {
+  return `${formatCount(count)} ${count === 1 ? singular : plural}`;
 }
 
 const maxIndentedChars = 256 * 1024;

@@ -1,15 +1,10 @@
 /** Builds the sentences that the dashboard, the terminal UI, and the CLI share. */
 
-import { formatCount } from "./format.ts";
+import { pluralize } from "./format.ts";
 
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
 const dayMs = 24 * hourMs;
-
-/** Formats a count with a singular or plural noun: `1 timer`, `1,284 timers`. Also works for phrases: `1 is running`, `2 are running`. */
-export function pluralize(count: number, singular: string, plural = `${singular}s`): string {
-  return `${formatCount(count)} ${count === 1 ? singular : plural}`;
-}
 
 /** Formats a duration: `310 ms`, `2.1 s`, `14 min`, `1 h 7 min`, `3 days`. */
 export function formatDurationLabel(ms: number): string {

@@ -134,7 +134,7 @@ test("shows unresponsive workers and cluster nodes", async () => {
   for (const text of [
     "1 process, 1 unresponsive. 2-node cluster led by node east. 1 node isn't ready.",
     "unresponsive for 23 min",
-    "40 ms behind",
+    "-40ms",
     "1,000,000",
   ])
     await pageRig.waitForText(text);

@@ -20,6 +20,7 @@ import { residentBytes } from "../../../src/supervisor/memory-guard.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import { randomId, systemClock, systemRandom } from "../../../src/system/system.ts";
 import { formatBytes, pluralize } from "../../../src/text/format.ts";
+import { capitalize } from "../../../src/text/prose.ts";
 import type {
   Action,
   Confirmation,
@@ -306,7 +307,7 @@ function withTenant(run: RunView): RunView {
 function selectionOutcome(input: InputOf<"timer.change">, result: OutputOf<"timer.change">): string | Confirmation {
   const ids = result.items.filter(({ changed }) => changed).map(({ id }) => id);
   if (!result.isDryRun || result.changedCount === 0) return formatSelectionResult(result);
-  const verb = result.action.charAt(0).toUpperCase() + result.action.slice(1);
+  const verb = capitalize(result.action);
   const first = `${truncateText(ids[0] ?? "", 30)}${ids.length > 1 ? ", …" : ""}`;
   // A result lists only some of a large selection.
   const action = {

@@ -8,8 +8,8 @@ import { cronOnlyNames, jobOptions, policies, recurringOnlyNames } from "../../.
 import { scheduleChoices } from "../../../src/core/options/options.ts";
 import { targetOptionNames } from "../../../src/core/options/target-options.ts";
 import { runStates, timerStates } from "../../../src/core/views/views.ts";
+import { capitalize } from "../../../src/text/prose.ts";
 import type { KronCommand } from "../../command.ts";
-import { capitalize } from "../../format/printable.ts";
 import { addOptionFlags } from "./option-flags.ts";
 import type { Noun } from "./selection.ts";
 

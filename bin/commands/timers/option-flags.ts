@@ -5,9 +5,9 @@ import type { RawOptions } from "../../../src/core/options/option-parser.ts";
 import { jobOptions, timerOptions } from "../../../src/core/options/option-table.ts";
 import type { OptionSpec, OptionType } from "../../../src/core/options/option-types.ts";
 import { unreachable } from "../../../src/primitives/assert.ts";
+import { capitalize } from "../../../src/text/prose.ts";
 import type { KronCommand } from "../../command.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
-import { capitalize } from "../../format/printable.ts";
 import { parsePayloadOption } from "./payload-json.ts";
 
 /** The values of a command's flags, as commander returns them. */

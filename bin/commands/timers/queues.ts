@@ -6,6 +6,7 @@ import type {
   QueueClearResult,
   QueueView,
 } from "../../../src/api/contract/queue-schemas.ts";
+import { formatLimits } from "../../../src/api/dashboard/queue-text.ts";
 import {
   parseQueueChanges,
   type QueueChanges,
@@ -18,12 +19,13 @@ import { parseInstant } from "../../../src/core/time/instant.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import { pluralize } from "../../../src/text/format.ts";
+import { capitalize } from "../../../src/text/prose.ts";
 import { query, withConnection, withProvenance } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import type { ExitCodeValue } from "../../exit-codes.ts";
 import { sendIfConfirmed } from "../../format/confirm.ts";
 import { printList, printResult } from "../../format/print-result.ts";
-import { capitalize, printable } from "../../format/printable.ts";
+import { printable } from "../../format/printable.ts";
 import type { Cell, Column, Table } from "../../format/table.ts";
 import { displayZone, formatTimeInline } from "../../format/times.ts";
 
@@ -95,8 +97,9 @@ export async function queueUpdate(
   const input = { queue, tenant: options.tenant, limits, by: currentUser() };
   const result = await withConnection(context, "write", ({ client }) => client.call("queue.update", input));
   printResult(context, result, () => {
+    const summary = formatLimits(result.queue.limits, result.queue.override?.limits);
     const verb = result.changed ? "updated" : "is unchanged";
-    context.output.line(`queue ${quote(queue)} ${verb}: ${formatLimits(result.queue) || "no limits"}`);
+    context.output.line(`queue ${quote(queue)} ${verb}: ${summary || "no limits"}`);
   });
 }
 
@@ -177,20 +180,6 @@ function rowOf(queue: QueueView): Cell[] {
     isPaused ? ["paused", "warn"] : pausedGroups || "active",
     ...[waiting, running, scheduled, blocked, retrying, dead].map(String),
     waiting === 0 ? "-" : formatDuration(Math.ceil(oldestWaitingMs / 1_000) * 1_000),
-    formatLimits(queue) || "-",
+    formatLimits(queue.limits, queue.override?.limits) || "-",
   ];
-}
-
-function formatLimits({ limits, override }: QueueView): string {
-  const labels = {
-    concurrency: "concurrency",
-    globalConcurrency: "global",
-    groupConcurrency: "per group",
-    rate: "rate",
-    groupRate: "rate per group",
-  };
-  return queueLimitNames
-    .filter((name) => limits[name] !== undefined)
-    .map((name) => `${labels[name]} ${limits[name]}${override?.limits[name] === undefined ? "" : " (override)"}`)
-    .join(", ");
 }

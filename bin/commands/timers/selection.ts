@@ -6,12 +6,13 @@ import { formatAction, formatSelectionResult } from "../../../src/api/contract/s
 import { scopedId } from "../../../src/core/model/ids.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import { pluralize } from "../../../src/text/format.ts";
+import { capitalize } from "../../../src/text/prose.ts";
 import { type QueryResult, withProvenance } from "../../connect/connect.ts";
 import { type CommandContext, type Options, parseCountOption } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { sendIfConfirmed } from "../../format/confirm.ts";
 import { printResult } from "../../format/print-result.ts";
-import { capitalize, printable } from "../../format/printable.ts";
+import { printable } from "../../format/printable.ts";
 import { runCancel, timerChange, timerRetry, timerTrigger, type WaitOptions } from "./changes.ts";
 import { type FilterFlags, parseFilterFlags } from "./filter-flags.ts";
 

@@ -6,6 +6,7 @@ import { jobOptions, timerOptions } from "../../core/options/option-table.ts";
 import type { OptionSpec, OptionType } from "../../core/options/option-types.ts";
 import { builtInTargets } from "../../core/options/target-options.ts";
 import { unreachable } from "../../primitives/assert.ts";
+import { capitalize } from "../../text/prose.ts";
 import { toSnakeCase } from "./json-codec.ts";
 import {
   anything,
@@ -40,7 +41,7 @@ export const jobSchemas = Object.fromEntries(
 
 function optionSchema(name: string, { type, help, requires }: OptionSpec): Optional<unknown> {
   const description = [
-    help.charAt(0).toUpperCase() + help.slice(1),
+    capitalize(help),
     requires !== undefined && `Requires \`${requires}\``,
     privilegedNames.includes(name) && "Requires an admin token that isn't scoped to a tenant",
   ];

@@ -6,6 +6,7 @@
  */
 
 import { KronError } from "../../primitives/errors.ts";
+import { capitalize } from "../../text/prose.ts";
 import { jobRouteSchemas } from "./job-schemas.ts";
 import { jsonSchemaOf, toJson } from "./json-codec.ts";
 import {
@@ -102,7 +103,7 @@ export const routes: { readonly [Name in HttpName]: Route } = Object.fromEntries
 function createRoute(name: string, operation: Operation, http: string): Route {
   const [method, path] = http.split(" ") as [Route["method"], string];
   const [noun = "", verb = "get"] = name.split(".");
-  const id = `${verb}${noun.charAt(0).toUpperCase()}${noun.slice(1)}`;
+  const id = `${verb}${capitalize(noun)}`;
   const defaults = { ...operation, method, path, id, action: name, response: operation.output ?? string() };
 
   const schemas: RouteSchemas = routeSchemas[name as keyof typeof routeSchemas] ?? {};

@@ -6,18 +6,17 @@
 import { summarizeMessage } from "../../core/model/error-fingerprint.ts";
 import { formatDependencyProgress } from "../../core/views/dependency-progress.ts";
 import type { HistoryEntry, SearchItem, TimerRow } from "../../core/views/views.ts";
-import { formatCount } from "../../text/format.ts";
+import { formatCount, pluralize } from "../../text/format.ts";
 import {
   bidiIsolate,
   formatDurationLabel,
   formatList,
   formatRoughDuration,
-  pluralize,
   sentence,
   sentences,
   shortId,
 } from "../../text/prose.ts";
-import type { JobDetails, JobRow, JobState, RelatedJobs, StartCondition } from "../contract/job-views.ts";
+import type { JobDetails, JobPage, JobRow, JobState, RelatedJobs, StartCondition } from "../contract/job-views.ts";
 import type { JobSummary } from "./responses.ts";
 
 /** Whether a row of the timer table is shown on the job page, rather than as a timer and its runs. */
@@ -421,4 +420,10 @@ export function describePause(
   const { untilMs, reason, by } = pause;
   const end = untilMs === undefined ? "resumed" : times.when(untilMs);
   return `Paused${by ? ` by ${bidiIsolate(by)}` : ""} until ${end}${reason ? `: ${bidiIsolate(reason)}` : ""}`;
+}
+
+/** Returns how many jobs in `state` match a page's filter, with a plus sign if there may be more. */
+export function formatTotal(page: Pick<JobPage, "totals" | "partialStates"> | undefined, state: JobState): string {
+  if (page === undefined) return "-";
+  return `${formatCount(page.totals[state])}${page.partialStates.includes(state) ? "+" : ""}`;
 }

@@ -4,8 +4,8 @@ import { describeIssue } from "../../core/health/describe.ts";
 import type { Health, HealthIssue } from "../../core/health/health.ts";
 import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
 import { minuteMs } from "../../core/time/units.ts";
-import { formatCount } from "../../text/format.ts";
-import { bidiIsolate, formatRoughDuration, pluralize, sentences } from "../../text/prose.ts";
+import { formatCount, pluralize } from "../../text/format.ts";
+import { bidiIsolate, formatRoughDuration, sentences } from "../../text/prose.ts";
 import type { JobState, QueueDetails } from "../contract/job-views.ts";
 import type { QueueView } from "../contract/queue-schemas.ts";
 import type { Activity, ActivitySeries, RecentActivity } from "./activity-view.ts";
@@ -113,9 +113,12 @@ export const limitText = {
 /** The names of a queue's limits, in display order. */
 export const limitNames = Object.keys(limitText) as readonly (keyof typeof limitText)[];
 
-/** Returns text like `8 per process, 6 per group`, or an empty string if there are no limits. */
-export function formatLimits(limits: QueueLimitOptions): string {
-  return limitNames.flatMap((name) => (limits[name] ? `${limits[name]}${limitText[name].unit}` : [])).join(", ");
+/** Returns text like `8 per process, 6 per group`, or an empty string if there are no limits. Marks the ones in `overrides`. */
+export function formatLimits(limits: QueueLimitOptions, overrides: QueueLimitOptions = {}): string {
+  return limitNames
+    .filter((name) => limits[name])
+    .map((name) => `${limits[name]}${limitText[name].unit}${overrides[name] === undefined ? "" : " (override)"}`)
+    .join(", ");
 }
 
 /** Describes what pausing a queue does. */

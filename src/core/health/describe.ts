@@ -1,8 +1,8 @@
 /** Human-readable text for health checks and issues. The CLI, the terminal UI, and the dashboard share it, so that they agree. */
 
 import { unreachable } from "../../primitives/assert.ts";
-import { formatBytes, formatCount } from "../../text/format.ts";
-import { formatDurationLabel, formatList, formatRoughDuration, pluralize } from "../../text/prose.ts";
+import { formatBytes, formatCount, pluralize } from "../../text/format.ts";
+import { formatDurationLabel, formatList, formatRoughDuration } from "../../text/prose.ts";
 import { untrustedClockHint } from "../state/clock-history.ts";
 import { backlogAdvice, describeBacklog } from "./describe-backlog.ts";
 import type { Health, HealthCheck, HealthCheckName, IssueDetails, IssueSubject, ResolvedIssue } from "./health.ts";

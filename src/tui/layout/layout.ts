@@ -1,6 +1,6 @@
 /** Renders the model as rows of styled text. Pure: the output depends only on the model and the terminal size. */
 
-import { jobStateText } from "../../api/dashboard/job-text.ts";
+import { formatTotal, jobStateText } from "../../api/dashboard/job-text.ts";
 import { formatLimits } from "../../api/dashboard/queue-text.ts";
 import { describeIssue } from "../../core/health/describe.ts";
 import { formatPause } from "../../core/state/pauses.ts";
@@ -15,7 +15,7 @@ import { runsRows, searchRows, timersRows } from "./lists.ts";
 import { keyHints, overlayRows } from "./overlays.ts";
 import { overviewRows } from "./overview.ts";
 import { appsRows, clusterRows } from "./processes.ts";
-import { formatTotal, queueRows, queuesRows } from "./queues.ts";
+import { queueRows, queuesRows } from "./queues.ts";
 import { clockTime, fitRow, type Row, row, rowText, type Span, shortDuration, type TabLabel, tabsRow } from "./row.ts";
 import { timelineRows } from "./timeline.ts";
 
@@ -178,7 +178,7 @@ function positionRow({ health }: Model, pane: QueuePane): Row {
   const scope = tenant ? `tenant ${tenant}` : tenant === "" && hasTenants && "no tenant";
   const hasJobs = page !== undefined && page.rows.length > 0;
   return row(
-    [hasJobs ? ` ${position} of ${formatTotal(pane, state)}.` : "", "dim"],
+    [hasJobs ? ` ${position} of ${formatTotal(pane.totals, state)}.` : "", "dim"],
     [`${query && ` /${query}`}${scope ? ` (${scope})` : ""}`, "accent"],
     [hasJobs ? ` ${order}.${bulkKeys && ` Use ${bulkKeys} to act on all.`}` : "", "dim"],
   );

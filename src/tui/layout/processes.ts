@@ -2,7 +2,7 @@
 
 import type { ProcessView, RuntimeStats } from "../../api/contract/results.ts";
 import { nodeLabel } from "../../core/views/cluster-view.ts";
-import { formatBytes, formatCount, formatElapsed } from "../../text/format.ts";
+import { formatBytes, formatClockSkew, formatCount, formatElapsed } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import type { Model } from "../model/model.ts";
 import type { NodeInfo, TaskInfo } from "../source.ts";
@@ -184,11 +184,4 @@ function nodeRow(node: NodeInfo, label: string, columns: number): Row {
 
 function formatOptionalCount(count: number | null): string {
   return count === null ? "" : formatCount(count);
-}
-
-function formatClockSkew(offsetMs: number | null): string {
-  if (offsetMs === null) return "";
-  const sign = offsetMs < 0 ? "-" : offsetMs > 0 ? "+" : "";
-  const sizeMs = Math.abs(offsetMs);
-  return sizeMs < 10_000 ? `${sign}${sizeMs}ms` : `${sign}${formatCount(sizeMs / 1_000)}s`;
 }

@@ -1,13 +1,13 @@
 /** Renders the Queues view and the queue view, which lists one queue's jobs. */
 
-import type { JobRow, JobState, QueueDetails } from "../../api/contract/job-views.ts";
+import type { JobRow, QueueDetails } from "../../api/contract/job-views.ts";
 import type { QueueView } from "../../api/contract/queue-schemas.ts";
-import { describeJobRow, describePause, jobStateText } from "../../api/dashboard/job-text.ts";
+import { describeJobRow, describePause, formatTotal, jobStateText } from "../../api/dashboard/job-text.ts";
 import { drainsIn, formatLimits, queueStatus, type StatusLabel } from "../../api/dashboard/queue-text.ts";
 import { describeIssue } from "../../core/health/describe.ts";
-import { formatCount } from "../../text/format.ts";
+import { formatCount, pluralize } from "../../text/format.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
-import { formatDurationLabel, pluralize } from "../../text/prose.ts";
+import { formatDurationLabel } from "../../text/prose.ts";
 import type { Model, QueuePane } from "../model/model.ts";
 import { currentHealth, jobId, listedItems, selectedIndex, selectedQueue, stateTabs } from "../model/queues.ts";
 import { activityOf, activityRows, sparkline } from "./activity.ts";
@@ -226,20 +226,13 @@ function stateTabsRow(pane: QueuePane, columns: number): Row {
     const total = pane.totals?.totals[state] ?? 0;
     const tone = total === 0 ? "dim" : state === "dead" || state === "retrying" ? toneOf(state) : "plain";
     return {
-      text: `${state} ${formatTotal(pane, state)}`,
+      text: `${state} ${formatTotal(pane.totals, state)}`,
       tone,
       isActive: state === pane.state,
       hit: { kind: "state", state },
     } as const;
   });
   return tabsRow(tabs, columns);
-}
-
-/** Returns how many jobs in `state` match the filter, with a plus sign if there may be more. */
-export function formatTotal({ totals }: QueuePane, state: JobState): string {
-  return totals === undefined
-    ? "-"
-    : `${formatCount(totals.totals[state])}${totals.partialStates.includes(state) ? "+" : ""}`;
 }
 
 function jobRows(model: Model, pane: QueuePane, columns: number, height: number): Row[] {

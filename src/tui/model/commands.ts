@@ -3,6 +3,7 @@
 import { bulkActions, timerChanges } from "../../api/contract/operations.ts";
 import { defaultJobState } from "../../api/dashboard/queue-text.ts";
 import type { TimerState } from "../../core/views/views.ts";
+import { capitalize } from "../../text/prose.ts";
 import type { Action, RunInfo, TimerAction, TimerInfo, TimerSort } from "../source.ts";
 import { askToConfirm, openPalette, runAction, showNotice, withoutEffects } from "./actions.ts";
 import {
@@ -406,10 +407,8 @@ function confirmationPrompt(action: SingleAction): string {
       return "Write a checkpoint and delete obsolete journal files?";
     case "supervisor.reload":
       return "Reload the app in a new process?";
-    default: {
-      const [first = "", ...rest] = action.kind.slice("timer.".length);
-      return `${first.toUpperCase()}${rest.join("")} timer ${action.timerId}?`;
-    }
+    default:
+      return `${capitalize(action.kind.slice("timer.".length))} timer ${action.timerId}?`;
   }
 }
 

@@ -126,7 +126,7 @@ test("import restores every pending timer and passes doctor", () => {
   const dataDir = fresh();
   const { exitCode, stdout, stderr } = importText(dataDir, exportOf(example, "--history"));
   assert.equal([exitCode, stdout], [0, "imported: 4 created, 0 replaced, 0 skipped\n"]);
-  assert.match(stderr, /^note: ignored 2 timers that had already finished .*\nnote: ignored \d+ lines of history; /);
+  assert.match(stderr, /^note: ignored 2 timers that had already finished .*\nnote: ignored [\d,]+ lines of history; /);
   const pendingTimers = (text: string): object[] =>
     timersOf(text)
       .filter(({ status }) => status === "active" || status === "paused")
@@ -301,7 +301,7 @@ test("import rejects an incomplete or malformed export", () => {
     [timer("a", { every: "1h" }), /"export" in the first line, got "timer"/],
     [JSON.stringify({ kind: "export", format: 2 }), /format 1/],
     [`${exported.trim().split("\n").slice(0, -1).join("\n")}\n`, /the header lists 6 timers, but the file has 5/],
-    [`${header()}\n${"x".repeat(32 * 1024 * 1024 + 1)}`, /Line 2 is too long \(limit: 33554432 bytes\)/],
+    [`${header()}\n${"x".repeat(32 * 1024 * 1024 + 1)}`, /Line 2 is too long \(limit: 33,554,432 bytes\)/],
   ];
   for (const [text, expected] of cases) {
     const { exitCode, stderr } = importText(dataDir, text);

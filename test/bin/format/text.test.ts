@@ -105,7 +105,7 @@ test("formats run durations, sizes, and counts compactly", () => {
   assert.equal([0, 1, 1_023, 1_536, 5 * 2 ** 40].map(formatBytes), [
     "0 bytes",
     "1 byte",
-    "1023 bytes",
+    "1,023 bytes",
     "1.5 KiB",
     "5.0 TiB",
   ]);
