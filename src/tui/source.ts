@@ -9,7 +9,7 @@ import type { JobAction } from "../api/dashboard/job-text.ts";
 import type { Peak, TimerTable } from "../api/dashboard/responses.ts";
 import type { Health } from "../core/health/health.ts";
 import type { RunOutcome } from "../core/model/outcome.ts";
-import type { RunView, TimerState, TimerView } from "../core/views/views.ts";
+import type { AttemptView, HistoryEntry, RunView, TimerState, TimerView } from "../core/views/views.ts";
 
 /** A user action. `kind` is the name of the API operation, except for `job.change` and `jobs.change`. */
 export type Action =
@@ -71,7 +71,7 @@ export interface Queries {
   timeline(range: { readonly horizonMs: number; readonly buckets: number }): Forecast;
   /** The first page of unfinished runs, and whether there are more. */
   runs(all: true): { readonly runs: readonly RunInfo[]; readonly isPartial: boolean };
-  tasks(all: true): { readonly tasks: readonly TaskInfo[]; readonly scanMs: number };
+  tasks(all: true): { readonly tasks: readonly TaskView[]; readonly scanMs: number };
   detail(timerId: string): TimerDetail;
   /** `serial` distinguishes repeated searches for the same text. */
   search(query: { readonly words: string; readonly serial: number }): SearchResults;
@@ -95,9 +95,6 @@ export interface Source {
   onClose(listener: (reason: string) => void): void;
   close(): Promise<void>;
 }
-
-/** A cluster node. */
-export type NodeInfo = NonNullable<RuntimeStats["status"]["cluster"]>["nodes"][number];
 
 /** The timer fields shown in lists. */
 export interface TimerInfo
@@ -167,21 +164,11 @@ export interface TimersWindow extends Pick<TimerTable, "offset" | "total" | "sca
 }
 
 /** A finished occurrence in a timer's history. */
-export interface HistoryInfo {
-  readonly outcome: string;
-  readonly isManual: boolean;
-  readonly finishedAtMs: number;
-  readonly durationMs: number | undefined;
-  readonly attempts: number;
-  readonly count: number;
+export interface HistoryInfo
+  extends Pick<HistoryEntry, "outcome" | "isManual" | "finishedAtMs" | "durationMs" | "attempts" | "count"> {
   /** A one-line reason, result, or error. */
   readonly note: string;
-  readonly failures: readonly {
-    readonly attempt: number;
-    readonly outcome: string;
-    readonly durationMs: number;
-    readonly error: string;
-  }[];
+  readonly failures: readonly (Pick<AttemptView, "attempt" | "outcome" | "durationMs"> & { readonly error: string })[];
 }
 
 /** The data for the timer detail view. */
@@ -229,11 +216,6 @@ export interface SearchResult {
 export interface OutputTail {
   readonly runId: string;
   readonly lines: readonly string[];
-}
-
-/** A task and the processes that have registered it, each shown as `pid 4711` or a worker's name. */
-export interface TaskInfo extends Omit<TaskView, "pids" | "workers"> {
-  readonly handledBy: readonly string[];
 }
 
 /** An unfinished run. */

@@ -1,7 +1,8 @@
 /** Sample data for the terminal UI's tests and golden screens. */
 
-import type { RuntimeStats } from "../../src/api/contract/results.ts";
+import type { RuntimeStats, TaskView } from "../../src/api/contract/results.ts";
 import type { RunOutcome } from "../../src/core/model/outcome.ts";
+import type { NodeView } from "../../src/core/views/cluster-view.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { initialModel, type Model, type TuiEvent } from "../../src/tui/model/model.ts";
 import { timersQuery } from "../../src/tui/model/timers-pane.ts";
@@ -9,9 +10,7 @@ import { update } from "../../src/tui/model/update.ts";
 import type {
   EventInfo,
   Forecast,
-  NodeInfo,
   RunInfo,
-  TaskInfo,
   TimerDetail,
   TimerInfo,
   TimerListRow,
@@ -215,12 +214,12 @@ const run = (overrides: Partial<RunInfo> & Pick<RunInfo, "runId" | "timerId">): 
 });
 
 /** Tasks and the processes that handle them. */
-export const tasks: readonly TaskInfo[] = [
-  ["encode", ["pid 4720", "pid 4733"], 12, 4, 0, 0, "concurrency"] as const,
-  ["remind", ["pid 4720", "pid 4733"], 0, 1, 2, 1, null] as const,
-  ["webhooks", ["pid 4733"], 1_204, 0, 0, 0, "rate 10/1m"] as const,
-].map(([task, handledBy, waitingCount, runningCount, retryingCount, deadCount, delayedBy]) => {
-  return { task, handledBy, waitingCount, runningCount, retryingCount, deadCount, delayedBy };
+export const tasks: readonly TaskView[] = [
+  ["encode", [4720, 4733], 12, 4, 0, 0, "concurrency"] as const,
+  ["remind", [4720, 4733], 0, 1, 2, 1, null] as const,
+  ["webhooks", [4733], 1_204, 0, 0, 0, "rate 10/1m"] as const,
+].map(([task, pids, waitingCount, runningCount, retryingCount, deadCount, delayedBy]) => {
+  return { task, pids, workers: [], waitingCount, runningCount, retryingCount, deadCount, delayedBy };
 });
 
 /** Runs in flight. */
@@ -321,7 +320,7 @@ export const detail: TimerDetail = {
   history: Array.from({ length: 30 }, (_, at) => {
     const isDead = at === 0;
     const hasFailed = isDead || at === 4;
-    const failure = (attempt: number) => ({ attempt, outcome: "FAILED", durationMs: 10_021, error: boom });
+    const failure = (attempt: number) => ({ attempt, outcome: "FAILED" as const, durationMs: 10_021, error: boom });
     return {
       outcome: isDead ? "DEAD" : "SUCCEEDED",
       isManual: at === 2,
@@ -343,7 +342,7 @@ export const detail: TimerDetail = {
  */
 export function clusteredStats(nodeId = 1): RuntimeStats {
   const stats = statsAt(120);
-  const nodeOf = (id: number, overrides: Partial<NodeInfo>): NodeInfo => ({
+  const nodeOf = (id: number, overrides: Partial<NodeView>): NodeView => ({
     id,
     address: `10.0.0.${id}:7380`,
     http: `10.0.0.${id}:7379`,

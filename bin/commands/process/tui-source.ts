@@ -250,16 +250,7 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
       const shown = runs.map(withTenant).map((run) => ({ ...run, jobState: jobs.get(run.timerId)?.state }));
       return { runs: shown, isPartial: runs.length === maxRuns };
     },
-    tasks: (_all, signal) =>
-      timed(async () => {
-        const views = await client.call("task.list", undefined, { signal });
-        const tasks = views.map(({ pids, workers, ...task }) => ({
-          ...task,
-          task: printable(task.task),
-          handledBy: [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers.map(printable)],
-        }));
-        return { tasks };
-      }),
+    tasks: (_all, signal) => timed(async () => ({ tasks: await client.call("task.list", undefined, { signal }) })),
   };
 }
 
@@ -413,24 +404,11 @@ function definitionLines(
 }
 
 function toHistoryInfo(entry: HistoryEntry): HistoryInfo {
-  const { outcome, isManual, finishedAtMs, durationMs, attempts, count, failures } = entry;
-  return {
-    outcome,
-    isManual,
-    finishedAtMs,
-    durationMs,
-    attempts,
-    count,
-    note: historyNote(entry),
-    failures: failures.map((failure) => ({
-      attempt: failure.attempt,
-      outcome: failure.outcome,
-      durationMs: failure.durationMs,
-      error:
-        errorSummary(failure.error, maxNoteLength) +
-        (failure.termination === undefined ? "" : ` (${failure.termination})`),
-    })),
-  };
+  const failures = entry.failures.map((failure) => {
+    const termination = failure.termination === undefined ? "" : ` (${failure.termination})`;
+    return { ...failure, error: errorSummary(failure.error, maxNoteLength) + termination };
+  });
+  return { ...entry, note: historyNote(entry), failures };
 }
 
 function historyNote({ outcome, reason, failures, result, resultOmittedReason }: HistoryEntry): string {

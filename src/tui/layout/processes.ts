@@ -1,11 +1,10 @@
 /** Renders the Apps view (the scheduler, attached apps, tasks, and module hosts) and the Cluster view. */
 
-import type { ProcessView, RuntimeStats } from "../../api/contract/results.ts";
-import { nodeLabel } from "../../core/views/cluster-view.ts";
+import type { ProcessView, RuntimeStats, TaskView } from "../../api/contract/results.ts";
+import { nodeLabel, type NodeView } from "../../core/views/cluster-view.ts";
 import { formatBytes, formatClockSkew, formatCount, formatElapsed } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import type { Model } from "../model/model.ts";
-import type { NodeInfo, TaskInfo } from "../source.ts";
 import { cell, clockTime, heading, type Row, row, type Span, shortDuration } from "./row.ts";
 
 /** Renders the Apps view. */
@@ -63,20 +62,20 @@ function formatMs(ms: number): string {
 }
 
 /** The task table: job counts, and which processes have registered each task. */
-function taskRows(tasks: readonly TaskInfo[], columns: number): Row[] {
+function taskRows(tasks: readonly TaskView[], columns: number): Row[] {
   if (tasks.length === 0) return [];
   const nameWidth = Math.min(24, Math.max(10, columns - 62));
   const headers = ["WAITING", "RUNNING", "RETRYING", "DEAD"].map((head) => cell(head, 8)).join(" ");
   return [
     heading("Tasks", columns, formatCount(tasks.length)),
     row([`  ${cell("TASK", nameWidth)} ${headers} DELAYED BY     PROCESSES`, "dim"]),
-    ...tasks.map(({ task, handledBy, waitingCount, runningCount, retryingCount, deadCount, delayedBy }) =>
+    ...tasks.map(({ task, pids, workers, waitingCount, runningCount, retryingCount, deadCount, delayedBy }) =>
       row(
         `  ${cell(task, nameWidth)} ${cell(formatCount(waitingCount), 8)} ${cell(formatCount(runningCount), 8)} `,
         [`${cell(formatCount(retryingCount), 8)} `, retryingCount > 0 ? "warn" : "plain"],
         [`${cell(formatCount(deadCount), 8)} `, deadCount > 0 ? "bad" : "plain"],
         [`${cell(delayedBy ?? "-", 14)} `, delayedBy === null ? "plain" : "warn"],
-        handledBy.length > 0 ? handledBy.join(", ") : ["none", "bad"],
+        [...pids.map((pid) => `pid ${pid ?? "?"}`), ...workers].join(", ") || ["none", "bad"],
       ),
     ),
     row(),
@@ -163,7 +162,7 @@ const nodeColumns: readonly (readonly [heading: string, width: number])[] = [
   ["CLOCK", 8],
 ];
 
-function nodeRow(node: NodeInfo, label: string, columns: number): Row {
+function nodeRow(node: NodeView, label: string, columns: number): Row {
   const { role, health, term, match, lag, clockOffsetMs, address, http } = node;
   const values: readonly Span[] = [
     [role, role === "leader" ? "good" : role === "voter" ? "plain" : "info"],

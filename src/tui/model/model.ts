@@ -2,7 +2,7 @@
 
 import type { JobPage, JobState, QueueDetails } from "../../api/contract/job-views.ts";
 import type { QueueView } from "../../api/contract/queue-schemas.ts";
-import type { RuntimeStats } from "../../api/contract/results.ts";
+import type { RuntimeStats, TaskView } from "../../api/contract/results.ts";
 import type { Activity, ActivityRange } from "../../api/dashboard/activity-view.ts";
 import type { Health } from "../../core/health/health.ts";
 import type { Zone } from "../../core/time/zone.ts";
@@ -18,7 +18,6 @@ import type {
   QueryResult,
   RunInfo,
   SearchResults,
-  TaskInfo,
   TimerDetail,
   TimerInfo,
   TimerListRow,
@@ -189,7 +188,7 @@ export interface Model {
   readonly horizon: number;
   readonly timeline: Forecast | undefined;
   readonly runs: RunsPane;
-  readonly tasks: readonly TaskInfo[];
+  readonly tasks: readonly TaskView[];
   readonly events: EventsPane;
   readonly detail: DetailPane | undefined;
   readonly search: SearchPane;
