@@ -164,10 +164,9 @@ export class KronCommand extends Command {
       if (store === undefined) await (await import("../src/admin/presence.ts")).waitForRecreation(context.dataDir);
       if (this.#detectsService && usesDefaultDirectory(options)) {
         // Stay quiet during completion, since any note would land in the middle of the user's command line.
-        context = (await import("./connect/installed-services.ts")).withServiceDirectory(
-          context,
-          this.name() === "__complete",
-        );
+        context = (await import("./connect/installed-services.ts")).withServiceDirectory(context, {
+          isQuiet: this.name() === "__complete",
+        });
       }
       if (store !== undefined && !(this.#acceptsStore && (this.parent as KronCommand).#acceptsStore)) {
         const hint = flags.store === undefined ? "Unset KRON_STORE, or override it with --data-dir" : undefined;

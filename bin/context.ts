@@ -109,9 +109,7 @@ export function createOutput(options: GlobalOptions): Output {
 export function parseCountOption(
   text: string | undefined,
   option: string,
-  fallback: number,
-  min: number,
-  max: number,
+  { fallback, min, max }: { readonly fallback: number; readonly min: number; readonly max: number },
 ): number {
   return text === undefined ? fallback : parseInteger(toNumberIfNumeric(text), option, min, max);
 }

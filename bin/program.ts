@@ -90,11 +90,9 @@ const shells = [
     "/etc/bash_completion.d/kron",
   ],
   [
-    ...[
-      "zsh",
-      "source <(kron completion zsh)",
-      "Enable completion in this shell (add this line to ~/.zshrc, after compinit, to keep it)",
-    ],
+    "zsh",
+    "source <(kron completion zsh)",
+    "Enable completion in this shell (add this line to ~/.zshrc, after compinit, to keep it)",
     "/usr/local/share/zsh/site-functions/_kron",
   ],
   [

@@ -163,7 +163,7 @@ function OfflineBanner(): VNode {
   return (
     <div class="banner">
       <p>
-        <strong>Offline since {times.when(times.nowMs, true)}.</strong>{" "}
+        <strong>Offline since {times.when(times.nowMs, { hasSeconds: true })}.</strong>{" "}
         <span aria-live="off">Showing data from {formatRoughDuration(connection.nowMs() - times.nowMs)} ago.</span>{" "}
         Reconnecting…
       </p>
@@ -172,12 +172,7 @@ function OfflineBanner(): VNode {
 }
 
 function errorScreen(apiError: ApiError): ScreenView {
-  const isNotFound = apiError.code?.endsWith("_NOT_FOUND") === true;
-  const title = isNotFound
-    ? "Not found"
-    : apiError.code === undefined
-      ? "Can't connect to Kron"
-      : "Couldn't load this page";
+  const title = errorTitle(apiError);
   const content = (
     <div class="standalone">
       <h1 class="lead">{title}.</h1>
@@ -188,6 +183,11 @@ function errorScreen(apiError: ApiError): ScreenView {
     </div>
   );
   return { title, content };
+}
+
+function errorTitle({ code }: ApiError): string {
+  if (code === undefined) return "Can't connect to Kron";
+  return code.endsWith("_NOT_FOUND") ? "Not found" : "Couldn't load this page";
 }
 
 /** Scrolls to the top and moves focus on navigation. Going back restores the previous scroll position and the link that was clicked. */

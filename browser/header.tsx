@@ -52,7 +52,8 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
     "UTC",
     ...(overview?.zones ?? []).map(({ timezone }) => timezone),
   ];
-  const state = isOffline ? "Offline" : pulse.isLive ? "Live" : "Snapshot";
+  const onlineState = pulse.isLive ? "Live" : "Snapshot";
+  const state = isOffline ? "Offline" : onlineState;
   return (
     <div class="top">
       <a class="brand" href={href("overview")}>

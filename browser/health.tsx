@@ -55,5 +55,6 @@ export function useFreshHealth(): Health | undefined {
 export function issueIcon({ check, severity }: Pick<HealthIssue, "check" | "severity">): IconName {
   if (severity === "critical") return check === "dead-jobs" ? "failed" : "critical";
   if (check === "pauses") return "held";
-  return check === "missed-runs" ? "missed" : check === "backlog-age" ? "waiting" : "warning";
+  if (check === "missed-runs") return "missed";
+  return check === "backlog-age" ? "waiting" : "warning";
 }

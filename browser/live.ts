@@ -79,8 +79,9 @@ export function useLive<Value extends object>(
         if (isActive) setLive((previous) => ({ ...previous, error: { key, apiError: toApiError(error) } }));
       }
       isLoading = false;
+      const usualFactor = isComplete ? cooldownFactor : 1;
       // Don't back off after the first load, which is slow only because the server's caches are cold.
-      const factor = isFirst ? 0 : isComplete ? cooldownFactor : 1;
+      const factor = isFirst ? 0 : usualFactor;
       const cooldownMs = Math.min(factor * (performance.now() - startedAtMs), maxCooldownMs);
       if (cooldownUntilMs > 0) cooldownUntilMs = Math.max(cooldownUntilMs, performance.now() + cooldownMs);
     };

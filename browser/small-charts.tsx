@@ -26,12 +26,8 @@ export function LastRuns({
   return (
     <svg class="chart small" width={120} height={16} role="img" aria-label={describeOutcomes(all)}>
       {all.map(({ outcome, durationMs = 0 }, index) => {
-        const height =
-          outcome === "SUCCEEDED"
-            ? Math.max(3, Math.round((13 * durationMs) / longestMs))
-            : outcome === "SKIPPED_OVERLAP"
-              ? 2
-              : 14;
+        const fixedHeight = outcome === "SKIPPED_OVERLAP" ? 2 : 14;
+        const height = outcome === "SUCCEEDED" ? Math.max(3, Math.round((13 * durationMs) / longestMs)) : fixedHeight;
         const x = (20 - all.length + index) * 6;
         return (
           <rect key={x} class={outcomeClass(outcome)} x={x + 0.5} y={15.5 - height} width={4} height={height} rx={1} />
@@ -49,6 +45,7 @@ export function FailureCounts({
   readonly counts: readonly number[];
   readonly isQuiet: boolean;
 }): VNode {
+  const barClass = isQuiet ? "quiet" : "failed";
   const maxCount = Math.max(3, ...counts);
   return (
     <svg class="chart medium" width={168} height={28} aria-hidden="true">
@@ -58,7 +55,7 @@ export function FailureCounts({
         return (
           <rect
             key={x}
-            class={count === 0 ? "none" : isQuiet ? "quiet" : "failed"}
+            class={count === 0 ? "none" : barClass}
             x={x}
             y={28 - height}
             width={5}
@@ -96,7 +93,7 @@ export function RunHistory({ entries }: { readonly entries: readonly HistoryEntr
               <g class={runId && "clickable"} onPointerUp={() => runId && location.assign(runHref(timerId, runId))}>
                 <title>
                   {sentence(
-                    times.when(scheduledAtMs, true),
+                    times.when(scheduledAtMs, { hasSeconds: true }),
                     outcomeLabels[outcome],
                     durationMs !== undefined && formatDurationLabel(durationMs),
                   )}
@@ -115,7 +112,7 @@ export function RunHistory({ entries }: { readonly entries: readonly HistoryEntr
                 <text class="faint" x={Math.min(left + step / 2, width - 24)} y={66} text-anchor="middle">
                   {spanMs > 3 * dayMs
                     ? times.monthAndDay(scheduledAtMs)
-                    : times.clock(scheduledAtMs, spanMs < 10 * minuteMs)}
+                    : times.clock(scheduledAtMs, { hasSeconds: spanMs < 10 * minuteMs })}
                 </text>
               )}
             </g>
@@ -154,7 +151,7 @@ export function Attempts({
   const baseWidth = Math.min(minAttemptWidth, width / attempts.length - 2);
   const pixels = (ms: number): number => (Math.max(0, ms) / spanMs) * (width - attempts.length * (baseWidth + 2));
   const leftOf = (index: number): number => pixels((attempts[index]?.fromMs ?? 0) - fromMs) + index * (baseWidth + 2);
-  const clock = (atMs: number): string => times.clock(atMs, spanMs < 5 * minuteMs);
+  const clock = (atMs: number): string => times.clock(atMs, { hasSeconds: spanMs < 5 * minuteMs });
   const label = `${pluralize(attempts.length, "attempt")}: ${formatList(attempts.map(({ fromMs }) => clock(fromMs)))}`;
   const lastLeft = leftOf(attempts.length - 1);
   let nextLabelX = 0;

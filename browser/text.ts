@@ -60,7 +60,7 @@ export class TimeFormatter {
   }
 
   /** Returns `02:00`, or `02:00:07` with seconds. */
-  clock(atMs: number, hasSeconds = false): string {
+  clock(atMs: number, { hasSeconds = false } = {}): string {
     return formatLocalClock(this.localMs(atMs), hasSeconds);
   }
 
@@ -81,9 +81,9 @@ export class TimeFormatter {
   }
 
   /** Returns `02:00`, `tomorrow 02:00`, or `Mon, Oct 26, 02:00`. */
-  when(atMs: number, hasSeconds = false): string {
+  when(atMs: number, { hasSeconds = false } = {}): string {
     const near = this.#nearDay(atMs);
-    const clock = this.clock(atMs, hasSeconds);
+    const clock = this.clock(atMs, { hasSeconds });
     if (near === "today") return clock;
     if (near !== undefined) return `${near} ${clock}`;
     return `${this.#isThisYear(atMs) ? this.date(atMs) : this.monthAndDay(atMs)}, ${clock}`;
@@ -119,7 +119,7 @@ export class TimeFormatter {
 
   /** Returns text like `Mon, Oct 26, 02:00:07, Europe/Berlin`. */
   exact(atMs: number): string {
-    return `${this.date(atMs)}, ${this.clock(atMs, true)}, ${this.zone.name}`;
+    return `${this.date(atMs)}, ${this.clock(atMs, { hasSeconds: true })}, ${this.zone.name}`;
   }
 
   #day(atMs: number): number {

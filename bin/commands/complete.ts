@@ -205,7 +205,10 @@ interface BashLine {
 /** Splits `line` into words. `breaks` is bash's `COMP_WORDBREAKS`: the characters at which it splits a word for completion. */
 function parseBashLine(line: string, breaks: string): BashLine {
   const words: string[] = [];
-  let [word, quote, headLength, isInWord] = ["", "", 0, false];
+  let word = "";
+  let quote = "";
+  let headLength = 0;
+  let isInWord = false;
   for (let at = 0; at < line.length; at++) {
     const char = line[at] as string;
     const next = line[at + 1] ?? "";
@@ -216,7 +219,9 @@ function parseBashLine(line: string, breaks: string): BashLine {
     } else if (quote !== "") word += char;
     else if (/\s/.test(char)) {
       if (isInWord) words.push(word);
-      [word, headLength, isInWord] = ["", 0, false];
+      word = "";
+      headLength = 0;
+      isInWord = false;
       continue;
     } else if (char === "'" || char === '"') {
       quote = char;
@@ -284,7 +289,9 @@ interface CompletionContext {
 function analyzeLine(program: KronCommand, words: readonly string[], typed: string): CompletionContext {
   const help = program.createHelp();
   let command: Command = program;
-  let [option, firstArgument, argumentCount]: [Option | undefined, string, number] = [undefined, "", 0];
+  let option: Option | undefined;
+  let firstArgument = "";
+  let argumentCount = 0;
   let dataDir: string | undefined;
   const findOption = (name: string): Option | undefined =>
     [...command.options, ...program.options].find(({ long, short }) => name === long || name === short);

@@ -39,7 +39,7 @@ export function withConfiguredDirectory(context: CommandContext, { dataDir, laye
 }
 
 /** Switches `context` from the default data directory to a service's, if `chooseService` finds one. Prints which directory is in use. */
-export function withServiceDirectory(context: CommandContext, isQuiet = false): CommandContext {
+export function withServiceDirectory(context: CommandContext, { isQuiet = false } = {}): CommandContext {
   const { dataDir, output } = context;
   if (hasEndpoint(dataDir)) return context;
   const services = [true, false].flatMap(readServices);

@@ -149,7 +149,9 @@ const maxBarWidth = 40;
 /** Formats a progress line to fit in `width` columns. To make room, it drops the amount, then the bar, then the rate. */
 export function formatProgressLine(state: ProgressState, width: number, isUnicode: boolean): string {
   const prefix = [state.what, formatPercent(state)].filter((part) => part !== "");
-  const [amount, rate, eta] = [formatAmount(state), formatRate(state), formatEta(state)];
+  const amount = formatAmount(state);
+  const rate = formatRate(state);
+  const eta = formatEta(state);
   const suffixes = [[amount, rate, eta], [rate, eta], [eta], []].map((parts) => parts.filter((part) => part !== ""));
   const fraction = fractionOf(state);
   if (fraction !== undefined) {

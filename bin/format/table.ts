@@ -138,7 +138,8 @@ function renderRow(
     column += width + gap.length;
     if (columns[at]?.isId === true && actualWidth > width) {
       lines.push(line + spaces + colorize(tone, text));
-      [line, spaces] = ["", " ".repeat(column)];
+      line = "";
+      spaces = " ".repeat(column);
       continue;
     }
     const truncated = actualWidth > width ? truncateToWidth(text, width) : text;

@@ -42,7 +42,8 @@ export function enableNonBlockingOutput(onDropped: (lineCount: number) => void):
   const queueOf = (file: StdioFd, stream: Stream): OutputQueue =>
     new OutputQueue({ write: (bytes) => writeNonBlocking(file, stream, bytes), clock: systemClock(), onDropped });
   const output = queueOf(1, process.stdout);
-  const [stdoutStats, stderrStats] = [fstatSync(1), fstatSync(2)];
+  const stdoutStats = fstatSync(1);
+  const stderrStats = fstatSync(2);
   // If both streams go to the same place, share a queue so that lines stay intact and in order.
   const messages =
     stdoutStats.dev === stderrStats.dev && stdoutStats.ino === stderrStats.ino ? output : queueOf(2, process.stderr);
@@ -253,7 +254,7 @@ function createFormattedLogger(level: LogLevel, zone: DisplayZone): Logger {
   const prefix = (line: LogLine): string =>
     format === "journal"
       ? journalPriorities[line.level]
-      : `${formatLocalTime(line.atMs, zone, true)} ${line.level.toUpperCase().padEnd(5)} `;
+      : `${formatLocalTime(line.atMs, zone, { precise: true })} ${line.level.toUpperCase().padEnd(5)} `;
   return createStderrLogger(level, (line) => prefix(line) + formatTextLine(line, zone));
 }
 
@@ -312,12 +313,13 @@ export async function logShutdown(logger: Logger, name: string, shutdown: Promis
 function formatField(value: unknown, zone: DisplayZone): string {
   if (typeof value === "string" && instantPattern.test(value)) {
     try {
-      return `"${formatLocalTime(parseInstant(value, "a field"), zone, true)}"`;
+      return `"${formatLocalTime(parseInstant(value, "a field"), zone, { precise: true })}"`;
     } catch {
       // It only looks like a time, as a timer ID might.
     }
   }
-  const text = value instanceof Error ? value.message : typeof value === "string" ? value : formatJson(value);
+  const shown = value instanceof Error ? value.message : value;
+  const text = typeof shown === "string" ? shown : formatJson(shown);
   const sanitized = printable(text).slice(0, maxFieldLength);
   return /^[\w.:@/+-]+$/.test(sanitized) ? sanitized : JSON.stringify(sanitized);
 }

@@ -45,7 +45,7 @@ export function formatSchedule(
     case "after":
       return schedule.afterMs === 0 ? "immediately" : `after ${formatDuration(schedule.afterMs)}`;
     default:
-      return `at ${formatLocalTime(anchorMs, zone, true)}`;
+      return `at ${formatLocalTime(anchorMs, zone, { precise: true })}`;
   }
 }
 
@@ -137,7 +137,7 @@ export function eventJson({ type, event, index }: PrintableEvent): object {
 export function formatEventLine({ type, event }: PrintableEvent, zone: DisplayZone, output: Output): string {
   const fields = eventFields(event);
   const { atMs, timerId } = fields;
-  const time = typeof atMs === "number" ? formatLocalTime(atMs, zone, true) : "";
+  const time = typeof atMs === "number" ? formatLocalTime(atMs, zone, { precise: true }) : "";
   const tone = /FAILED|DEAD|LOST|TIMED_OUT|ERROR|WARNING|DROPPED|OPENED|ESCALATED/.test(type) ? "bad" : "strong";
   const parts = [time.padEnd(timeWidth), output.colored(tone, type.padEnd(typeWidth))];
   if (typeof timerId === "string") parts.push(printable(timerId));

@@ -20,12 +20,12 @@ export interface DisplayZone extends Zone {
 }
 
 /** For example, `2026-11-24 07:00:00 CET`. With `precise`, includes nonzero milliseconds. */
-export function formatLocalTime(ms: number, zone: DisplayZone, precise = false): string {
+export function formatLocalTime(ms: number, zone: DisplayZone, { precise = false } = {}): string {
   return `${clockTime(ms, zone, precise)} ${zone.label(ms)}`;
 }
 
 /** Like `formatLocalTime`, but with a numeric offset for JSON output: `2026-11-24 07:00:00 +01:00`. */
-export function formatLocalTimeWithOffset(ms: number, zone: Zone, precise = false): string {
+export function formatLocalTimeWithOffset(ms: number, zone: Zone, { precise = false } = {}): string {
   return `${clockTime(ms, zone, precise)} ${formatOffset(zone.offsetMs(ms))}`;
 }
 
@@ -51,8 +51,8 @@ export function formatRelativeTime(ms: number, nowMs: number, { ahead = "in ", p
 }
 
 /** Formats both the local and relative time: `2026-11-24 07:00:00 CET  in 3h 12m`. */
-export function formatFullTime(ms: number, zone: DisplayZone, nowMs: number, precise = false): string {
-  return `${formatLocalTime(ms, zone, precise)}  ${formatRelativeTime(ms, nowMs)}`;
+export function formatFullTime(ms: number, zone: DisplayZone, nowMs: number, { precise = false } = {}): string {
+  return `${formatLocalTime(ms, zone, { precise })}  ${formatRelativeTime(ms, nowMs)}`;
 }
 
 /** Like `formatFullTime`, for use in a sentence: `2026-11-24 07:00:00 CET (in 3h 12m)`. */
@@ -123,7 +123,12 @@ function labelOf(zone: Zone, ms: number): string {
 }
 
 /** Like `parseMoment`, with dates interpreted in the display zone. */
-export function parseTimeOption(text: string, option: string, context: CommandContext, isAfter = false): number {
+export function parseTimeOption(
+  text: string,
+  option: string,
+  context: CommandContext,
+  { isAfter = false } = {},
+): number {
   return parseMoment(text, option, timeParsingContext(context), isAfter);
 }
 

@@ -236,7 +236,8 @@ function TimeAxis({ activity, axis, ticks, width, activeIndex }: LaneProps): VNo
   let limit = axis.right - 6;
   for (const event of (activeEvents.length > 0 ? activeEvents : activity.events).toReversed()) {
     const text = describeEvent(event);
-    const [eventX, textWidth] = [axis.x(event.atMs), text.length * characterWidth];
+    const eventX = axis.x(event.atMs);
+    const textWidth = text.length * characterWidth;
     const x = [eventX + 6, eventX - 6 - textWidth].find((left) => left >= 0 && left + textWidth <= limit);
     if (x === undefined) continue;
     labels.push(x > eventX ? { x, anchor: "start", text } : { x: eventX - 6, anchor: "end", text });
@@ -303,7 +304,7 @@ function Lane(
         <path class="grid" d={ticks.map((tickMs) => `M${axis.x(tickMs)} 0V${laneHeight}`).join("")} />
         <line class="grid limit" x1={left} x2={right} y1={laneMargin} y2={laneMargin} />
         <text class="faint" x={width} y={laneMargin + 4} text-anchor="end">
-          {max < 1 ? max : max < 1e6 ? formatCount(max) : `${max / 1e6}M`}
+          {formatScale(max)}
         </text>
         {props.children}
         <path class="pointed" d={fill((index) => index === activeIndex)} />
@@ -354,9 +355,11 @@ function ratesOf(activity: Activity, countOf: (bucket: ActivityBucket) => number
   const { buckets, stepMs, atMs } = activity;
   const counts = countsOf(buckets, countOf);
   const carriedOver = (counts.at(-2) ?? 0) * (1 - (atMs % stepMs) / stepMs);
-  return counts.map((count, index) =>
-    count === undefined ? undefined : ((count + (index === counts.length - 1 ? carriedOver : 0)) * minuteMs) / stepMs,
-  );
+  return counts.map((count, index) => {
+    if (count === undefined) return undefined;
+    const total = index === counts.length - 1 ? count + carriedOver : count;
+    return (total * minuteMs) / stepMs;
+  });
 }
 
 function peakOf(values: readonly (number | undefined)[]): number {
@@ -378,4 +381,9 @@ function describeBacklog(bucket: ActivityBucket | undefined): string {
   return waiting + retrying === 0
     ? "All caught up"
     : `${formatCount(waiting)} waiting, ${formatCount(retrying)} retrying`;
+}
+
+function formatScale(max: number): string {
+  if (max < 1) return String(max);
+  return max < 1e6 ? formatCount(max) : `${max / 1e6}M`;
 }

@@ -33,7 +33,8 @@ export function stepPaths(
   ys: readonly (number | undefined)[],
   baseY: number,
 ): { readonly line: string; readonly area: string } {
-  let [line, area] = ["", ""];
+  let line = "";
+  let area = "";
   for (const [index, y] of ys.entries()) {
     if (y === undefined) continue;
     const step = `V${y.toFixed(1)}H${edges[index + 1]}`;

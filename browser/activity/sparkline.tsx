@@ -4,7 +4,8 @@ import type { VNode } from "preact";
 import type { ActivitySeries } from "../../src/api/dashboard/activity-view.ts";
 import { stepPaths } from "./shapes.ts";
 
-const [width, height] = [90, 22];
+const width = 90;
+const height = 22;
 /** Buckets are drawn in pairs, since a single one would be narrower than two pixels. */
 const bucketsPerStep = 2;
 

@@ -37,7 +37,7 @@ export function HealthSection({ queues }: { readonly queues: readonly QueueView[
   const [isExpanded, setExpanded] = useState(false);
   const { issues = [], issueCount = 0, checks = pendingChecks, asOfMs = page.times.nowMs } = health ?? {};
   const rows = isExpanded ? issues : issues.slice(0, maxInitialIssues);
-  const note = health && `Updated ${page.times.when(asOfMs, true)}`;
+  const note = health && `Updated ${page.times.when(asOfMs, { hasSeconds: true })}`;
   const error = apiError !== undefined && !page.isOffline && <LoadError subject="health" apiError={apiError} />;
   return (
     // Actions are disabled while the issues may be out of date.
@@ -188,9 +188,10 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
     const dismiss = <DismissButton key="dismiss" id={id} onResult={onResult} />;
     const operation = kind === "dead-timer" ? "timer.retry" : "timer.trigger";
     const start = (): void => triggered.start(() => callApi(operation, { id, requestId: newRequestId() }));
+    const label = kind === "dead-timer" ? "Retry" : "Run now";
     const run = (
       <ActionButton key="run" isBusy={triggered.isBusy || triggered.hasSucceeded} onClick={start}>
-        {triggered.isBusy ? "Running…" : kind === "dead-timer" ? "Retry" : "Run now"}
+        {triggered.isBusy ? "Running…" : label}
       </ActionButton>
     );
     // A late run may still be pending, so starting another could do the work twice.

@@ -37,13 +37,14 @@ export function QueuesSection({ queues }: { readonly queues: readonly QueueView[
           <ul class="lines queues">
             {shown.map((queue) => {
               const { label, issue } = queueStatus(queue, health);
+              const stateIcon = queue.isPaused ? "paused" : "none";
               const series = activity?.queues.find(({ name }) => name === queue.name);
               // An idle queue has no series. Its rate is zero if the overall rate is known, and unknown otherwise.
               const rate =
                 series === undefined ? activity?.recent.completedPerMinute && 0 : series.recent.completedPerMinute;
               return (
                 <li key={queue.name}>
-                  {hasIcons && <Icon name={issue ? issueIcon(issue) : queue.isPaused ? "paused" : "none"} />}
+                  {hasIcons && <Icon name={issue ? issueIcon(issue) : stateIcon} />}
                   <a class="truncate" href={queueHref(queue.name)} title={`${queue.name}: ${label}`}>
                     {queue.name}
                   </a>

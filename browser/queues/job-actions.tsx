@@ -92,7 +92,7 @@ export function JobActionDialog(
             ["Queue", scope],
             ["State", state],
             ["Filter", query && <code>{query}</code>],
-            ["As of", ids === undefined && `${times.when(asOfMs, true)}. Newer jobs aren't affected.`],
+            ["As of", ids === undefined && `${times.when(asOfMs, { hasSeconds: true })}. Newer jobs aren't affected.`],
           ]}
         />
       )}

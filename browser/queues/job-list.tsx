@@ -42,7 +42,8 @@ export function JobList(props: { readonly queue?: string; readonly defaultState:
   const [defaultState] = useState(props.defaultState);
   const params = currentRoute().query;
   const state = jobStates.find((name) => name === params.get("state")) ?? defaultState;
-  const [query, cursor] = [params.get("q")?.trim() ?? "", params.get("after") ?? ""];
+  const query = params.get("q")?.trim() ?? "";
+  const cursor = params.get("after") ?? "";
   const key = JSON.stringify([state, query, cursor]);
   const live = useLive(key, async (): Promise<LoadedPage> => {
     const input = { queue, state, query: query || undefined, cursor: cursor || undefined, timezone: times.zone.name };
@@ -193,7 +194,7 @@ function JobTable(props: {
   const { times } = usePageState();
   const { detail, time } = jobStateText[page.state];
   const pageIds = rows.flatMap(({ id, isRecurring }) => (isRecurring ? [] : [id]));
-  const ids = selected === undefined ? [] : selected.kind === "all" ? pageIds : selected.ids;
+  const ids = selected?.kind === "all" ? pageIds : (selected?.ids ?? []);
   const selectIds = (ids: readonly string[]): void => select?.(ids.length === 0 ? undefined : { kind: "ids", ids });
   // A queue is named after its task by default, so don't show that name twice.
   const showsTasks = rows.some(({ task }) => task !== page.queue);

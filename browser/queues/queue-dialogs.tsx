@@ -20,6 +20,7 @@ import { ConfirmDialog, DialogButton, type DialogProps } from "../actions.tsx";
 import { ApiError, callApi } from "../connection.ts";
 import { useLive, usePageState } from "../live.ts";
 import { usePauseFields } from "../pause-all.tsx";
+import type { TimeFormatter } from "../text.ts";
 
 interface QueueProps {
   readonly queue: QueueView;
@@ -69,18 +70,7 @@ function PauseDialog({ queue, close }: QueueProps & DialogProps): VNode {
   const { reason, untilMs, fields } = usePauseFields();
   const activity = useLive(name, () => callApi("activity", { queue: name }), minuteMs).value;
   const rate = activity && arrivalsPerMinute(activity);
-  const backlog = waiting + ((rate ?? 0) * ((untilMs ?? 0) - times.nowMs)) / minuteMs;
-  const preview =
-    untilMs === undefined
-      ? sentences(
-          rate !== undefined &&
-            rate >= 1 &&
-            `The backlog will grow by about ${pluralize(Math.round(rate), "job")} per minute.`,
-          "After 1 hour, the pause shows up as an issue.",
-        )
-      : rate
-        ? `Resumes ${times.at(untilMs)}. At the current rate, the backlog will be about ${formatCount(Number(backlog.toPrecision(2)))}.`
-        : `Resumes ${times.at(untilMs)}. ${pluralize(waiting, "job is", "jobs are")} waiting now.`;
+
   return (
     <ConfirmDialog
       title={`Pause ${shortId(name)}?`}
@@ -91,10 +81,30 @@ function PauseDialog({ queue, close }: QueueProps & DialogProps): VNode {
     >
       {fields}
       <p class="box soft" role="status">
-        {preview}
+        {previewPause({ waiting, rate, untilMs }, times)}
       </p>
     </ConfirmDialog>
   );
+}
+
+function previewPause(
+  {
+    waiting,
+    rate = 0,
+    untilMs,
+  }: { readonly waiting: number; readonly rate: number | undefined; readonly untilMs: number | undefined },
+  times: TimeFormatter,
+): string {
+  if (untilMs === undefined) {
+    const growth = rate >= 1 && `The backlog will grow by about ${pluralize(Math.round(rate), "job")} per minute.`;
+    return sentences(growth, "After 1 hour, the pause shows up as an issue.");
+  }
+
+  const resumes = `Resumes ${times.at(untilMs)}.`;
+  if (!rate) return `${resumes} ${pluralize(waiting, "job is", "jobs are")} waiting now.`;
+
+  const backlog = waiting + (rate * (untilMs - times.nowMs)) / minuteMs;
+  return `${resumes} At the current rate, the backlog will be about ${formatCount(Number(backlog.toPrecision(2)))}.`;
 }
 
 function ResumeDialog({ queue, close }: QueueProps & DialogProps): VNode {
@@ -138,10 +148,7 @@ function EditLimitsDialog({ queue, close }: QueueProps & DialogProps): VNode {
   const [edits, setEdits] = useState<Readonly<Record<string, string>>>({});
   const details = useLive(name, () => callApi("queue.details", { queue: name })).value;
   const changes: QueueChanges = Object.fromEntries(
-    Object.entries(edits).map(([limit, text]) => [
-      limit,
-      text.trim() === "" ? null : isRate(limit as (typeof limitNames)[number]) ? text.trim() : Number(text),
-    ]),
+    Object.entries(edits).map(([limit, text]) => [limit, parseLimit(limit as keyof QueueChanges, text.trim())]),
   );
   const overridden = { ...override?.limits, ...changes };
   const limits = Object.fromEntries(limitNames.map((limit) => [limit, overridden[limit] ?? declared[limit]]));
@@ -182,4 +189,9 @@ function EditLimitsDialog({ queue, close }: QueueProps & DialogProps): VNode {
 
 function isRate(limit: keyof QueueChanges): boolean {
   return limit === "rate" || limit === "groupRate";
+}
+
+function parseLimit(limit: keyof QueueChanges, text: string): string | number | null {
+  if (text === "") return null;
+  return isRate(limit) ? text : Number(text);
 }

@@ -190,7 +190,8 @@ export function NextRuns(props: {
   readonly times: TimeFormatter;
 }): VNode {
   const { dueMs, schedule, id, times } = props;
-  const [firstMs, lastMs = 0] = [dueMs[0], dueMs.at(-1)];
+  const firstMs = dueMs[0];
+  const lastMs = dueMs.at(-1) ?? 0;
   if (firstMs === undefined) return <p class="soft">No upcoming runs.</p>;
   const changes = clockChangesFor(schedule, id, firstMs - dayMs, Math.min(lastMs, firstMs + 3_660 * dayMs) + dayMs);
   const hasSeconds = dueMs.some((atMs) => atMs % minuteMs >= 1_000);
@@ -208,7 +209,7 @@ export function NextRuns(props: {
       {dueMs.map((atMs) => (
         <li key={atMs}>
           <span class={isLong ? "day long" : "day"}>{times.date(atMs)}</span>
-          <Time atMs={atMs}>{times.clock(atMs, hasSeconds)}</Time>
+          <Time atMs={atMs}>{times.clock(atMs, { hasSeconds })}</Time>
           {dstNoteFor(atMs) && <span class="rest soft">{dstNoteFor(atMs)}</span>}
           <span class="end faint">{times.relative(atMs)}</span>
         </li>

@@ -29,10 +29,11 @@ function Failures({ list }: { readonly list: FailureList }): VNode {
   const openCount = groups.filter((group) => group.openCount > 0).length;
   const openText =
     recentCount === 1 ? "The error is unresolved." : `${pluralize(openCount - earlierCount, "is", "are")} unresolved.`;
+  const atLeast = isComplete ? "" : "At least ";
   const description = sentences(
     count === 0
       ? isComplete && "No runs failed in the last 24 hours."
-      : `${isComplete ? "" : "At least "}${pluralize(count, "run")} failed in the last 24 hours (${pluralize(recentCount, "distinct error")}).`,
+      : `${atLeast}${pluralize(count, "run")} failed in the last 24 hours (${pluralize(recentCount, "distinct error")}).`,
     count > 0 && isComplete && openCount === 0 && "Nothing is left to retry.",
     isComplete && openCount > earlierCount && openText,
     isComplete &&

@@ -377,7 +377,8 @@ function AttemptList(props: {
           const { process, workerId } = view.failures.find((failure) => failure.attempt === attempt) ?? view;
           const where = process?.name ?? workerId;
           const isFailure = outcome !== "SUCCEEDED" && outcome !== "RUNNING" && outcome !== "CANCELLED";
-          const icon = isFailure ? (index === 0 && isDead(view) ? "failed" : "retrying") : outcomeLabels[outcome];
+          const failureIcon = index === 0 && isDead(view) ? "failed" : "retrying";
+          const icon = isFailure ? failureIcon : outcomeLabels[outcome];
           return (
             <li key={attempt}>
               <Icon name={icon} />
@@ -387,7 +388,7 @@ function AttemptList(props: {
                 {where && ` on ${where}`}
               </span>
               <span class="soft nowrap medium">
-                <Time atMs={fromMs}>{times.when(fromMs, true)}</Time>
+                <Time atMs={fromMs}>{times.when(fromMs, { hasSeconds: true })}</Time>
               </span>
               <span class="end faint duration">
                 {(outcome === "RUNNING" ? formatRoughDuration : formatDurationLabel)(toMs - fromMs)}
@@ -443,7 +444,7 @@ function Details({ details: { job, timer, snoozeCount } }: { readonly details: J
           ["Queue", queue && <a href={queueHref(queue)}>{queue}</a>],
           ["Group", filterLink("group", group)],
           ["Priority", `${priority} (lower runs first)`],
-          ["Enqueued", <Time atMs={createdAtMs}>{times.when(createdAtMs, true)}</Time>],
+          ["Enqueued", <Time atMs={createdAtMs}>{times.when(createdAtMs, { hasSeconds: true })}</Time>],
           ["Retry policy", job.maxAttempts === 1 ? "No retries" : `Up to ${job.maxAttempts} attempts`],
           ["Snoozed", snoozeCount > 0 && pluralize(snoozeCount, "time")],
           ["Progress", formatProgress(job.progress)],

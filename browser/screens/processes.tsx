@@ -26,12 +26,8 @@ function Processes({ list }: { readonly list: ProcessList }): VNode {
   const isTenant = Boolean(session.tenant ?? currentRoute().query.get("tenant"));
   const emptyText = isTenant ? "This tenant has no workers." : "No processes are running.";
   const unhealthyCount = cluster?.nodes.filter((node) => nodeState(node) !== "ready").length ?? 0;
-  const health =
-    unresponsiveCount > 0
-      ? `${formatCount(unresponsiveCount)} unresponsive`
-      : processCount === 1
-        ? "healthy"
-        : "all healthy";
+  const healthyText = processCount === 1 ? "healthy" : "all healthy";
+  const health = unresponsiveCount > 0 ? `${formatCount(unresponsiveCount)} unresponsive` : healthyText;
   const description = sentences(
     processCount === 0 ? emptyText : `${pluralize(processCount, "process", "processes")}, ${health}.`,
     cluster !== undefined && describeCluster(cluster),

@@ -198,14 +198,12 @@ function Groups({ details: { queue, groups } }: DetailsProps): VNode {
         <tbody>
           {groups.map(({ group, waitingCount, retryingCount, runningCount }) => {
             const link = (state: string): string => queueHref(queue.name, { state, q: searchTerm("group", group) });
+            const startedState = retryingCount > 0 ? "retrying" : "running";
             const isFull = limit !== undefined && runningCount >= limit;
             return (
               <tr key={group}>
                 <td class="truncate">
-                  <a
-                    class="link"
-                    href={link(waitingCount > 0 ? "waiting" : retryingCount > 0 ? "retrying" : "running")}
-                  >
+                  <a class="link" href={link(waitingCount > 0 ? "waiting" : startedState)}>
                     {group}
                   </a>
                 </td>

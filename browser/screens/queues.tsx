@@ -183,12 +183,13 @@ function QueueRow(props: {
   const { completedPerMinute, errorRate } = series?.recent ?? {};
   const drain = drainsIn(queue, series?.recent);
   const isStorm = issue?.check === "retry-storms";
+  const stateIcon = queue.isPaused ? "held" : "none";
   const tones: Readonly<Record<string, string | undefined>> = { dead: "bad", retrying: isStorm ? "warn" : undefined };
   return (
     <tr>
       <td>
         <div class="named">
-          <Icon name={issue ? issueIcon(issue) : queue.isPaused ? "held" : "none"} />
+          <Icon name={issue ? issueIcon(issue) : stateIcon} />
           <a href={queueHref(name)}>
             <b>
               <Name>{name}</Name>

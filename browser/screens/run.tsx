@@ -7,7 +7,7 @@ import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
 import { waitReasons } from "../../src/core/model/run-details.ts";
 import type { AttemptView, ErrorInfo, HistoryEntry, RunView } from "../../src/core/views/views.ts";
-import { pluralize } from "../../src/text/format.ts";
+import { formatCount, pluralize } from "../../src/text/format.ts";
 import { bidiIsolate, capitalize, formatDurationLabel, sentence, sentences, shortId } from "../../src/text/prose.ts";
 import {
   ActionButton,
@@ -270,7 +270,7 @@ export function RunOutput({
           <Code wraps>
             {log.map(({ atMs, level, message, fields }, index) => (
               <span key={String(index)} class="block">
-                <span class="faint">{times.clock(atMs, true)}</span>
+                <span class="faint">{times.clock(atMs, { hasSeconds: true })}</span>
                 {`  ${level === "info" ? "" : `${level}: `}${message}`}
                 {fields && <span class="soft"> {JSON.stringify(fields)}</span>}
               </span>
@@ -313,9 +313,10 @@ export function Errors({
   const { error, attempt } = last;
   const { noRetry: _, ...details } = error.details ?? {};
   const others = failures.filter((other) => other.error.message !== error.message);
+  const all = hasRecovered || attempt > failures.length ? "" : "all ";
   const attemptLabel =
     others.length === 0 && failures.length > 1
-      ? `same error on ${hasRecovered || attempt > failures.length ? "" : "all "}${failures.length} attempts`
+      ? `same error on ${all}${failures.length} attempts`
       : `attempt ${attempt}`;
   return (
     <section aria-label="Error">
@@ -435,21 +436,19 @@ function detailRows(
   isJob: boolean,
   times: TimeFormatter,
 ): (readonly [string, VNode | string | false | undefined])[] {
-  const { isManual, startedBy, lateMs = 0, waitedFor, process, workerId, missedCount, runId, progress } = view;
-  const [first, last] = [attempts[0], attempts.at(-1)];
+  const { lateMs = 0, waitedFor, process, workerId, runId, progress } = view;
+  const first = attempts[0];
+  const last = attempts.at(-1);
   const totalMs = (last?.toMs ?? 0) - (first?.fromMs ?? 0);
   const waitMs = totalMs - attempts.reduce((sum, { fromMs, toMs }) => sum + toMs - fromMs, 0);
+  const host = process?.host ? ` on ${process.host}` : "";
   const hasAllAttempts = attempts.length === last?.attempt;
   return [
-    [
-      "Trigger",
-      isManual
-        ? `manual${startedBy ? `, by ${bidiIsolate(startedBy)}` : ""}`
-        : `${isJob ? "job" : "schedule"}${missedCount > 0 ? `, also covering ${pluralize(missedCount, "earlier occurrence")}` : ""}`,
-    ],
+    ["Trigger", describeTrigger(view, isJob)],
     [
       "Started",
-      first && `${times.when(first.fromMs, true)}, ${lateMs >= 1 ? `${formatDurationLabel(lateMs)} late` : "on time"}`,
+      first &&
+        `${times.when(first.fromMs, { hasSeconds: true })}, ${lateMs >= 1 ? `${formatDurationLabel(lateMs)} late` : "on time"}`,
     ],
     ["Waited for", waitedFor && waitReasons[waitedFor]],
     [
@@ -458,7 +457,7 @@ function detailRows(
         `${formatDurationLabel(totalMs)}${hasAllAttempts && attempts.length > 1 ? `, including ${formatDurationLabel(waitMs)} of backoff` : ""}`,
     ],
     ["Progress", formatProgress(progress)],
-    ["Process", process ? `${process.name}${process.host ? ` on ${process.host}` : ""}` : workerId],
+    ["Process", process ? `${process.name}${host}` : workerId],
     ["Run ID", runId && <code>{runId}</code>],
   ];
 }
@@ -513,7 +512,7 @@ function findRelatedEvents(
       text: `Kron was down when this run was due, from ${downtime.isExact ? "" : "about "}${times.when(downtime.fromMs)} to ${times.when(downtime.toMs)}`,
     });
   if (group !== undefined) {
-    const link = [`View all ${pluralize(group.count, "", "").trim()}`, groupHref(group)] as const;
+    const link = [`View all ${formatCount(group.count)}`, groupHref(group)] as const;
     const current = group.timerGroups.find(({ kind, id }) => kind === timerGroup.kind && id === timerGroup.id);
     const between = ({ firstAtMs, last }: (typeof group.timerGroups)[number]): string =>
       times.when(firstAtMs) === times.when(last.atMs)
@@ -560,4 +559,11 @@ function findRelatedEvents(
     });
   }
   return all.filter(({ text }) => text !== undefined);
+}
+
+function describeTrigger({ isManual, startedBy, missedCount }: HistoryEntry | RunView, isJob: boolean): string {
+  if (isManual) return startedBy ? `manual, by ${bidiIsolate(startedBy)}` : "manual";
+
+  const source = isJob ? "job" : "schedule";
+  return missedCount > 0 ? `${source}, also covering ${pluralize(missedCount, "earlier occurrence")}` : source;
 }

@@ -71,17 +71,15 @@ function Search({
   // We only know about this page, so the count is a lower bound if there's another.
   const isPartial = next !== undefined;
   const more = isLaterPage ? "more " : "";
+  const no = isPartial ? "So far, no" : "No";
+  const atLeast = isPartial ? "At least " : "";
   const countLabel =
-    items.length === 0
-      ? `${isPartial ? "So far, no" : "No"} ${more}runs`
-      : `${isPartial ? "At least " : ""}${pluralize(items.length, `${more}${noun}`)}`;
+    items.length === 0 ? `${no} ${more}runs` : `${atLeast}${pluralize(items.length, `${more}${noun}`)}`;
   const isSingular = items.length === 1;
   const isTextOnly = texts.length > 0 && Object.keys(filter).length === 1;
-  const name = isTextOnly
-    ? `${countLabel} ${isSingular ? "mentions" : "mention"} ${formatList(texts.map(bidiIsolate))}`
-    : searchText === ""
-      ? "Recent runs"
-      : `${countLabel} ${isSingular ? "matches" : "match"}`;
+  let name = `${countLabel} ${isSingular ? "matches" : "match"}`;
+  if (isTextOnly) name = `${countLabel} ${isSingular ? "mentions" : "mention"} ${formatList(texts.map(bidiIsolate))}`;
+  else if (searchText === "") name = "Recent runs";
   const states = [
     ...[...jobs.values()].map(({ state }) => state),
     ...items
@@ -92,12 +90,10 @@ function Search({
     const { length } = states.filter((other) => other === state);
     return length === 0 ? [] : `${formatCount(length)} ${state}`;
   });
-  const coverage =
-    next === undefined
-      ? "all retained history"
-      : searchedToMs === undefined
-        ? "unfinished runs and jobs"
-        : `back to ${times.when(searchedToMs)}`;
+
+  const partialCoverage =
+    searchedToMs === undefined ? "unfinished runs and jobs" : `back to ${times.when(searchedToMs)}`;
+  const coverage = isPartial ? partialCoverage : "all retained history";
   const description = sentences(
     (isPartial || isLaterPage) && counts.length > 0 && "On this page:",
     sentence(...counts),
@@ -233,5 +229,8 @@ function describeState({ state, outcome, error, delayedBy, entry }: SearchItem):
 
 /** Returns a row key that stays the same from a job's creation to its completion. */
 function keyOf({ timerId, runId, atMs, entry, run }: SearchItem): string {
-  return `${timerId} ${(entry ?? run)?.isManual ? runId : ((entry ?? run)?.dueAtMs ?? atMs)} ${entry?.runId === undefined ? (entry?.outcome ?? "") : ""}`;
+  const view = entry ?? run;
+  const occurrence = view?.isManual ? runId : (view?.dueAtMs ?? atMs);
+  const outcome = entry?.runId === undefined ? (entry?.outcome ?? "") : "";
+  return `${timerId} ${occurrence} ${outcome}`;
 }

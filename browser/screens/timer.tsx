@@ -83,6 +83,7 @@ function Timer(data: TimerData): VNode {
   const canReopen = state === "dead" || state === "missed" || state === "dismissed";
   const canRun =
     state !== "cancelled" && state !== "completed" && !(isJob && (state === "running" || state === "paused"));
+  const runLabel = canReopen ? "Retry" : "Run now";
   const run = (): void =>
     triggered.start(() => callApi(canReopen ? "timer.retry" : "timer.trigger", { id, requestId: newRequestId() }));
   return (
@@ -113,7 +114,7 @@ function Timer(data: TimerData): VNode {
           {state === "completed" && <RunAgainButton id={id} isBusy={triggered.isBusy} run={run} />}
           {canRun && (
             <ActionButton variant="main" isBusy={triggered.isBusy} onClick={run}>
-              {triggered.isBusy ? "Running…" : canReopen ? "Retry" : "Run now"}
+              {triggered.isBusy ? "Running…" : runLabel}
             </ActionButton>
           )}
         </div>

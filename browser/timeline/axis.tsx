@@ -180,10 +180,8 @@ function placeAnnotations({ view, scale, times }: ChartContext): Label[] {
       formatLocalClock(atMs + offsetMs).replace(":00", ""),
     );
     const localText = kind === "gap" ? `${before}–${after} skipped (DST)` : `${after}–${before} repeats (DST)`;
-    const long =
-      zone.name === times.zone.name
-        ? localText
-        : `${zoneCity(zone.name)}: clocks go ${kind === "gap" ? "forward" : "back"}`;
+    const direction = kind === "gap" ? "forward" : "back";
+    const long = zone.name === times.zone.name ? localText : `${zoneCity(zone.name)}: clocks go ${direction}`;
     const lengthMs = Math.max(0, offsetBeforeMs - offsetAfterMs);
     candidates.push({ fromMs: atMs - lengthMs, toMs: atMs + lengthMs, texts: [long, "DST"] });
   }

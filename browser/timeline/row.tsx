@@ -205,10 +205,8 @@ function drawDueTimes(drawing: Drawing): void {
       ticks?.map((tick) => ({ ...tick, fromMs: 0, toMs: 0, count: 1 })) ??
       scale.buckets(view, "future", row.counts.due);
     for (const { left, right } of mergeSpans(spans, gap * 1.5 + 1)) {
-      const [from, to] = [
-        left - scale.middle < gap + 4 ? scale.middle + 4 : left,
-        scale.right - right < gap ? scale.right : right,
-      ];
+      const from = left - scale.middle < gap + 4 ? scale.middle + 4 : left;
+      const to = scale.right - right < gap ? scale.right : right;
       shapes.push(<line class="dots" x1={from} x2={Math.max(from + 2, to)} y1={rowMiddle} y2={rowMiddle} />);
       const title = schedule === undefined ? "Due" : describeSchedule(schedule, id, times.zone.name);
       hotspots.push({
@@ -270,7 +268,8 @@ function drawCounts(drawing: Drawing): void {
       failedCount > 0 && `${formatCount(failedCount)} failed`,
       missedCount > 0 && `${formatCount(missedCount)} missed`,
     ).slice(0, -1);
-    const tone = failedCount > 0 ? "bad" : missedCount > 0 ? "warn" : undefined;
+    const missedTone = missedCount > 0 ? "warn" : undefined;
+    const tone = failedCount > 0 ? "bad" : missedTone;
     hotspots.push({
       left,
       right,
@@ -399,12 +398,12 @@ function medianGap(positions: readonly number[]): number {
 }
 
 function formatInstant({ view, times }: Drawing, atMs: number): string {
-  return times.when(atMs, view.stepMs < minuteMs);
+  return times.when(atMs, { hasSeconds: view.stepMs < minuteMs });
 }
 
 function formatSpan({ fromMs, toMs }: Span, times: TimeFormatter): string {
   const hasSeconds = toMs - fromMs < minuteMs;
-  return `${times.when(fromMs, hasSeconds)} to ${times.clock(toMs, hasSeconds)}`;
+  return `${times.when(fromMs, { hasSeconds })} to ${times.clock(toMs, { hasSeconds })}`;
 }
 
 /** Links to a search for a span's runs. Buckets use a run's start time and search uses its finish time, so the range is extended. */

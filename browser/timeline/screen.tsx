@@ -189,8 +189,8 @@ function Row(props: {
     event.preventDefault();
     const at = hotspots.findIndex(isActive);
     const firstAfter = at >= 0 ? at + 1 : hotspots.filter(({ left }) => left < (spot?.left ?? scale.middle)).length;
-    const ahead =
-      event.key === "ArrowRight" ? hotspots.slice(firstAfter) : hotspots.slice(0, at >= 0 ? at : firstAfter).reverse();
+    const countBefore = at >= 0 ? at : firstAfter;
+    const ahead = event.key === "ArrowRight" ? hotspots.slice(firstAfter) : hotspots.slice(0, countBefore).reverse();
     const next = ahead.find(({ tone }) => tone !== undefined || !event.shiftKey);
     if (next !== undefined) onSelect({ key, scale, spot: next, isFromKeyboard: true });
   };
@@ -267,24 +267,27 @@ function groupName({ needsAttention, kind, tag }: TimelineRow, hasTags: boolean)
   if (needsAttention) return "Failed or waiting";
   if (kind === "task") return "Tasks";
   if (kind === "others") return "More";
-  return tag === undefined ? (hasTags ? "Untagged" : "Timers") : capitalize(tag);
+  if (tag !== undefined) return capitalize(tag);
+  return hasTags ? "Untagged" : "Timers";
 }
 
 function summary(view: TimelineView, scale: Scale, spanLabel: string, times: TimeFormatter): string {
   const { succeeded, dead, missed } = view.all;
   const sum = (...lists: readonly (readonly number[] | undefined)[]): number =>
     scale.buckets(view, "past", ...lists).reduce((total, { count }) => total + count, 0);
-  const [failedCount, missedCount] = [sum(dead), sum(missed)];
+  const failedCount = sum(dead);
+  const missedCount = sum(missed);
   const problems = [
     failedCount > 0 && `${pluralize(failedCount, "run")} failed`,
     missedCount > 0 && pluralize(missedCount, "run was missed", "runs were missed"),
   ].filter(Boolean);
+  const problemText = `${view.isComplete ? "" : "at least "}${problems.join(" and ")}`;
   const healthyText = sum(succeeded) > 0 ? "no runs failed" : "nothing ran";
   const [change] = zoneChangesInView(view, times.zone, times.nowMs, scale.toMs);
   const where = change?.zone.name === times.zone.name ? "" : ` in ${zoneCity(change?.zone.name ?? "")}`;
   return sentences(
     (view.isComplete || problems.length > 0) &&
-      `In the last ${spanLabel.replace(/^1 /, "")}, ${problems.length === 0 ? healthyText : `${view.isComplete ? "" : "at least "}${problems.join(" and ")}`}.`,
+      `In the last ${spanLabel.replace(/^1 /, "")}, ${problems.length === 0 ? healthyText : problemText}.`,
     change && `Clocks go ${change.kind === "gap" ? "forward" : "back"}${where} ${times.relative(change.atMs)}.`,
     !view.isComplete && "Still loading…",
   );

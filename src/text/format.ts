@@ -29,7 +29,7 @@ const units: readonly (readonly [name: string, ms: number])[] = [
  * Formats a duration in its two largest units, rounded down to seconds: `2d 4h`, `3m`, `45s`. With `isFixedWidth`, the second unit always has
  * two digits (`3m 00s`), so that a countdown keeps its width.
  */
-export function formatShortDuration(ms: number, isFixedWidth = false): string {
+export function formatShortDuration(ms: number, { isFixedWidth = false } = {}): string {
   const at = units.findIndex(([, unitMs]) => ms >= unitMs);
   const [large, small] = at < 0 ? [] : units.slice(at);
   if (large === undefined) return "0s";

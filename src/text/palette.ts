@@ -79,14 +79,18 @@ export function toneCode(tone: Tone, depth: ColorDepth, background: Background):
 
 /** Like `toneCode`, for a cell in a full-screen UI. If the background is unknown, every cell gets a dark one. */
 export function cellCode(tone: Tone, depth: ColorDepth, background: Background, rowStyle?: RowStyle): string {
-  const palette =
-    depth === "none"
-      ? noColors
-      : (depth === "8" ? basicPalettes : extendedPalettes)[background === "light" ? "light" : "dark"];
-  const baseColors = background !== "unknown" || depth === "none" ? "" : depth === "8" ? "40;37" : "48;5;234;38;5;252";
+  const palette = paletteFor(depth, background);
+  const darkColors = depth === "8" ? "40;37" : "48;5;234;38;5;252";
+  const baseColors = background === "unknown" && depth !== "none" ? darkColors : "";
   const row = rowStyle === undefined ? "" : palette[rowStyle];
   // In reverse video, the foreground color would become the background.
   return [baseColors, row, row === "7" ? "" : palette[tone]].filter((code) => code !== "").join(";");
+}
+
+function paletteFor(depth: ColorDepth, background: Background): Palette {
+  if (depth === "none") return noColors;
+  const palettes = depth === "8" ? basicPalettes : extendedPalettes;
+  return background === "light" ? palettes.light : palettes.dark;
 }
 
 /** Infers the background from `KRON_THEME`, or else from the last number in `COLORFGBG`, which is one of the 16 basic colors. */
@@ -103,7 +107,8 @@ export function parseBackgroundResponse(response: string): Background {
     (hex) => (Number.parseInt(hex, 16) / (16 ** hex.length - 1)) ** 2.2,
   );
   const luminance = 0.2126 * red + 0.7152 * green + 0.0722 * blue;
-  return luminance <= 0.035 ? "dark" : luminance >= 0.78 ? "light" : "unknown";
+  if (luminance <= 0.035) return "dark";
+  return luminance >= 0.78 ? "light" : "unknown";
 }
 
 /** Infers a terminal's color depth from its environment. */

@@ -18,7 +18,10 @@ export function formatDurationLabel(ms: number): string {
 
 /** Formats a relative time, dropping units that would only flicker: `12 s`, `16 h`. */
 export function formatRoughDuration(ms: number): string {
-  const unitMs = ms > 36 * hourMs ? dayMs : ms > 5 * hourMs ? hourMs : 1_000;
+  let unitMs = 1_000;
+  if (ms > 36 * hourMs) unitMs = dayMs;
+  else if (ms > 5 * hourMs) unitMs = hourMs;
+
   return formatDurationLabel(Math.max(1, Math.round(ms / unitMs)) * unitMs);
 }
 

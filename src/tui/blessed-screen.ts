@@ -139,7 +139,8 @@ export class BlessedScreen implements Screen {
     if (window === undefined) return;
     this.#rows = rows;
     for (const [at, row] of rows.entries()) {
-      const [line, shown] = [window.lines[at], window.olines[at]];
+      const line = window.lines[at];
+      const shown = window.olines[at];
       if (line !== undefined && shown !== undefined) this.#fill(line, shown, row);
     }
     window.draw(0, window.lines.length - 1);
@@ -240,8 +241,9 @@ function keyName(char: string | undefined, { name, ctrl, shift }: Key): string {
   if (char !== undefined && char >= " " && (char < "\u007f" || char > "\u009f")) return char;
   if (char !== undefined && ctrl === true) return `ctrl-${name}`;
   if (name === "tab" && shift === true) return "shift-tab";
+  if (name === "linefeed") return "enter";
   // blessed reports Enter twice, the second time as "return".
-  return name === "linefeed" ? "enter" : name === "return" ? "" : (name ?? "");
+  return name === "return" ? "" : (name ?? "");
 }
 
 /** ESC counts as the Escape key if nothing follows within this time. */

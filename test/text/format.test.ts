@@ -16,7 +16,7 @@ test("formats durations with the two largest units, optionally at a fixed width"
     ["0s", "0s", "45s", "3m", "3m 2s", "1d"],
   );
   assert.equal(
-    durations.map((ms) => formatShortDuration(ms, true)),
+    durations.map((ms) => formatShortDuration(ms, { isFixedWidth: true })),
     ["0s", "0s", "45s", "3m 00s", "3m 02s", "1d 00h"],
   );
 });

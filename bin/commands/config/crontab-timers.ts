@@ -51,7 +51,12 @@ export interface CrontabTimers {
 
 /** Variables that configure cron itself and aren't passed to commands. */
 const cronVariables: ReadonlySet<string> = new Set([
-  ...["CRON_TZ", "MAILTO", "MAILFROM", "CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING", "RANDOM_DELAY"],
+  "CRON_TZ",
+  "MAILTO",
+  "MAILFROM",
+  "CONTENT_TYPE",
+  "CONTENT_TRANSFER_ENCODING",
+  "RANDOM_DELAY",
 ]);
 const defaultShell = "/bin/sh";
 const defaultPath = "/usr/bin:/bin";

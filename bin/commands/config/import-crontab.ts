@@ -109,7 +109,9 @@ async function convert(
   for (const source of readCrontabSources(files, settings.user, isSystem, importedSources)) {
     const ownIds = new Set(marks.flatMap(([id, markedBy]) => (markedBy === source.name ? [id] : [])));
     const existing =
-      ownIds.size === 0 ? undefined : await withTimerStore(context, true, (store) => store.getTimers(ownIds));
+      ownIds.size === 0
+        ? undefined
+        : await withTimerStore(context, { isDryRun: true }, (store) => store.getTimers(ownIds));
     const crontab = parseCrontab(source.text, source.isSystem);
     const converted = convertCrontab(
       crontab.entries,
@@ -255,7 +257,8 @@ function printNotes(
   if (relevant.length === 0) return;
   output.line("How this compares with cron:");
   for (const { lines, message } of relevant) {
-    const where = lines.length === 0 ? "" : ` (${lines.length === 1 ? "line" : "lines"} ${lines.join(", ")})`;
+    const noun = lines.length === 1 ? "line" : "lines";
+    const where = lines.length === 0 ? "" : ` (${noun} ${lines.join(", ")})`;
     output.line(`  - ${message}${where}`);
   }
   if (isOneOfMany) output.line();

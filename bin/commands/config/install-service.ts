@@ -424,9 +424,8 @@ function unitSection({ name, isUser }: UnitOptions): string[] {
 function serviceSection(options: UnitOptions): string[] {
   const { command, workingDirectory, dataDir, isUser, runAs, drainMs, killPath, name, hasCrontab } = options;
   const { isPlainApp = false, mayBeNode = false } = options;
-  const args = isPlainApp
-    ? options.args
-    : ["--data-dir", dataDirOf(options), ...(options.args.length === 0 ? [] : ["--", ...options.args])];
+  const appArgs = options.args.length === 0 ? [] : ["--", ...options.args];
+  const args = isPlainApp ? options.args : ["--data-dir", dataDirOf(options), ...appArgs];
   const words = [...command, ...args].map((word, at) => quoteExecWord(word, at === 0));
   // In systemd, an environment file overrides `Environment=`, and /etc/environment often sets PATH.
   const canLoadSystemEnvironment = !isPlainApp && options.searchPath === undefined;

@@ -73,7 +73,7 @@ export async function syncConfig(
   extraFields: object = {},
 ): Promise<ExitCodeValue> {
   const request = { source, timers, prune, adopt, isDryRun, onRejected: "stop" } as const;
-  const result = await withTimerStore(context, isDryRun, (store) => syncTimers(request, store));
+  const result = await withTimerStore(context, { isDryRun }, (store) => syncTimers(request, store));
   const fields = { source, isDryRun, isDone: result.isDone, counts: stepCounts(result), steps: stepsJson(result) };
   printResult(context, { ...fields, ...extraFields }, () => printSteps(context, result));
   return result.steps.some(({ kind }) => kind === "reject") ? ExitCode.FAILURE : ExitCode.OK;

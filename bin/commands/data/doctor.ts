@@ -486,9 +486,10 @@ function explainRun(run: Run, pendingContext: PendingContext, nowMs: number): st
   if (run.state === "retrying") {
     const result = run.failures?.latest().outcome === "LOST" ? "was interrupted" : "failed";
     const due = formatTimeInline(run.retryAtMs, zone, nowMs);
+    const deferral = run.isSnoozed ? "snoozed" : "postponed";
     const next = isBackingOff(run)
       ? `attempt ${run.attempt} ${result}; the next is due ${due}`
-      : `${run.isSnoozed ? "snoozed" : "postponed"} until ${due}`;
+      : `${deferral} until ${due}`;
     return runtime.state === "running" && run.retryAtMs < nowMs
       ? `${next}; ${explainDelay(pendingContext, run.timerIndex)}`
       : next;

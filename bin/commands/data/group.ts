@@ -86,7 +86,9 @@ function addImportCommands(program: KronCommand): void {
     .command("import [file]")
     .description("Import timers from an export or a crontab")
     .choice("--on-conflict <choice>", "What to do if a timer already exists (default: fail)", [
-      ...["fail", "skip", "replace"],
+      "fail",
+      "skip",
+      "replace",
     ])
     .option("--dry-run", "Validate the input without importing it")
     .example("kron import timers.jsonl --dry-run", "Validate an export before importing it")

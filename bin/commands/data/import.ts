@@ -57,7 +57,7 @@ function importInto(
   // If the runtime exits partway through, the callback runs again on the stored data, and continues where it left off.
   let existingIds: ReadonlySet<string> | undefined;
   const remaining = new Set(timers);
-  return withTimerStore(context, isDryRun, async (store) => {
+  return withTimerStore(context, { isDryRun }, async (store) => {
     existingIds ??= await store.findExisting(new Set(timers.map(({ id }) => id)));
     const existing = existingIds;
     if (existing.size > 0 && onConflict === "fail") throw conflictError([...existing]);
@@ -72,7 +72,8 @@ function importInto(
         const exists = existing.has(timer.id);
         const isChanged =
           !(exists && onConflict === "skip") && (isDryRun || (await importTimer(store.caller, timer, exists)));
-        counts[isChanged ? (exists ? "replaced" : "created") : "skipped"] += 1;
+        const change = exists ? "replaced" : "created";
+        counts[isChanged ? change : "skipped"] += 1;
         remaining.delete(timer);
         context.progress.add(1, "timers");
       },

@@ -74,9 +74,9 @@ export async function journalDump(
 ): Promise<ExitCodeValue> {
   const { output } = context;
   const unlimited = Number.MAX_SAFE_INTEGER;
-  const to = parseCountOption(options.to, "--to", unlimited, 1, unlimited);
-  const limit = parseCountOption(options.limit, "--limit", unlimited, 0, unlimited);
-  let next = parseCountOption(options.from, "--from", 1, 1, unlimited);
+  const to = parseCountOption(options.to, "--to", { fallback: unlimited, min: 1, max: unlimited });
+  const limit = parseCountOption(options.limit, "--limit", { fallback: unlimited, min: 0, max: unlimited });
+  let next = parseCountOption(options.from, "--from", { fallback: 1, min: 1, max: unlimited });
   let count = 0;
   const visit: EntryVisitor = (index, term, entry, location) => {
     if (next > to || count >= limit) return false;

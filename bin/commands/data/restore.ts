@@ -86,10 +86,8 @@ function requireEmptyDirectory(directory: string): void {
   const names = stats.kind === "directory" ? nodeDisk.list(directory).filter(isSignificant).sort() : undefined;
   if (names?.length === 0) return;
   const listed = names?.slice(0, 3).map(printable).join(", ");
-  const reason =
-    listed === undefined
-      ? "it isn't a directory"
-      : `it isn't empty (${listed}${names?.[3] === undefined ? "" : ", …"})`;
+  const more = names?.[3] === undefined ? "" : ", …";
+  const reason = listed === undefined ? "it isn't a directory" : `it isn't empty (${listed}${more})`;
   throw new CommandError(
     ExitCode.FAILURE,
     `Cannot restore into ${printable(directory)}: ${reason}`,

@@ -20,7 +20,7 @@ export async function appLogs(
 ): Promise<void> {
   const { dataDir, output } = context;
   checkDirectory(dataDir);
-  const lines = parseCountOption(limit, "--limit", 20, 0, 1_000_000);
+  const lines = parseCountOption(limit, "--limit", { fallback: 20, min: 0, max: 1_000_000 });
   const path = join(dataDir, "logs", "app.log");
   if (!follow && !existsSync(path)) {
     throw new CommandError(

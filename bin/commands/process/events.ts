@@ -59,13 +59,15 @@ export async function events(context: CommandContext, options: EventsOptions): P
 /** Converts the options to a range of past events. Defaults to the last 20. */
 function parseRange({ limit, since, after, to }: EventsOptions, context: CommandContext): EventRange {
   const index = (text: string | undefined, option: string, fallback: number): number =>
-    text === undefined ? fallback : parseCountOption(text, option, 0, 0, Number.MAX_SAFE_INTEGER);
+    text === undefined
+      ? fallback
+      : parseCountOption(text, option, { fallback: 0, min: 0, max: Number.MAX_SAFE_INTEGER });
   const isAll = limit === undefined && (since !== undefined || after !== undefined);
   return {
     after: endOfEntry(index(after, "--after", 0)),
     untilIndex: index(to, "--to", Number.POSITIVE_INFINITY),
     sinceMs: since === undefined ? Number.NEGATIVE_INFINITY : parseTimeOption(since, "--since", context),
-    limit: isAll ? undefined : parseCountOption(limit, "--limit", 20, 1, 100_000),
+    limit: isAll ? undefined : parseCountOption(limit, "--limit", { fallback: 20, min: 1, max: 100_000 }),
   };
 }
 

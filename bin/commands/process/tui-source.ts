@@ -382,11 +382,11 @@ function definitionLines(
 ): (readonly [name: string, value: string])[] {
   const { payload, lastError } = timer;
   const counts = [
-    ...[`${timer.succeededCount} succeeded`, `${timer.deadCount} dead`, `${timer.missedCount} missed`],
-    ...[
-      `${timer.skippedCount} skipped`,
-      `${timer.retriesIn7Days} ${timer.retriesIn7Days === 1 ? "retry" : "retries"} in 7 days`,
-    ],
+    `${timer.succeededCount} succeeded`,
+    `${timer.deadCount} dead`,
+    `${timer.missedCount} missed`,
+    `${timer.skippedCount} skipped`,
+    `${pluralize(timer.retriesIn7Days, "retry", "retries")} in 7 days`,
   ];
   return [
     ["schedule", formatSchedule(definition, anchorMs, zone)],

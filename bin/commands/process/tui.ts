@@ -22,11 +22,11 @@ const niceness = 10;
  */
 export async function tui(context: CommandContext): Promise<ExitCodeValue> {
   const { stdin, stdout, env } = process;
-  if (!stdin.isTTY || !stdout.isTTY || env.TERM === "dumb") {
-    const alternatives = "`kron status`, `kron timer list`, or `kron events -f`";
-    if (!stdin.isTTY || !stdout.isTTY) {
-      throw new CommandError(ExitCode.USAGE, "This command needs a terminal", `In a script, use ${alternatives}`);
-    }
+  const alternatives = "`kron status`, `kron timer list`, or `kron events -f`";
+  if (!stdin.isTTY || !stdout.isTTY) {
+    throw new CommandError(ExitCode.USAGE, "This command needs a terminal", `In a script, use ${alternatives}`);
+  }
+  if (env.TERM === "dumb") {
     throw new CommandError(
       ExitCode.USAGE,
       "This command needs a terminal with cursor movement, but TERM=dumb",

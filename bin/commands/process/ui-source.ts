@@ -73,7 +73,7 @@ export class DashboardSource {
     return this.#runtime !== undefined || !(await this.#read()).isEmpty;
   }
 
-  async execute(name: CallableName, input: object, signal: AbortSignal, isRetry = false): Promise<unknown> {
+  async execute(name: CallableName, input: object, signal: AbortSignal, { isRetry = false } = {}): Promise<unknown> {
     const { client, calls } = await this.#current(signal);
     const call = callOperation(client, name, input as never, { signal });
     calls?.add(call);
@@ -85,7 +85,7 @@ export class DashboardSource {
     } finally {
       calls?.delete(call);
     }
-    return this.execute(name, input, signal, true);
+    return this.execute(name, input, signal, { isRetry: true });
   }
 
   async close(): Promise<void> {

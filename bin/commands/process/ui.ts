@@ -18,7 +18,7 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
   const { output, dataDir, store } = context;
   if (output.options.isJson)
     throw new CommandError(ExitCode.USAGE, "This command is interactive and doesn't support --json");
-  const port = parseCountOption(options.port, "--port", 0, 0, 65_535);
+  const port = parseCountOption(options.port, "--port", { fallback: 0, min: 0, max: 65_535 });
   const canChange = options.allowChanges === true;
   const source = createDashboardSource(context);
   const printLink = (link: string, label: string): void => {

@@ -141,7 +141,7 @@ async function findServer(
   const clusterToken = localUrl === undefined ? undefined : readTrimmed(join(dataDir, clusterTokenName));
   return {
     server: localUrl === undefined ? addresses : [localUrl],
-    token: file !== undefined ? createTokenReader(file, clock) : envToken !== "" ? envToken : clusterToken,
+    token: file !== undefined ? createTokenReader(file, clock) : envToken || clusterToken,
   };
 }
 

@@ -77,7 +77,7 @@ export async function auditQuery(
   const sinceMs = since === undefined ? Number.NEGATIVE_INFINITY : parseTimeOption(since, "--since", context);
   let beforeMs = before === undefined ? Number.POSITIVE_INFINITY : parseTimeOption(before, "--before", context);
   // `--to` comes from Kron for Python, where the bound is inclusive.
-  if (to !== undefined) beforeMs = parseTimeOption(to, "--to", context, true);
+  if (to !== undefined) beforeMs = parseTimeOption(to, "--to", context, { isAfter: true });
   const bytes = auditBytes(nodeDisk, dataDir);
   if (bytes === 0) throw missingAuditLogError(dataDir);
   progress.begin("reading the audit log", "bytes", bytes);
@@ -92,7 +92,7 @@ export async function auditQuery(
 export async function auditTail(context: CommandContext, options: Options<"limit", "follow">): Promise<void> {
   const { dataDir, output } = context;
   checkDirectory(dataDir);
-  const limit = parseCountOption(options.limit, "--limit", 20, 0, 100_000);
+  const limit = parseCountOption(options.limit, "--limit", { fallback: 20, min: 0, max: 100_000 });
   // Always read the last record, since new records are verified against it.
   const latest = retryOnRotation(() => [...readAudit(nodeDisk, dataDir, { last: Math.max(1, limit) })]);
   if (latest.length === 0 && options.follow === false) throw missingAuditLogError(dataDir);

@@ -45,8 +45,12 @@ export async function explain(context: CommandContext, expression: string, optio
   const preview = {
     startsMs: options.starts === undefined ? 0 : starts.type.parse(options.starts, "starts", flagForOption),
     count: Math.min(
-      parseCountOption(options.limit, "--limit", 10, 0, 100_000),
-      parseCountOption(options.times, "--times", Number.POSITIVE_INFINITY, 1, Number.MAX_SAFE_INTEGER),
+      parseCountOption(options.limit, "--limit", { fallback: 10, min: 0, max: 100_000 }),
+      parseCountOption(options.times, "--times", {
+        fallback: Number.POSITIVE_INFINITY,
+        min: 1,
+        max: Number.MAX_SAFE_INTEGER,
+      }),
     ),
   };
   const zones = systemZones();
@@ -124,7 +128,8 @@ function withErrorPosition(context: CommandContext, expression: string, body: ()
     if (isKronError(error, "KRON_CRON_INVALID") && !context.output.options.isJson) {
       const { offset, length } = error.details ?? {};
       if (typeof offset === "number" && typeof length === "number") {
-        const [before, marked] = [expression.slice(0, offset), expression.slice(offset, offset + length)];
+        const before = expression.slice(0, offset);
+        const marked = expression.slice(offset, offset + length);
         const carets = "^".repeat(Math.max(1, printable(marked).length));
         context.output.message(`  ${printable(expression)}\n  ${" ".repeat(printable(before).length)}${carets}`);
       }
@@ -184,27 +189,28 @@ const weekdays = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
 function formatCronFields(fields: CronFields): Readonly<Record<string, string>> {
   const { monthDays, weekDays } = fields;
   const days = [
-    formatRanges(monthDays.days, 31, 1),
+    formatRanges(monthDays.days, { min: 1, max: 31 }),
     ...monthDays.fromLast.values().map((back) => (back === 0 ? "L" : `L-${back}`)),
     ...monthDays.nearWeekdays.values().map((day) => `${day}W`),
     ...(monthDays.lastWeekday ? ["LW"] : []),
   ];
   const name = (day: number): string => weekdays[day] ?? String(day);
   const week = [
-    formatRanges(weekDays.days, 7, 0, name),
+    formatRanges(weekDays.days, { min: 0, max: 6 }, name),
     ...weekDays.nth.values().map((value) => `${name(value % 7)}#${Math.floor(value / 7)}`),
     ...weekDays.last.values().map((day) => `${name(day)}L`),
   ];
   const years = fields.years.map(({ from, to, step }) => {
     if (from === minYear && to === maxYear && step === 1) return "every";
-    return from === to ? `${from}` : `${from}-${to}${step === 1 ? "" : `/${step}`}`;
+    if (from === to) return `${from}`;
+    return `${from}-${to}${step === 1 ? "" : `/${step}`}`;
   });
   return {
-    second: formatRanges(fields.seconds, 60, 0),
-    minute: formatRanges(fields.minutes, 60, 0),
-    hour: formatRanges(fields.hours, 24, 0),
+    second: formatRanges(fields.seconds, { min: 0, max: 59 }),
+    minute: formatRanges(fields.minutes, { min: 0, max: 59 }),
+    hour: formatRanges(fields.hours, { min: 0, max: 23 }),
     "day of month": joinNonEmpty(days),
-    month: formatRanges(fields.months, 12, 1),
+    month: formatRanges(fields.months, { min: 1, max: 12 }),
     "day of week": joinNonEmpty(week),
     year: joinNonEmpty(years),
   };
@@ -215,8 +221,12 @@ function joinNonEmpty(parts: readonly string[]): string {
 }
 
 /** Formats a set as `every`, or as values and ranges such as `0,15,30,45` or `9-17`. */
-function formatRanges(set: BitSet, size: number, min: number, name: (value: number) => string = String): string {
-  if (set.size === size) return "every";
+function formatRanges(
+  set: BitSet,
+  { min, max }: { readonly min: number; readonly max: number },
+  name: (value: number) => string = String,
+): string {
+  if (set.size === max - min + 1) return "every";
   const parts: string[] = [];
   for (let first = set.next(min); first >= 0; ) {
     let end = first;

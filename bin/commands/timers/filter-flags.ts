@@ -29,7 +29,9 @@ export function parseFilterFlags(
   const toIso = (ms: number): string => new Date(ms).toISOString();
   const since = flags.since === undefined ? undefined : toIso(parseTimeOption(flags.since, "--since", context));
   const until =
-    flags.until === undefined ? undefined : toIso(parseTimeOption(flags.until, "--until", context, true) - 1);
+    flags.until === undefined
+      ? undefined
+      : toIso(parseTimeOption(flags.until, "--until", context, { isAfter: true }) - 1);
   const tags = flags.tag?.flatMap((list) => list.split(","));
   const conditions = { task, queue, state, group, tags, prefix, error, text, since, until, query };
 

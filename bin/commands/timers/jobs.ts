@@ -40,7 +40,7 @@ export async function jobList(
   const { output } = context;
   const { isJson, isJsonLines } = output.options;
   const { filter, hasCondition } = parseFilterFlags(context, flags);
-  const limit = parseCountOption(flags.limit, "--limit", defaultJobsPerPage, 1, 100_000);
+  const limit = parseCountOption(flags.limit, "--limit", { fallback: defaultJobsPerPage, min: 1, max: 100_000 });
   const hasTimers = !hasCondition && !isJsonLines && (flags.tenant ?? flags.cursor) === undefined;
   const maxPayloadSize = isJson ? undefined : maxPreviewedBytes;
 

@@ -52,7 +52,8 @@ export async function runLogs(
     options.run === undefined && runPattern.test(timerOrRunId)
       ? await findTimerForRun(context, timerOrRunId)
       : undefined;
-  const [id, run] = runTimerId === undefined ? [timerOrRunId, options.run] : [runTimerId, timerOrRunId];
+  const id = runTimerId ?? timerOrRunId;
+  const run = runTimerId === undefined ? options.run : timerOrRunId;
   const runId = run === undefined ? await findLatestRun(context, id, follow) : await parseRunOption(context, id, run);
   if (runId === undefined) {
     const { kind } = await getTarget(context, id);
@@ -129,7 +130,7 @@ async function printRunLog(
   const isComplete = async (): Promise<boolean> => {
     const startMs = clock.monotonicMs();
     if (startMs < nextPollAtMs) return false;
-    const unfinished = await unfinishedRunIds(context, timerId, true);
+    const unfinished = await unfinishedRunIds(context, timerId, { allowMissing: true });
     await printLines();
     const endMs = clock.monotonicMs();
     nextPollAtMs = endMs + Math.max(minPollIntervalMs, (endMs - startMs) * pollBackoffFactor);
@@ -155,7 +156,8 @@ async function printRunLog(
         kind: "output",
         bytes: Buffer.from(`${formatLogLine(line, (ms) => formatLocalTime(ms, zone))}\n`),
       });
-      [lineCount, attempt] = [number + 1, line.attempt];
+      lineCount = number + 1;
+      attempt = line.attempt;
     }
     output.flush();
   };
@@ -178,7 +180,7 @@ async function findLatestRun(context: CommandContext, id: string, isFollowing: b
       (entry ?? run)?.log ? runId : [],
     );
     const runIds = [...(await runsWithOutput(context, id)), ...loggedRunIds];
-    if (isFollowing) runIds.push(...(await unfinishedRunIds(context, id, runIds.length > 0)));
+    if (isFollowing) runIds.push(...(await unfinishedRunIds(context, id, { allowMissing: runIds.length > 0 })));
     const newest = runIds.sort().at(-1);
     if (newest !== undefined || !isFollowing) return newest;
     if (!hasNotified) context.output.message("kron: waiting for a run");
@@ -190,7 +192,11 @@ async function findLatestRun(context: CommandContext, id: string, isFollowing: b
  * Returns the IDs of a timer's unfinished runs, or none if no runtime is running. Rejects if the timer doesn't exist, unless
  * `allowMissing`.
  */
-async function unfinishedRunIds(context: CommandContext, id: string, allowMissing: boolean): Promise<string[]> {
+async function unfinishedRunIds(
+  context: CommandContext,
+  id: string,
+  { allowMissing }: { readonly allowMissing: boolean },
+): Promise<string[]> {
   try {
     const { provenance, runs } = await query(context, async (client) => ({
       runs: await callOperation(client, "run.list", { timerId: id }),

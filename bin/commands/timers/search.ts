@@ -35,7 +35,7 @@ export async function search(
   const filter = parseSearchQuery(words.join(" "), timeParsingContext(context));
   const page = await findAll(context, {
     ...filter,
-    limit: parseCountOption(limit, "--limit", 100, 1, 100_000),
+    limit: parseCountOption(limit, "--limit", { fallback: 100, min: 1, max: 100_000 }),
     cursor,
   });
   const { provenance, items, next, searchedToMs } = page;

@@ -60,7 +60,7 @@ export async function changeSelection(
   const priority =
     flags.priority === undefined
       ? undefined
-      : parseCountOption(flags.priority, "--priority", 0, -(2 ** 31), 2 ** 31 - 1);
+      : parseCountOption(flags.priority, "--priority", { fallback: 0, min: -(2 ** 31), max: 2 ** 31 - 1 });
   // Without --tenant, an ID names its own tenant, as it does in lists.
   const byId = id !== undefined && { ids, allTenants: tenant === undefined };
   const change: Change = { action, ...filter, ...byId, all, dryRun, abort, catchUp, priority };
@@ -89,7 +89,8 @@ async function changeSingleTimer(
 /** Only starting runs needs a runtime. Dry runs and the other actions also work on the stored data. */
 function sendChange(context: CommandContext, noun: Noun, change: Change): Promise<QueryResult<BulkResult>> {
   const startsRuns = change.action === "trigger" || change.action === "retry";
-  const access = change.dryRun === true ? "read" : startsRuns ? "runtime" : "write";
+  const writeAccess = startsRuns ? "runtime" : "write";
+  const access = change.dryRun === true ? "read" : writeAccess;
   return withProvenance(context, access, (client) =>
     client.call(`${noun}.change`, { ...change, by: userName() }, { deadlineMs }),
   );

@@ -65,7 +65,10 @@ export async function timerList(
   const { state, task, prefix } = options;
   const tags = options.tag?.flatMap((list) => list.split(","));
   const since = options.since === undefined ? undefined : parseTimeOption(options.since, "--since", context);
-  const limit = options.limit === undefined ? undefined : parseCountOption(options.limit, "--limit", 1, 1, 100_000_000);
+  const limit =
+    options.limit === undefined
+      ? undefined
+      : parseCountOption(options.limit, "--limit", { fallback: 1, min: 1, max: 100_000_000 });
   const maxPayloadSize = context.output.options.isJson ? undefined : maxPreviewedBytes;
   // Fetch one extra row to find out whether there are more.
   const filter = { state, task, prefix, tags, since, maxPayloadSize, omitJobs: true, limit: limit && limit + 1 };
@@ -90,7 +93,7 @@ export async function timerList(
   const interruptedNote =
     interruptedCount === 0
       ? undefined
-      : `${pluralize(interruptedCount, "timer")} ${interruptedCount === 1 ? "was" : "were"} running when it exited`;
+      : `${pluralize(interruptedCount, "timer was", "timers were")} running when it exited`;
   reportPauses(context, provenance);
   if (rows.length > 0) warnIfNotRunning(context, provenance, interruptedNote);
   return provenance.report();
@@ -238,7 +241,7 @@ export async function timerHistory(
   { limit, since, before }: Options<"limit" | "since" | "before">,
 ): Promise<ExitCodeValue> {
   const range = {
-    limit: parseCountOption(limit, "--limit", 100, 1, 100_000),
+    limit: parseCountOption(limit, "--limit", { fallback: 100, min: 1, max: 100_000 }),
     ...(since !== undefined && { since: parseTimeOption(since, "--since", context) }),
     ...(before !== undefined && { before: parseTimeOption(before, "--before", context) }),
   };
@@ -292,7 +295,7 @@ export async function timerNext(
   id: string,
   { limit }: Options<"limit">,
 ): Promise<ExitCodeValue> {
-  const count = parseCountOption(limit, "--limit", 10, 1, 10_000);
+  const count = parseCountOption(limit, "--limit", { fallback: 10, min: 1, max: 10_000 });
   const { provenance, runs, row } = await query(context, async (client) => ({
     runs: await client.call("timer.next", { id, count }),
     row: await fetchTimer(client, id),
@@ -301,12 +304,12 @@ export async function timerNext(
   const { output, nowMs } = context;
   if (output.options.isJson) {
     const head = { ...jsonHeader(context), runtime: provenance.runtime, timerId: id, timezone: zone.name };
-    const next = runs.map((atMs) => ({ atMs, local: formatLocalTimeWithOffset(atMs, zone, true) }));
+    const next = runs.map((atMs) => ({ atMs, local: formatLocalTimeWithOffset(atMs, zone, { precise: true }) }));
     output.jsonList(head, "next", next);
   } else if (runs.length === 0) {
     output.line("(none)");
   } else {
-    for (const atMs of runs) output.line(formatFullTime(atMs, zone, nowMs(), true));
+    for (const atMs of runs) output.line(formatFullTime(atMs, zone, nowMs(), { precise: true }));
     if (isFixedDelay(row.definition) && count > 1) {
       output.message(
         "note: only the next run time is known, because each one depends on when the previous run finishes",

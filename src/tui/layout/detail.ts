@@ -87,7 +87,8 @@ function historySection(model: Model, { history }: TimerDetail, columns: number,
 
 function entryRows({ zone }: Model, entry: HistoryInfo): Row[] {
   const { outcome, finishedAtMs, durationMs, attempts, failures, note, isManual, count } = entry;
-  const countLabel = count > 1 ? `${formatCount(count)} times` : attempts > 1 ? `${attempts} attempts` : "";
+  const attemptsLabel = attempts > 1 ? `${attempts} attempts` : "";
+  const countLabel = count > 1 ? `${formatCount(count)} times` : attemptsLabel;
   const first = row(
     [`  ${dayTime(finishedAtMs, zone)} `, "dim"],
     [cell(outcome, 16), toneOf(outcome)],

@@ -10,7 +10,7 @@ import {
   type RelatedJobList,
 } from "../../api/dashboard/job-text.ts";
 import { summarizeMessage } from "../../core/model/error-fingerprint.ts";
-import { toneOf } from "../../text/palette.ts";
+import { type Tone, toneOf } from "../../text/palette.ts";
 import { formatDurationLabel } from "../../text/prose.ts";
 import { wrapText } from "../../text/width.ts";
 import type { Model } from "../model/model.ts";
@@ -18,6 +18,7 @@ import { activityOf } from "./activity.ts";
 import { cell, clockTime, dayTime, heading, type Row, row, timesOf, wrapRows } from "./row.ts";
 
 const labelWidth = 10;
+const levelTones: Readonly<Record<string, Tone>> = { error: "bad", warn: "warn" };
 
 /** Renders the job view, scrolled. */
 export function jobRows(model: Model, columns: number, height: number): Row[] {
@@ -93,10 +94,7 @@ function attemptRows({ zone }: Model, { run, history }: JobDetails): Row[] {
 function logRows({ zone }: Model, { run, history }: JobDetails, columns: number): Row[] {
   return ((run ?? history[0])?.log ?? []).flatMap(({ atMs, level, message }) =>
     wrapText(message, columns - 12, { breaksWords: true }).map((part, at) =>
-      row(
-        [`  ${cell(at === 0 ? clockTime(atMs, zone) : "", 10)}`, "dim"],
-        [part, level === "error" ? "bad" : level === "warn" ? "warn" : "plain"],
-      ),
+      row([`  ${cell(at === 0 ? clockTime(atMs, zone) : "", 10)}`, "dim"], [part, levelTones[level] ?? "plain"]),
     ),
   );
 }

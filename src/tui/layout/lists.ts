@@ -1,7 +1,7 @@
 /** Renders the list views: timers, unfinished runs, and search results. */
 
 import type { RunOutcome } from "../../core/model/outcome.ts";
-import { formatCount, formatElapsed } from "../../text/format.ts";
+import { formatCount, formatElapsed, pluralize } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import { displayWidth } from "../../text/width.ts";
 import { type Model, runKey, timerRows } from "../model/model.ts";
@@ -74,7 +74,8 @@ function sortArrow(descending: boolean): string {
 
 /** Computes column widths, dropping the least important columns on narrow terminals. Schedules get any space that IDs don't need. */
 function timerWidths(columns: number, shown: readonly TimerInfo[]): TimerWidths {
-  const outcomes = columns >= 100 ? 20 : columns >= 72 ? 10 : 0;
+  const outcomeCount = columns >= 100 ? 20 : 10;
+  const outcomes = columns >= 72 ? outcomeCount : 0;
   const last = columns >= 120 ? 26 : 0;
   const fixed = { state: 9, next: columns >= 120 ? 22 : 12, last, took: columns >= 60 ? 7 : 0, outcomes };
   const used = Object.values(fixed).reduce((sum, width) => sum + (width === 0 ? 0 : width + 1), 2);
@@ -90,6 +91,7 @@ function timerWidths(columns: number, shown: readonly TimerInfo[]): TimerWidths 
 function timerHeadings({ timers: { sort, descending } }: Model, widths: TimerWidths): Row {
   const name = (text: string, by: Model["timers"]["sort"]): string =>
     by === sort ? `${text} ${sortArrow(descending)}` : text;
+  const outcomesTitle = widths.outcomes < 15 ? "OUTCOMES" : "LAST OUTCOMES";
   const names = [
     cell(name("TIMER", "id"), widths.id),
     ...(widths.schedule > 0 ? [cell("SCHEDULE", widths.schedule)] : []),
@@ -97,9 +99,7 @@ function timerHeadings({ timers: { sort, descending } }: Model, widths: TimerWid
     cell(name("NEXT", "next"), widths.next),
     ...(widths.last > 0 ? [cell(name("LAST", "last"), widths.last)] : []),
     ...(widths.took > 0 ? [cell(name("TOOK", "duration"), widths.took, "right")] : []),
-    ...(widths.outcomes > 0
-      ? [cell(widths.outcomes < 15 ? "OUTCOMES" : "LAST OUTCOMES", widths.outcomes, "right")]
-      : []),
+    ...(widths.outcomes > 0 ? [cell(outcomesTitle, widths.outcomes, "right")] : []),
   ];
   return row([`  ${names.join(" ")}`, "dim"]);
 }
@@ -240,7 +240,7 @@ export function searchRows({ search, zone }: Model, columns: number, height: num
         [payload, "dim"],
       ),
     );
-  const count = `${isPartial ? "first " : ""}${formatCount(items.length)} ${items.length === 1 ? "result" : "results"}${gap === undefined ? "" : `; some history is ${gap}`}`;
+  const count = `${isPartial ? "first " : ""}${pluralize(items.length, "result")}${gap === undefined ? "" : `; some history is ${gap}`}`;
   const headings = `  ${cell("WHEN", 14)} ${cell("ID", idWidth)} ${cell("STATE", 9)} DETAIL, PAYLOAD`;
   return [row([` ${words || "everything"}`, "strong"], [`: ${count}`, "dim"]), row([headings, "dim"]), ...lines];
 }

@@ -65,12 +65,11 @@ function jobHints(model: Model): KeyHint[] {
 
 function queueHints(model: Model): KeyHint[] {
   const queue = selectedQueue(model);
-  return queue === undefined
-    ? []
-    : [
-        ["p", queue.pause === undefined ? "pause" : "resume"],
-        ["e", "limits"],
-      ];
+  if (queue === undefined) return [];
+  return [
+    ["p", queue.pause === undefined ? "pause" : "resume"],
+    ["e", "limits"],
+  ];
 }
 
 function viewKeys(model: Model): readonly KeyHint[] {
@@ -259,7 +258,7 @@ function drawBox(body: readonly Row[], content: readonly Row[], columns: number,
     const boxRow = framed[at - first];
     if (boxRow === undefined) return { spans: line.spans };
     return {
-      spans: [...fitRow({ spans: line.spans }, left, true).spans, ...boxRow.spans],
+      spans: [...fitRow({ spans: line.spans }, left, { isCovered: true }).spans, ...boxRow.spans],
       ...(boxRow.style !== undefined && { style: boxRow.style }),
     };
   });

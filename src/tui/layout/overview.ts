@@ -14,6 +14,7 @@ import { cell, countdown, heading, listRow, type Row, row, type Span, timesOf, w
 /** A heading and three one-line lanes. */
 const minActivityRows = 4;
 const maxLaneRows = 4;
+const verdictTones = { ok: "good", unknown: "info", warning: "warn", critical: "bad" } as const;
 
 /** Renders the Overview view. Sections get space in order of importance, and the chart grows into what's left. */
 export function overviewRows(model: Model, columns: number, height: number): Row[] {
@@ -64,8 +65,7 @@ export function overviewRows(model: Model, columns: number, height: number): Row
 function verdictRow({ health: last, connection, nowMs }: Model, health: Health | undefined): Row {
   if (health !== undefined) {
     const { verdict, detail } = describeHealth(health);
-    const tone = health.status === "ok" ? "good" : health.status === "unknown" ? "info" : severityTone(health.status);
-    return row([` ${verdict}`, tone], [` ${detail}`, "dim"]);
+    return row([` ${verdict}`, verdictTones[health.status]], [` ${detail}`, "dim"]);
   }
   if (last === undefined && connection.kind !== "lost") return row([" Checking…", "info"]);
   const age = last === undefined ? "" : ` Last checked ${formatRoughDuration(nowMs - last.receivedAtMs)} ago.`;

@@ -2,8 +2,8 @@
 
 import type { ProcessView, RuntimeStats, TaskView } from "../../api/contract/results.ts";
 import { nodeLabel, type NodeView } from "../../core/views/cluster-view.ts";
-import { formatBytes, formatClockSkew, formatCount, formatElapsed } from "../../text/format.ts";
-import { toneOf } from "../../text/palette.ts";
+import { formatBytes, formatClockSkew, formatCount, formatElapsed, pluralize } from "../../text/format.ts";
+import { type Tone, toneOf } from "../../text/palette.ts";
 import type { Model } from "../model/model.ts";
 import { cell, clockTime, heading, type Row, row, type Span, shortDuration } from "./row.ts";
 
@@ -135,7 +135,7 @@ export function clusterRows({ stats }: Model, columns: number): Row[] {
   const headings = nodeColumns.map(([head, width]) => cell(head, width)).join(" ");
   const hint = "  Node health and replication lag are reported by the leader.";
   return [
-    heading("Cluster", columns, `${formatCount(nodes.length)} ${nodes.length === 1 ? "node" : "nodes"}`),
+    heading("Cluster", columns, pluralize(nodes.length, "node")),
     row(
       "  ",
       leader,
@@ -161,16 +161,15 @@ const nodeColumns: readonly (readonly [heading: string, width: number])[] = [
   ["LAG", 9],
   ["CLOCK", 8],
 ];
+const roleTones: Readonly<Record<string, Tone>> = { leader: "good", voter: "plain" };
+const healthTones = { ok: "good", behind: "warn", unresponsive: "bad" } as const;
 
 function nodeRow(node: NodeView, label: string, columns: number): Row {
   const { role, health, term, match, lag, clockOffsetMs, address, http } = node;
   const values: readonly Span[] = [
-    [role, role === "leader" ? "good" : role === "voter" ? "plain" : "info"],
+    [role, roleTones[role] ?? "info"],
     // "unresponsive" would push the address off an 80-column screen.
-    [
-      health === "unresponsive" ? "down" : (health ?? ""),
-      health === "ok" ? "good" : health === "behind" ? "warn" : "bad",
-    ],
+    [health === "unresponsive" ? "down" : (health ?? ""), healthTones[health ?? "unresponsive"]],
     [formatOptionalCount(term), "plain"],
     [formatOptionalCount(match), "plain"],
     [formatOptionalCount(lag), lag !== null && lag > 0 ? "warn" : "plain"],

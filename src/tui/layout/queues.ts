@@ -27,7 +27,8 @@ import { type Column, table, type Viewport } from "./table.ts";
 
 /** Red means critical, and amber means warning. */
 export function severityTone(severity: StatusLabel["severity"]): Tone {
-  return severity === undefined ? "plain" : severity === "critical" ? "bad" : "warn";
+  if (severity === undefined) return "plain";
+  return severity === "critical" ? "bad" : "warn";
 }
 
 /** Renders the Queues view. */
@@ -121,7 +122,8 @@ export function queueTable(model: Model, queues: readonly QueueView[], viewport:
 }
 
 function statusSpan({ label, severity }: StatusLabel): Span {
-  return [label, severity === undefined ? (label === "Healthy" ? "good" : "dim") : severityTone(severity)];
+  if (severity !== undefined) return [label, severityTone(severity)];
+  return [label, label === "Healthy" ? "good" : "dim"];
 }
 
 function formatRunning({ running, slots }: QueueView): string {
@@ -156,6 +158,7 @@ function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
   const { issue, severity } = status;
   const text = issue && describeIssue(issue, model.health?.data.asOfMs ?? model.nowMs);
   const drain = drainsIn(queue, activityOf(model, queue.name)?.recent);
+  const drainTitle = /\d/.test(drain.label) ? "  drains in " : "  backlog ";
   const limits = formatLimits(queue.limits);
   return [
     heading(queue.name, columns, statusSpan(status)),
@@ -173,7 +176,7 @@ function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
       ...(drain.label === "" || issue?.kind === "backlog"
         ? []
         : ([
-            [/\d/.test(drain.label) ? "  drains in " : "  backlog ", "dim"],
+            [drainTitle, "dim"],
             [drain.label.toLowerCase(), severityTone(drain.severity)],
           ] as const)),
     ),
@@ -224,7 +227,8 @@ function errorRow(
 function stateTabsRow(pane: QueuePane, columns: number): Row {
   const tabs = stateTabs(pane).map((state) => {
     const total = pane.totals?.totals[state] ?? 0;
-    const tone = total === 0 ? "dim" : state === "dead" || state === "retrying" ? toneOf(state) : "plain";
+    const stateTone = state === "dead" || state === "retrying" ? toneOf(state) : "plain";
+    const tone = total === 0 ? "dim" : stateTone;
     return {
       text: `${state} ${formatTotal(pane.totals, state)}`,
       tone,

@@ -38,13 +38,14 @@ export function cell(text: string, width: number, align: "left" | "right" = "lef
 }
 
 /** Pads or truncates a row to exactly `width` columns. Pass `isCovered` to omit the ellipsis when an overlay hides the rest. */
-export function fitRow(line: Row, width: number, isCovered = false): Row {
+export function fitRow(line: Row, width: number, { isCovered = false } = {}): Row {
   const spans: Span[] = [];
+  const shorten = isCovered ? clip : cell;
   let remaining = width;
   for (const [text, tone] of line.spans) {
     if (remaining === 0) break;
     const clean = sanitize(text);
-    const part = displayWidth(clean) <= remaining ? clean : isCovered ? clip(clean, remaining) : cell(clean, remaining);
+    const part = displayWidth(clean) <= remaining ? clean : shorten(clean, remaining);
     if (part !== "") spans.push([part, tone]);
     remaining -= displayWidth(part);
   }
@@ -157,7 +158,7 @@ function local(ms: number, zone: Zone): string {
 
 /** Formats a duration using its two largest units: `2d 04h`, `3m 02s`, `45s`. */
 export function shortDuration(ms: number): string {
-  return formatShortDuration(ms, true);
+  return formatShortDuration(ms, { isFixedWidth: true });
 }
 
 /** Formats the time until an instant: `in 3m 02s`, `now`, `4s late`. */

@@ -1,6 +1,6 @@
 /** The Timeline view: a chart of upcoming runs, and the seconds in which the most timers are due. */
 
-import { formatCount } from "../../text/format.ts";
+import { formatCount, pluralize } from "../../text/format.ts";
 import { displayWidth } from "../../text/width.ts";
 import { horizonsMs, type Model } from "../model/model.ts";
 import {
@@ -27,7 +27,9 @@ export function timelineRows(model: Model, columns: number, height: number): Row
   if (timeline === undefined) return [heading(title, columns), row(["  …", "dim"])];
   const { counts, overdue, bucketMs } = timeline;
   const total = counts.reduce((sum, count) => sum + count, 0);
-  const caption = `${formatCount(total)} ${total === 1 ? "run" : "runs"}${overdue > 0 ? `, ${formatCount(overdue)} overdue` : ""}, ${bucketMs < 1_000 ? `${Math.round(bucketMs)}ms` : shortDuration(bucketMs)} per column`;
+  const overdueNote = overdue > 0 ? `, ${formatCount(overdue)} overdue` : "";
+  const step = bucketMs < 1_000 ? `${Math.round(bucketMs)}ms` : shortDuration(bucketMs);
+  const caption = `${pluralize(total, "run")}${overdueNote}, ${step} per column`;
   const chartRows = Math.max(3, Math.min(12, Math.floor(height * 0.4)));
   return [
     heading(title, columns, caption),
@@ -42,7 +44,8 @@ function renderChart({ timeline }: Model, rows: number): Row[] {
   const counts = timeline?.counts ?? [];
   const max = Math.max(1, ...counts);
   return chartLines(counts, counts.length, rows, max).map((bars, at) => {
-    const label = at === 0 ? formatCount(max) : at === rows - 1 ? "0" : "";
+    const baseLabel = at === rows - 1 ? "0" : "";
+    const label = at === 0 ? formatCount(max) : baseLabel;
     return row([`${cell(label, axisWidth - 2, "right")} │`, "dim"], [bars, "info"]);
   });
 }

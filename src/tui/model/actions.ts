@@ -12,13 +12,13 @@ export function withoutEffects(model: Model): UpdateResult {
 
 /** Closes any overlay and runs `action`. */
 export function runAction(model: Model, action: Action): UpdateResult {
-  if (model.connection.kind !== "live") return showNotice(model, "Not connected to Kron", true);
+  if (model.connection.kind !== "live") return showNotice(model, "Not connected to Kron", { isError: true });
   return { model: { ...model, overlay: { kind: "none" } }, effects: [{ kind: "execute", action }] };
 }
 
 /** Opens a confirmation prompt. */
 export function askToConfirm(model: Model, confirmation: Confirmation): UpdateResult {
-  if (model.connection.kind !== "live") return showNotice(model, "Not connected to Kron", true);
+  if (model.connection.kind !== "live") return showNotice(model, "Not connected to Kron", { isError: true });
   return withoutEffects({ ...model, overlay: { ...confirmation, kind: "confirm", text: "" } });
 }
 
@@ -28,6 +28,12 @@ export function openPalette(model: Model, text: string): UpdateResult {
 }
 
 /** Shows a message in the status line for a few seconds. */
-export function showNotice(model: Model, text: string, isError: boolean): UpdateResult {
+export function showNotice(model: Model, text: string, { isError }: { readonly isError: boolean }): UpdateResult {
   return withoutEffects({ ...model, notice: { text, isError, untilMs: model.nowMs + noticeMs } });
+}
+
+/** Returns -1 for a key that zooms in, 1 for one that zooms out, and 0 for any other. */
+export function zoomStep(key: string): number {
+  if (key === "+" || key === "=") return -1;
+  return key === "-" ? 1 : 0;
 }

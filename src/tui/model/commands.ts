@@ -5,7 +5,7 @@ import { defaultJobState } from "../../api/dashboard/queue-text.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import { capitalize } from "../../text/prose.ts";
 import type { Action, RunInfo, TimerAction, TimerInfo, TimerSort } from "../source.ts";
-import { askToConfirm, openPalette, runAction, showNotice, withoutEffects } from "./actions.ts";
+import { askToConfirm, openPalette, runAction, showNotice, withoutEffects, zoomStep } from "./actions.ts";
 import {
   bodyRows,
   type Effect,
@@ -83,12 +83,12 @@ function handleConfirmKey(model: Model, key: string): UpdateResult {
   const { overlay } = model;
   if (overlay.kind !== "confirm") return withoutEffects(model);
   const { textToType, text, action } = overlay;
-  if (textToType === undefined ? key === "y" || key === "Y" : key === "enter" && text === textToType)
-    return runAction(model, action);
+  const isConfirmed = textToType === undefined ? key === "y" || key === "Y" : key === "enter" && text === textToType;
+  if (isConfirmed) return runAction(model, action);
   if (textToType !== undefined && key !== "escape")
     return withoutEffects({ ...model, overlay: { ...overlay, text: editText(text, key) } });
   // Any other key means no.
-  return showNotice({ ...model, overlay: { kind: "none" } }, "No changes made", false);
+  return showNotice({ ...model, overlay: { kind: "none" } }, "No changes made", { isError: false });
 }
 
 function handleFilterKey(model: Model, key: string): Model {
@@ -144,9 +144,11 @@ function handlePaletteKey(model: Model, key: string): UpdateResult {
   if (key === "escape") return withoutEffects(closed);
   if (key === "enter") {
     const entry = matches[overlay.selected];
-    return entry === undefined ? showNotice(closed, `Unknown command: ${overlay.text}`, true) : entry.run(closed);
+    return entry === undefined
+      ? showNotice(closed, `Unknown command: ${overlay.text}`, { isError: true })
+      : entry.run(closed);
   }
-  const delta = key === "up" || key === "shift-tab" ? -1 : key === "down" || key === "tab" ? 1 : 0;
+  const delta = { up: -1, "shift-tab": -1, down: 1, tab: 1 }[key] ?? 0;
   if (delta !== 0) {
     const selected = Math.max(0, Math.min(matches.length - 1, overlay.selected + delta));
     return withoutEffects({ ...model, overlay: { ...overlay, selected } });
@@ -318,7 +320,7 @@ function historyLineCount({ detail }: Model): number {
 }
 
 function handleTimelineKey(model: Model, key: string, delta: number): Model {
-  const step = key === "+" || key === "=" || delta < 0 ? -1 : key === "-" || delta > 0 ? 1 : 0;
+  const step = zoomStep(key) || Math.sign(delta);
   const horizon = Math.max(0, Math.min(horizonsMs.length - 1, model.horizon + step));
   return horizon === model.horizon ? model : { ...model, horizon, timeline: undefined };
 }
@@ -378,14 +380,14 @@ export const timerKeys: readonly (readonly [key: string, kind: TimerAction, hint
 /** Runs an action on the selected timer. `timer.pause` runs immediately, and the rest ask for confirmation. */
 function actOnTimer(model: Model, kind: TimerAction): UpdateResult {
   const timer = selectedTimer(model);
-  if (timer === undefined) return showNotice(model, "Select a timer first (press 3 to list timers)", true);
+  if (timer === undefined) return showNotice(model, "Select a timer first (press 3 to list timers)", { isError: true });
   return (kind === "timer.pause" ? runAction : confirmAction)(model, { kind, timerId: timer.id });
 }
 
 /** Asks for confirmation to cancel the selected run. */
 function cancelRun(model: Model): UpdateResult {
   const run = selectedRun(model);
-  if (run === undefined) return showNotice(model, "Select a run first (press 5 to list runs)", true);
+  if (run === undefined) return showNotice(model, "Select a run first (press 5 to list runs)", { isError: true });
   return confirmAction(model, { kind: "run.cancel", timerId: run.timerId, runId: run.runId });
 }
 
@@ -554,7 +556,8 @@ function entryWithArgs(
     return {
       name,
       description: keys,
-      run: (model) => showNotice(model, `Expected one of ${keys.replaceAll(" ", ", ")}, got ${invalid[0]}`, true),
+      run: (model) =>
+        showNotice(model, `Expected one of ${keys.replaceAll(" ", ", ")}, got ${invalid[0]}`, { isError: true }),
     };
   }
   const valuesOf = (key: string): string[] | undefined => {

@@ -315,6 +315,7 @@ const baseTabs: readonly Tab[] = [
   ["events", "Events"],
 ];
 const clusterTabs: readonly Tab[] = [...baseTabs, ["cluster", "Cluster"]];
+const parentTabs: Partial<Record<ViewName, ViewName>> = { detail: "timers", queue: "queues", job: "queues" };
 
 /** Returns the tabs in order. The Cluster tab appears only on cluster nodes. */
 export function visibleTabs({ stats }: Pick<Model, "stats">): readonly Tab[] {
@@ -344,9 +345,7 @@ export function tabAfter(model: Model, by: number): ViewName {
   const tabs = visibleTabs(model);
   const at = Math.max(
     0,
-    tabs.findIndex(
-      ([name]) => name === (view === "detail" ? "timers" : view === "queue" || view === "job" ? "queues" : view),
-    ),
+    tabs.findIndex(([name]) => name === (parentTabs[view] ?? view)),
   );
   return tabs[(at + by + tabs.length) % tabs.length]?.[0] ?? "overview";
 }

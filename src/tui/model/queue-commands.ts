@@ -18,7 +18,7 @@ import {
 } from "../../api/dashboard/queue-text.ts";
 import { jobLines } from "../layout/job.ts";
 import type { Action, Confirmation } from "../source.ts";
-import { askToConfirm, openPalette, runAction, showNotice, withoutEffects } from "./actions.ts";
+import { askToConfirm, openPalette, runAction, showNotice, withoutEffects, zoomStep } from "./actions.ts";
 import { bodyRows, type Model, switchView, type UpdateResult } from "./model.ts";
 import {
   filterJobs,
@@ -140,7 +140,7 @@ function copyJob(model: Model): UpdateResult {
 function handleQueueActionKey(model: Model, key: string): UpdateResult {
   if (key === "p") return withQueue(model, (queue) => togglePause(model, queue));
   if (key === "e") return withQueue(model, (queue) => editLimits(model, queue));
-  const step = key === "+" || key === "=" ? -1 : key === "-" ? 1 : 0;
+  const step = zoomStep(key);
   const ranges = Object.keys(activityRanges) as Model["range"][];
   const range = ranges[ranges.indexOf(model.range) + step] ?? model.range;
   return withoutEffects(range === model.range ? model : { ...model, range, activity: undefined });
@@ -149,7 +149,9 @@ function handleQueueActionKey(model: Model, key: string): UpdateResult {
 /** Calls `act` with the selected queue, or shows an error if there is none. */
 export function withQueue(model: Model, act: (queue: QueueView) => UpdateResult): UpdateResult {
   const queue = selectedQueue(model);
-  return queue === undefined ? showNotice(model, "Select a queue first (press 2 to list queues)", true) : act(queue);
+  return queue === undefined
+    ? showNotice(model, "Select a queue first (press 2 to list queues)", { isError: true })
+    : act(queue);
 }
 
 /** Asks to resume a paused queue. Otherwise, opens the palette to edit the pause's duration and reason. */

@@ -82,7 +82,8 @@ function openIssue(model: Model, issue: HealthIssue): Model {
   if (filter !== undefined) {
     const { state, task = filter.queue } = filter;
     const isOnlyTask = model.queues?.some(({ name, tasks }) => name === filter.queue && tasks.join() === task);
-    const query = filter.task === undefined || isOnlyTask ? "" : `task:${/\s/.test(task) ? `"${task}"` : task}`;
+    const quotedTask = /\s/.test(task) ? `"${task}"` : task;
+    const query = filter.task === undefined || isOnlyTask ? "" : `task:${quotedTask}`;
     const listed = openQueue(model, {
       name: filter.queue,
       state,

@@ -9,18 +9,18 @@ export const timerSorts: readonly TimerSort[] = ["id", "next", "last", "duration
 /** The state filters that `f` cycles through. Undefined means all states. */
 export const filterStates: readonly (TimerState | undefined)[] = [
   undefined,
-  "running" as const,
-  "retrying" as const,
-  "waiting" as const,
-  "dead" as const,
-  "missed" as const,
-  "paused" as const,
-  "orphaned" as const,
-  "scheduled" as const,
-  "blocked" as const,
-  "completed" as const,
-  "dismissed" as const,
-  "cancelled" as const,
+  "running",
+  "retrying",
+  "waiting",
+  "dead",
+  "missed",
+  "paused",
+  "orphaned",
+  "scheduled",
+  "blocked",
+  "completed",
+  "dismissed",
+  "cancelled",
 ];
 /** The most rows the scheduler returns per request. */
 const maxWindowRows = 500;
@@ -30,7 +30,8 @@ export function timersQuery(model: Model): TimersQuery {
   const { sort, descending, filter, state, anchor } = model.timers;
   const visible = timerRows(model);
   const limit = windowRows(visible);
-  const before = anchor === undefined ? 0 : anchor === "end" ? limit : rowsAbove(visible);
+  const aboveAnchor = anchor === "end" ? limit : rowsAbove(visible);
+  const before = anchor === undefined ? 0 : aboveAnchor;
   return { sort, descending, match: filter, state, cursor: anchor, before, limit };
 }
 
@@ -61,11 +62,8 @@ export function withWindow(model: Model, { rows, offset, total }: Omit<TimersWin
   const found = rows.findIndex(({ id }) => id === pane.selectedId);
   const isAtStart = pane.anchor === undefined && pane.offset + pane.top === 0;
   const previousIndex = pane.offset + pane.cursor - offset;
-  const cursor = clamp(
-    found >= 0 ? found : pane.anchor === "end" ? rows.length - 1 : previousIndex,
-    0,
-    rows.length - 1,
-  );
+  const fallbackIndex = pane.anchor === "end" ? rows.length - 1 : previousIndex;
+  const cursor = clamp(found >= 0 ? found : fallbackIndex, 0, rows.length - 1);
   const visible = timerRows(model);
   const top = isAtStart && cursor < visible ? 0 : clamp(cursor - line, 0, rows.length - visible);
   return clampCursor({ ...pane, rows, offset, total, cursor, top, isLoaded: true }, visible);

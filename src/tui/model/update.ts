@@ -44,13 +44,13 @@ export function update(model: Model, event: TuiEvent): UpdateResult {
     case "hit":
       return handleClick(model, event.hit);
     case "done":
-      return showNotice(model, event.text, false);
+      return showNotice(model, event.text, { isError: false });
     case "confirm":
       // Don't let a key press meant for another overlay confirm the action.
-      if (model.overlay.kind !== "none") return showNotice(model, "No changes made", false);
+      if (model.overlay.kind !== "none") return showNotice(model, "No changes made", { isError: false });
       return askToConfirm(model, event);
     case "failed":
-      return showNotice(model, event.text, true);
+      return showNotice(model, event.text, { isError: true });
     default:
       return { model: applyDataEvent(model, event), effects: [] };
   }

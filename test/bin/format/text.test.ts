@@ -36,8 +36,8 @@ test("formats local times with a zone label and a relative time", () => {
   const riga = withZoneLabels(zones.get("Europe/Riga"));
   const ms = Date.UTC(2026, 5, 1, 9, 0, 0, 250);
   assert.is(formatLocalTime(ms, riga), "2026-06-01 12:00:00 EEST");
-  assert.is(formatLocalTime(ms, riga, true), "2026-06-01 12:00:00.250 EEST");
-  assert.is(formatLocalTime(ms - 250, riga, true), "2026-06-01 12:00:00 EEST");
+  assert.is(formatLocalTime(ms, riga, { precise: true }), "2026-06-01 12:00:00.250 EEST");
+  assert.is(formatLocalTime(ms - 250, riga, { precise: true }), "2026-06-01 12:00:00 EEST");
   assert.is(formatLocalTimeWithOffset(ms, riga), "2026-06-01 12:00:00 +03:00");
   assert.is(formatFullTime(ms, riga, ms - 90_000), "2026-06-01 12:00:00 EEST  in 1m 30s");
   assert.is(formatTimeInline(ms, riga, ms + 90_000), "2026-06-01 12:00:00 EEST (1m 30s ago)");
