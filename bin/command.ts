@@ -156,11 +156,13 @@ export class KronCommand extends Command {
     const options: GlobalOptions = { ...(defaultStore && { store: defaultStore }), ...flags };
     let context = createContext(options, this.path.replace(/^kron /, ""));
     const { output, store } = context;
+
     try {
       const { zoneName } = context;
       const zoneOption = options.tz === undefined ? "KRON_TZ" : "--tz";
       if (zoneName !== undefined) (await import("./format/times.ts")).checkZone(zoneName, zoneOption);
       if (!output.options.isJson) for (const note of this.#durationUnitNotes()) output.message(note);
+
       if (store === undefined) await (await import("../src/admin/presence.ts")).waitForRecreation(context.dataDir);
       if (this.#detectsService && usesDefaultDirectory(options)) {
         // Stay quiet during completion, since any note would land in the middle of the user's command line.
@@ -168,10 +170,12 @@ export class KronCommand extends Command {
           isQuiet: this.name() === "__complete",
         });
       }
+
       if (store !== undefined && !(this.#acceptsStore && (this.parent as KronCommand).#acceptsStore)) {
         const hint = flags.store === undefined ? "Unset KRON_STORE, or override it with --data-dir" : undefined;
         throw new CommandError(ExitCode.USAGE, `${this.path} doesn't support --store`, hint);
       }
+
       const exitCode = await handler(context);
       process.exitCode = typeof exitCode === "number" ? exitCode : ExitCode.OK;
       output.flush();
@@ -189,6 +193,7 @@ function parseChoice({ long }: Option, text: string, words: readonly string[]): 
   const normalized = text.trim().toLowerCase();
   const word = words.find((candidate) => candidate.toLowerCase() === normalized);
   if (word !== undefined) return word;
+
   const message = `Expected ${long} to be one of ${words.join(", ")}, got "${truncateText(text, 60)}"`;
   throw new CommandError(ExitCode.USAGE, message, didYouMean(text, words));
 }

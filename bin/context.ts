@@ -92,6 +92,7 @@ export function createOutput(options: GlobalOptions): Output {
   const isJsonLines = options.jsonl === true;
   const isJson = isJsonLines || options.json === true;
   const canRedraw = stderr.isTTY === true && env.TERM !== "dumb";
+
   return new Output({
     isJson,
     isJsonLines,

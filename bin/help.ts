@@ -79,6 +79,7 @@ export const helpLayout: HelpConfiguration = {
     if (descriptionWidth < minDescriptionWidth) {
       return `  ${joinIndented(wrapText(term, width - 2), 4)}\n      ${joinIndented(wrapText(description, width - 6), 6)}`;
     }
+
     const lines = joinIndented(wrapText(description, descriptionWidth), termWidth + 4);
     const head = `  ${term.padEnd(termWidth)}`;
     return term.length > termWidth ? `${head}\n${" ".repeat(termWidth + 4)}${lines}` : `${head}  ${lines}`;
@@ -101,6 +102,7 @@ function orList(words: readonly string[]): string {
 export function wrapCommandLine(line: string, width: number): string[] {
   if (line.length <= width) return [line];
   const words = line.match(/(?:"[^"]*"|'[^']*'|[^ ])+/g) ?? [];
+
   const lines: string[] = [];
   let last = "";
   for (const word of words) {
@@ -109,6 +111,7 @@ export function wrapCommandLine(line: string, width: number): string[] {
       last = `  ${word}`;
     } else last = last === "" ? word : `${last} ${word}`;
   }
+
   return [...lines, last];
 }
 
@@ -129,8 +132,10 @@ function renderHelp(command: Command, help: Help, width: number): string {
     list.map((option) => item(help.optionTerm(option), help.optionDescription(option)));
   const section = (title: string, items: readonly string[]): string[] =>
     items.length === 0 ? [] : [[title, ...items].join("\n")];
+
   const commands = groupByTitle(help.visibleCommands(command), (subcommand) => subcommand.helpGroup() || "Commands:");
   const optionGroups = groupByTitle(help.visibleOptions(command), (option) => option.helpGroupHeading ?? "Options:");
+
   const parts = [
     `Usage: ${help.styleUsage(help.commandUsage(command))}`,
     wrapText(help.commandDescription(command), width).join("\n"),
@@ -256,6 +261,7 @@ function usageError(error: CommanderError, command: KronCommand): CommanderError
   if (error.code === "commander.help") {
     return isJsonRequested(command) ? createUsageError(`${path} requires a subcommand`, undefined, path) : error;
   }
+
   const name = /'([\s\S]*)'/.exec(error.message)?.[1] ?? "";
   switch (error.code) {
     case "commander.unknownCommand":
@@ -301,6 +307,7 @@ function suggestOption(name: string, command: KronCommand): string | undefined {
   const appHint = names.includes("--instances") ? processManagerHints[flag] : undefined;
   if (command.name() === "enqueue" && timerOnlyFlags.includes(flag))
     return `That option belongs to timers: kron timer add <id> --task <task> ${flag} …`;
+
   const suggestion = flagSynonyms[flag]?.find((synonym) => names.includes(synonym));
   return appHint ?? (suggestion === undefined ? didYouMean(flag, names) : `Did you mean ${suggestion}?`);
 }

@@ -35,6 +35,7 @@ function printError(output: Output, error: unknown): void {
   const exitCode = exitCodeOf(error);
   const message = messageOf(error);
   const hint = hintOf(error);
+
   if (output.options.isJson) {
     const code = isKronError(error) ? error.code : null;
     const details = isKronError(error) ? error.details : undefined;
@@ -42,6 +43,7 @@ function printError(output: Output, error: unknown): void {
     output.message(printableJson(JSON.stringify({ version: jsonVersion, exitCode, error: errorJson })));
     return;
   }
+
   output.message(`kron: ${printable(message)}`);
   if (hint !== undefined) output.message(`hint: ${printable(hint)}`);
   if (exitCode === ExitCode.FAILURE && !isExpected(error) && error instanceof Error && error.stack !== undefined) {

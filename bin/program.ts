@@ -51,6 +51,7 @@ export function createProgram(): KronCommand {
     )
     .example("kron help timer add", "Get help for a subcommand")
     .configureHelp(helpLayout);
+
   program.configureOutput({
     // `main` prints errors. Commander's only other stderr output is unrequested help, which would corrupt JSON errors.
     outputError: () => undefined,
@@ -58,12 +59,14 @@ export function createProgram(): KronCommand {
       if (!isJsonRequested(program)) process.stderr.write(text);
     },
   });
+
   addTimerCommands(program);
   addRuntimeCommands(program);
   addConfigCommands(program);
   addServerCommands(program);
   addDataCommands(program);
   addHelpCommands(program);
+
   groupCommands(program);
   installUsageErrors(program);
   return program;
@@ -117,10 +120,12 @@ function addHelpCommands(program: KronCommand): void {
       .withoutServiceDetection()
       .handler(loadCompletion, "completionScript", shell);
   }
+
   program
     .command("__complete <shell> [words...]", { hidden: true })
     .description("Print completion candidates for a command line")
     .handler(loadCompletion, "complete", program);
+
   program
     .helpCommand(false)
     .command("help [command...]")

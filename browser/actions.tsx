@@ -25,6 +25,7 @@ export function ActionButton({
 }: ButtonProps & { readonly onClick: () => void }): VNode | null {
   const { session, pulse, isOffline } = usePageState();
   if (!session.canChange) return null;
+
   const isDisabled = isBusy || isOffline || !pulse.isLive;
   return (
     <button type="button" class={variant} aria-disabled={isDisabled} onClick={isDisabled ? undefined : onClick}>
@@ -73,9 +74,11 @@ export function ConfirmDialog(
   const [errorMessage, setErrorMessage] = useState("");
   const isDisabled = isBusy || isOffline || props.isDisabled === true;
   useLayoutEffect(() => dialog.current?.showModal(), []);
+
   const submit = (event: Event): void => {
     event.preventDefault();
     if (isDisabled) return;
+
     setBusy(true);
     refreshAfter(props.onConfirm()).then(
       () => dialog.current?.close(),
@@ -85,6 +88,7 @@ export function ConfirmDialog(
       },
     );
   };
+
   return (
     <dialog ref={dialog} aria-labelledby={titleId} onClose={props.close}>
       <form class="form" onSubmit={submit}>
@@ -147,6 +151,7 @@ export function RunAgainButton({
       onConfirm={async () => run()}
     />
   );
+
   return (
     <DialogButton isBusy={isBusy} renderDialog={renderDialog}>
       {isBusy ? "Running…" : "Run again…"}
@@ -180,6 +185,7 @@ export function useTriggeredRun(id: string): TriggeredRun {
   const live = useLive(runId, () => callApi("run.explain", { id, ...(runId && { runId }) }));
   const details = runId !== undefined && live.key === runId ? live.value : undefined;
   const track = (runId: string): void => setState({ kind: "triggered", runId, atMs: times.nowMs });
+
   let message: VNode | undefined;
   if (state?.kind === "rejected") message = <span class="bad">{state.reason}</span>;
   if (state?.kind === "triggered") {
@@ -190,6 +196,7 @@ export function useTriggeredRun(id: string): TriggeredRun {
       </span>
     );
   }
+
   return {
     isBusy: state !== undefined && state.kind !== "rejected" && details?.entry === undefined,
     hasSucceeded: details?.entry?.outcome === "SUCCEEDED",
@@ -222,10 +229,12 @@ function describeTriggeredRun(
 ): readonly [tone: string, text: string] {
   const { entry, run, timer, typicalMs } = details ?? {};
   const error = bidiIsolate(summarizeMessage((entry ?? run)?.failures.at(-1)?.error.message ?? "", 200));
+
   if (entry?.outcome === "SUCCEEDED")
     return ["", `Succeeded ${times.at(entry.finishedAtMs)} in ${formatDurationLabel(entry.durationMs ?? 0)}.`];
   if (entry?.outcome === "DEAD") return ["bad", sentence(`Failed ${times.at(entry.finishedAtMs)}: ${error}`)];
   if (entry !== undefined) return ["warn", `The run was ${outcomeLabels[entry.outcome]}.`];
+
   const started = `Triggered by you ${times.at(atMs)}.`;
   if (run?.state === "retrying" && run.retryAtMs !== undefined && run.failures.length > 0) {
     return [

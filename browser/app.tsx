@@ -58,6 +58,7 @@ export function App(): VNode | null {
   useEvent(window, "querychange", redraw);
   useEvent(window, "storage", redraw);
   useEvent(window, "hashchange", () => (location.hash.startsWith("#link=") ? connection.open() : redraw()));
+
   const { session, pulse, disconnection, login } = connection;
   const isOffline = disconnection !== undefined;
   useEffect(() => {
@@ -65,6 +66,7 @@ export function App(): VNode | null {
     const ticker = isOffline ? setInterval(redraw, 1_000) : undefined;
     return () => clearInterval(ticker);
   }, [isOffline]);
+
   const route = currentRoute();
   const tenant = route.query.get("tenant");
   const connectedTenant = useRef(tenant);
@@ -72,12 +74,14 @@ export function App(): VNode | null {
     if (connectedTenant.current !== tenant) connection.open();
     connectedTenant.current = tenant;
   }, [tenant]);
+
   document.documentElement.dataset.theme = readSetting("theme");
 
   if (login !== undefined) return <LoginScreen {...login} />;
   if (session === undefined || pulse === undefined) {
     return disconnection === undefined ? <div class="loading" /> : <main>{errorScreen(disconnection).content}</main>;
   }
+
   const zone = findZone(route.query.get("zone")) ?? findZone(localZoneName()) ?? zones.get("UTC");
   // Use the last pulse's time, so relative times freeze along with the data while offline.
   const times = new TimeFormatter(zone, pulse.nowMs);
@@ -95,14 +99,17 @@ function Page({ route }: { readonly route: Route }): VNode {
   const { hash } = route;
   // Keys the screen, so its state (such as an open dialog) survives as long as it shows the same resource.
   const screenKey = JSON.stringify([route.screen, route.id, route.query.get("run"), route.query.get("tenant")]);
+
   const live = useLive(hash, async () => ({
     ...(await (screens.get(route.screen) ?? overviewScreen)(route, times.zone.name)),
     screenKey,
   }));
+
   const apiError = live.error?.key === hash ? live.error.apiError : undefined;
   const isMissing = live.key !== hash && apiError?.code !== undefined;
   const shown = isMissing ? { ...errorScreen(apiError), screenKey: "" } : live.value;
   const isLoaded = live.key === hash || isMissing;
+
   // Defer the header's requests so they don't delay the first screen.
   const canFetch = shown !== undefined || apiError !== undefined;
   const health = useHealthPoll(canFetch || route.screen === "overview");
@@ -112,6 +119,7 @@ function Page({ route }: { readonly route: Route }): VNode {
   }, [shown?.title]);
   useScrollRestoration(main, shown?.screenKey, isLoaded ? hash : undefined);
   useEvent(window, "keydown", handleKey);
+
   return (
     <HealthContext.Provider value={health}>
       <header>
@@ -173,6 +181,7 @@ function OfflineBanner(): VNode {
 
 function errorScreen(apiError: ApiError): ScreenView {
   const title = errorTitle(apiError);
+
   const content = (
     <div class="standalone">
       <h1 class="lead">{title}.</h1>
@@ -205,17 +214,20 @@ function useScrollRestoration(
   };
   useEvent(window, "scroll", savePosition);
   useEvent(window, "click", savePosition);
+
   useLayoutEffect(() => {
     if (hash === undefined) return;
     const isNewEntry = history.state === null;
     if (isNewEntry) history.replaceState(String(Math.random()), "");
     const { top = isNewEntry ? 0 : scrollY, link } = positions.get(history.state) ?? {};
+
     // The user may have started a search while this screen was loading.
     const isSearching = document.activeElement?.matches(".search-box input") === true;
     if (previousKey.current !== screenKey && previousKey.current !== undefined && !isSearching) {
       const clickedLink = link ? main.current?.querySelector<HTMLElement>(`a[href="${CSS.escape(link)}"]`) : undefined;
       (clickedLink ?? main.current)?.focus({ preventScroll: true });
     }
+
     scrollTo(0, top);
     previousKey.current = screenKey;
   }, [hash, screenKey]);
@@ -226,6 +238,7 @@ function handleKey(event: KeyboardEvent): void {
   const { key, target } = event;
   const isTyping = target instanceof Element && target.closest("input, textarea, select, dialog") !== null;
   if (isTyping || event.metaKey || event.ctrlKey || event.altKey) return;
+
   const [tab] = tabs[Number(key) - 1] ?? [];
   if (tab !== undefined) location.hash = href(tab);
   if (key === "/") {

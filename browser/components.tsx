@@ -177,16 +177,19 @@ export function ShellCommand({ args }: { readonly args: readonly string[] }): VN
   const command = args.map(shellQuote).join(" ");
   const element = useRef<HTMLElement>(null);
   const [copied, setCopied] = useState("");
+
   const copy = (): void => {
     if (element.current !== null) getSelection()?.selectAllChildren(element.current);
     // Unlike `navigator.clipboard`, this works without HTTPS.
     if (document.execCommand("copy")) setCopied(command);
   };
+
   const button = (
     <button type="button" class="bare" onClick={copy}>
       {copied === command ? "Copied" : "Copy"}
     </button>
   );
+
   return (
     <Section name="CLI equivalent" note={button}>
       <Code wraps>
@@ -224,6 +227,7 @@ const debounceMs = 150;
 export function useQueryParam(name: string, defaultValue = ""): readonly [string, (text: string) => void] {
   const [typed, setTyped] = useState<string>();
   const debounce = useRef<ReturnType<typeof setTimeout> | undefined>(undefined);
+
   const setText = (text: string): void => {
     const hashWhenTyped = location.hash;
     setTyped(text);
@@ -233,6 +237,7 @@ export function useQueryParam(name: string, defaultValue = ""): readonly [string
       setTyped(undefined);
     }, debounceMs);
   };
+
   const stored = currentRoute().query.get(name) ?? defaultValue;
   return [typed ?? (stored === " " ? "" : stored), setText];
 }
@@ -267,14 +272,17 @@ export function StableList<Row>(props: {
   const element = useRef<HTMLDivElement>(null);
   const shown = useRef<readonly Row[]>([]);
   const redraw = useForceUpdate();
+
   const latest = new Map(rows.map((row) => [keyOf(row), row]));
   const isFrozen = shown.current.length > 0 && (isHeld || element.current?.matches(":hover, :focus-within") === true);
   shown.current = isFrozen ? shown.current.map((row) => latest.get(keyOf(row)) ?? row) : rows;
   const newCount = rows.length - shown.current.filter((row) => latest.has(keyOf(row))).length;
+
   const showAll = (): void => {
     shown.current = [];
     redraw();
   };
+
   return (
     <div class="stable-list" ref={element} onPointerLeave={redraw}>
       {newCount > 0 && !isHeld && (

@@ -76,6 +76,7 @@ class Connection extends EventTarget {
     clearTimeout(this.#retry);
     this.#stream.abort();
     if (document.hidden) return;
+
     this.#stream = new AbortController();
     const { signal } = this.#stream;
     this.#listen(signal).catch((error: unknown) => signal.aborted || this.#onError(toApiError(error)));
@@ -94,11 +95,13 @@ class Connection extends EventTarget {
     const signal = AbortSignal.any([stopSignal, idleTimeout.signal]);
     const startTimeout = () => setTimeout(() => idleTimeout.abort(), pulseTimeoutMs);
     let deadline = startTimeout();
+
     try {
       await redeemLink(signal);
       const sessionRequest = post("session", {}, signal).then((response): Promise<Session> => response.json());
       const pulses = receivePulses(signal);
       const [session, first] = await Promise.all([sessionRequest, pulses.next()]);
+
       for (let next = first; next.done !== true; next = await pulses.next()) {
         const message = next.value;
         if ("error" in message) throw new ApiError(message);
@@ -130,6 +133,7 @@ class Connection extends EventTarget {
       this.#retry = setTimeout(() => this.open(), 200);
       return;
     }
+
     if (apiError.login === undefined) {
       this.disconnection = apiError;
       this.#retry = setTimeout(() => this.open(), retryMs);
@@ -144,6 +148,7 @@ class Connection extends EventTarget {
       this.disconnection = undefined;
       writeSetting("token", "");
     }
+
     this.dispatchEvent(new Event("change"));
   }
 }
@@ -203,6 +208,7 @@ export function toApiError(error: unknown): ApiError {
 async function redeemLink(signal: AbortSignal): Promise<void> {
   const [, link] = /^#link=([^&]+)/.exec(location.hash) ?? [];
   if (link === undefined) return;
+
   try {
     writeSetting("token", (await (await post("login", { link }, signal)).json()).token);
   } catch (error) {
@@ -215,6 +221,7 @@ async function redeemLink(signal: AbortSignal): Promise<void> {
 async function post(action: string, body: unknown, signal: AbortSignal): Promise<Response> {
   const tenant = currentRoute().query.get("tenant");
   const token = readSetting("token");
+
   // fetch() rejects a relative URL if the page's own URL contains a user name and password.
   const response = await fetch(
     `${location.origin}${location.pathname}?${action}${tenant ? `&tenant=${encodeURIComponent(tenant)}` : ""}`,
@@ -227,6 +234,7 @@ async function post(action: string, body: unknown, signal: AbortSignal): Promise
     },
   );
   if (response.ok) return response;
+
   // The host app may reject the request in its own format, or redirect to its login page.
   const errorBody: Partial<ErrorBody> | null = await response.json().catch(() => null);
   if (errorBody?.error?.code !== undefined) throw new ApiError(errorBody);
@@ -238,6 +246,7 @@ async function post(action: string, body: unknown, signal: AbortSignal): Promise
 async function* receivePulses(signal: AbortSignal): AsyncGenerator<Pulse | ErrorBody, void> {
   const stalled = new AbortController();
   const timeout = setTimeout(() => stalled.abort(), streamTimeoutMs);
+
   try {
     for await (const line of readLines(await post("pulse", {}, AbortSignal.any([signal, stalled.signal])))) {
       clearTimeout(timeout);
@@ -249,6 +258,7 @@ async function* receivePulses(signal: AbortSignal): AsyncGenerator<Pulse | Error
   } finally {
     clearTimeout(timeout);
   }
+
   for (;;) {
     yield await (await post("call=pulse", {}, signal)).json();
     await new Promise((resolve) => setTimeout(resolve, pollMs));

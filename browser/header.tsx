@@ -39,6 +39,7 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
   const { session, pulse, times, isOffline } = usePageState();
   const tenant = route.query.get("tenant") ?? "";
   const overview = useLive(canFetch ? tenant : undefined, () => callApi("overview", {}), 60_000).value;
+
   const current = parentTabs[route.screen] ?? route.screen;
   const nav = useRef<HTMLElement>(null);
   useEffect(() => {
@@ -46,6 +47,7 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
     const { offsetLeft = 0 } = nav.current?.querySelector<HTMLElement>("[aria-current]") ?? {};
     nav.current?.scrollTo({ left: offsetLeft - nav.current.clientWidth / 2 });
   }, [current]);
+
   const zoneNames = [
     localZoneName(),
     times.zone.name,
@@ -54,6 +56,7 @@ export function Header({ route, canFetch }: { readonly route: Route; readonly ca
   ];
   const onlineState = pulse.isLive ? "Live" : "Snapshot";
   const state = isOffline ? "Offline" : onlineState;
+
   return (
     <div class="top">
       <a class="brand" href={href("overview")}>
@@ -122,6 +125,7 @@ function SearchField({ query }: { readonly query: string }): VNode {
     location.hash = searchHref(text.trim());
     document.querySelector("main")?.focus({ preventScroll: true });
   };
+
   return (
     <search class="search-box">
       <form onSubmit={submit}>
@@ -144,6 +148,7 @@ function TenantSelect({ tenant }: { readonly tenant: string }): VNode | null {
   const tenants = new Set([...(useLive("", () => callApi("tenant.list", {}), 60_000).value ?? []), tenant]);
   tenants.delete("");
   if (tenants.size === 0) return null;
+
   return (
     <select
       aria-label="Tenant"

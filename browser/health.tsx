@@ -32,6 +32,7 @@ export function useHealthPoll(canFetch: boolean): HealthState {
     const health = await callApi("health", {});
     return { health, isComplete: !pulse.isLive || health.checks.every(({ status }) => status !== "pending") };
   });
+
   const health = live.key === key ? live.value?.health : undefined;
   return {
     health,

@@ -54,13 +54,16 @@ export function useLive<Value extends object>(
   const [live, setLive] = useState<Live<Value>>({});
   const latestLoad = useRef(load);
   latestLoad.current = load;
+
   useEffect(() => {
     if (key === undefined) return undefined;
+
     let isActive = true;
     let isLoading = false;
     let cooldownUntilMs = 0;
     let freshUntilMs = 0;
     let revision: number | undefined;
+
     const refresh = async (): Promise<void> => {
       const startedAtMs = performance.now();
       const isFirst = freshUntilMs === 0;
@@ -69,6 +72,7 @@ export function useLive<Value extends object>(
       revision = connection.pulse?.revision;
       freshUntilMs = startedAtMs + maxResultAgeMs;
       cooldownUntilMs = startedAtMs + minIntervalMs;
+
       try {
         const value = await latestLoad.current();
         isComplete = !("isComplete" in value && value.isComplete === false);
@@ -78,6 +82,7 @@ export function useLive<Value extends object>(
         if (error !== toApiError(error)) reportError(error);
         if (isActive) setLive((previous) => ({ ...previous, error: { key, apiError: toApiError(error) } }));
       }
+
       isLoading = false;
       const usualFactor = isComplete ? cooldownFactor : 1;
       // Don't back off after the first load, which is slow only because the server's caches are cold.
@@ -85,16 +90,19 @@ export function useLive<Value extends object>(
       const cooldownMs = Math.min(factor * (performance.now() - startedAtMs), maxCooldownMs);
       if (cooldownUntilMs > 0) cooldownUntilMs = Math.max(cooldownUntilMs, performance.now() + cooldownMs);
     };
+
     const onPulse = (): void => {
       const isStale = connection.pulse?.revision !== revision || performance.now() > freshUntilMs;
       if (isStale && !isLoading && connection.disconnection === undefined && performance.now() >= cooldownUntilMs)
         void refresh();
     };
+
     const onUserAction = (): void => {
       cooldownUntilMs = 0;
       revision = undefined;
       onPulse();
     };
+
     void refresh();
     connection.addEventListener("change", onPulse);
     connection.addEventListener("useraction", onUserAction);
@@ -104,6 +112,7 @@ export function useLive<Value extends object>(
       connection.removeEventListener("useraction", onUserAction);
     };
   }, [key]);
+
   return live;
 }
 

@@ -39,6 +39,7 @@ export function PauseAllDialog({ close }: DialogProps): VNode {
   const end = untilMs === undefined ? {} : { until: untilMs };
   const preview = useLive(String(untilMs), () => callApi("all.pause", { ...end, dryRun: true }));
   const { runningCount = 0 } = preview.value ?? {};
+
   // The count includes runs that are already due. With no end time, the server looks an hour ahead.
   const describeDue = ({ asOfMs, dueCount }: PauseResult): string =>
     `${pluralize(dueCount, "run")} will be due ${untilMs === undefined ? "within an hour" : `by ${times.when(asOfMs)}`}.`;
@@ -46,6 +47,7 @@ export function PauseAllDialog({ close }: DialogProps): VNode {
     "Nothing new will start while paused.",
     runningCount > 0 && `${pluralize(runningCount, "active run")} will finish.`,
   );
+
   return (
     <ConfirmDialog
       title="Pause everything?"
@@ -76,6 +78,7 @@ export function usePauseFields(): {
   const [endTimes] = useState(() => pauseEndChoices(times));
   const [untilMs, setUntilMs] = useState(endTimes[0]);
   const [reason, setReason] = useState("");
+
   const fields = (
     <>
       <label class="field">
@@ -101,6 +104,7 @@ export function usePauseFields(): {
       </fieldset>
     </>
   );
+
   return { reason, untilMs, fields };
 }
 
@@ -125,6 +129,7 @@ function describePreview(
 ): string {
   if (error !== undefined) return formatApiError(error.apiError);
   if (value === undefined) return "Calculating…";
+
   const { dueCount, runCount, missedCount, waitingCount, pausedCount } = value;
   const missed = missedCount === 0 ? "none" : formatCount(missedCount);
   return sentences(

@@ -52,12 +52,14 @@ const abbreviations: readonly (readonly [RegExp, string])[] = [
 export function describeSchedule(schedule: ScheduleSpec, id: string, displayZone = ""): string {
   if (schedule.kind === "every") return `Every ${formatExactDuration(schedule.everyMs).replace(/^1 /, "")}`;
   if (schedule.kind !== "cron") return "Once";
+
   const { expression, timezone } = schedule;
   if (findZone(timezone) === undefined) return `${expression}, ${timezone}`;
   const description = abbreviations.reduce(
     (text, [long, short]) => text.replace(long, short),
     parseSchedule(schedule, id).describe(),
   );
+
   if (timezone === displayZone || !dependsOnZone(expression)) return description;
   return `${description}, ${timezone === "UTC" ? "UTC" : `${zoneCity(timezone)} time`}`;
 }
@@ -107,6 +109,7 @@ export function describePolicies(definition: TimerDefinition): (readonly [string
 function describeRetry({ retry }: TimerDefinition): string {
   const { maxAttempts, jitter } = retry;
   if (maxAttempts === 1) return "none";
+
   const attempts = maxAttempts <= 4 ? [2, 3, 4].slice(0, maxAttempts - 1) : [2, maxAttempts];
   const delays = [
     ...new Set(attempts.map((attempt) => formatDurationLabel(delayMs({ ...retry, jitter: false }, attempt, 0)))),

@@ -22,6 +22,7 @@ export function LastRuns({
 }): VNode | null {
   const all = [...runs, ...(isRunning ? [{ outcome: "RUNNING" as const, durationMs: undefined }] : [])].slice(-20);
   if (all.length === 0) return null;
+
   const longestMs = Math.max(1, ...runs.map(({ durationMs = 0 }) => durationMs));
   return (
     <svg class="chart small" width={120} height={16} role="img" aria-label={describeOutcomes(all)}>
@@ -76,6 +77,7 @@ export function RunHistory({ entries }: { readonly entries: readonly HistoryEntr
   const longestMs = Math.max(1, ...entries.map(({ durationMs = 0 }) => durationMs));
   const spanMs = (entries.at(-1)?.scheduledAtMs ?? 0) - (entries[0]?.scheduledAtMs ?? 0);
   const labelEvery = Math.ceil(84 / Math.max(1, step));
+
   return (
     <div ref={element}>
       <svg class="chart" width={width} height={80} role="img" aria-label={describeOutcomes(entries)}>
@@ -146,6 +148,7 @@ export function Attempts({
 }): VNode {
   const { times } = usePageState();
   const [element, width] = useWidth();
+
   const fromMs = attempts[0]?.fromMs ?? 0;
   const spanMs = Math.max(1, (attempts.at(-1)?.toMs ?? 0) - fromMs);
   const baseWidth = Math.min(minAttemptWidth, width / attempts.length - 2);
@@ -155,6 +158,7 @@ export function Attempts({
   const label = `${pluralize(attempts.length, "attempt")}: ${formatList(attempts.map(({ fromMs }) => clock(fromMs)))}`;
   const lastLeft = leftOf(attempts.length - 1);
   let nextLabelX = 0;
+
   return (
     <div ref={element}>
       <svg class="chart" width={width} height={62} role="img" aria-label={label}>
@@ -163,14 +167,17 @@ export function Attempts({
             const next = attempts[index + 1];
             const left = leftOf(index);
             const right = left + baseWidth + pixels(toMs - fromMs);
+
             const hasLabel = next === undefined || (left >= nextLabelX && left + 70 < Math.min(lastLeft, width - 64));
             if (hasLabel) nextLabelX = left + 70;
             const at = left + 64 > width ? ({ x: width, "text-anchor": "end" } as const) : { x: left };
             const waitLabel = `waited ${formatDurationLabel((next?.fromMs ?? 0) - toMs)}`;
             const waitWidth = next === undefined ? 0 : leftOf(index + 1) - right;
+
             const isFailure = outcome === "FAILED" || outcome === "TIMED_OUT" || outcome === "LOST";
             const failureClass = isDead && next === undefined ? "failed" : "retried";
             const className = isFailure ? failureClass : outcomeLabels[outcome];
+
             return (
               <g key={attempt}>
                 <rect class={className} x={left} y={20} width={right - left} height={20} rx={4} />

@@ -49,11 +49,13 @@ export async function complete(
     const { typed, formatCandidate, ...parsed } =
       shell === "bash" ? parseBashLine(line, breaks) : { words, typed: args.at(-1) ?? "", formatCandidate: undefined };
     const expected = analyzeLine(program, parsed.words, typed);
+
     const { output } = context;
     const { kind } = expected.value;
     const isList = expected.value.kind === "words" && expected.value.isList;
     output.line(isList ? "more" : kind);
     if (shell === "bash") output.line(typed.slice(expected.before.length));
+
     for (const [word, description] of await findCandidates(context, expected, typed)) {
       output.line(formatCandidate === undefined ? `${word}\t${description}` : formatCandidate(word));
     }
@@ -79,12 +81,14 @@ async function findCandidates(
     dataDir === undefined
       ? context
       : { ...context, dataDir: dataDirectory(dataDir.replace(/^~(?=\/)/, hostPath(homedir()))) };
+
   const candidates = await Promise.race([
     // If the lookup fails, offer nothing.
     lookUpCandidates(targetContext, value, typed.slice(prefix.length), firstArgument).catch(() => [] as Candidate[]),
     wait(lookupTimeoutMs, [] as Candidate[], { signal: timeout.signal, ref: false }),
   ]);
   timeout.abort();
+
   return [...names, ...candidates.map(([word, description]): Candidate => [prefix + word, description])]
     .filter(([word]) => word.startsWith(typed))
     .slice(0, maxCandidates);
@@ -148,6 +152,7 @@ async function liveRuns({ client }: RuntimeConnection): Promise<Candidate[]> {
 async function storedTimers(context: CommandContext): Promise<Candidate[]> {
   const { state } = await readWithDeadline(context);
   const { statusOf } = await import("../../src/core/views/timer-status.ts");
+
   const candidates: Candidate[] = [];
   for (let timerIndex = 0; timerIndex < state.timers.indexCount; timerIndex++) {
     const id = state.timers.idOf(timerIndex);
@@ -180,15 +185,18 @@ async function readWithDeadline({ dataDir }: CommandContext) {
   const { nodeDisk } = await import("../../src/journal/fs/node-disk.ts");
   const { systemClock } = await import("../../src/system/system.ts");
   const { snapshotPath, backendKinds } = await import("../../src/snapshot/backends/snapshot-files.ts");
+
   for (const kind of backendKinds) {
     const bytes = statSync(snapshotPath(dataDir, kind), { throwIfNoEntry: false })?.size ?? 0;
     if (bytes > maxSnapshotBytes) throw new Error("The snapshot is too large to read for completion");
   }
+
   const clock = systemClock();
   const deadlineMs = clock.monotonicMs() + readTimeoutMs;
   const checkDeadline = (): void => {
     if (clock.monotonicMs() > deadlineMs) throw new Error("Timed out reading the data directory");
   };
+
   const directory = await readDirectory(dataDir, nodeDisk, clock, { onReplayStart: () => checkDeadline });
   await directory.snapshot.file?.backend.close();
   return directory;
@@ -209,6 +217,7 @@ function parseBashLine(line: string, breaks: string): BashLine {
   let quote = "";
   let headLength = 0;
   let isInWord = false;
+
   for (let at = 0; at < line.length; at++) {
     const char = line[at] as string;
     const next = line[at + 1] ?? "";
@@ -232,6 +241,7 @@ function parseBashLine(line: string, breaks: string): BashLine {
     }
     isInWord = true;
   }
+
   return { words, typed: word, formatCandidate: (candidate) => quoteForBash(quote, candidate.slice(headLength)) };
 }
 
@@ -295,6 +305,7 @@ function analyzeLine(program: KronCommand, words: readonly string[], typed: stri
   let dataDir: string | undefined;
   const findOption = (name: string): Option | undefined =>
     [...command.options, ...program.options].find(({ long, short }) => name === long || name === short);
+
   for (const word of words.slice(1)) {
     const next = command.commands.find(
       (subcommand) => subcommand.name() === word || subcommand.aliases().includes(word),
@@ -317,13 +328,16 @@ function analyzeLine(program: KronCommand, words: readonly string[], typed: stri
       argumentCount += 1;
     }
   }
+
   const base = { names: [], before: "", firstArgument, dataDir };
   if (option !== undefined) return { ...base, value: valueFor(command, option) };
+
   const [before, name] = /^(--[^=]+)=/.exec(typed) ?? [];
   if (before !== undefined && name !== undefined) {
     const typedOption = findOption(name);
     return { ...base, value: typedOption === undefined ? anyValue : valueFor(command, typedOption), before };
   }
+
   if (typed.startsWith("-")) {
     const options = [...help.visibleOptions(command), ...help.visibleGlobalOptions(command)];
     const names = options.flatMap(({ long, short, description }) =>
@@ -331,6 +345,7 @@ function analyzeLine(program: KronCommand, words: readonly string[], typed: stri
     );
     return { ...base, names, value: anyValue };
   }
+
   const commands = argumentCount === 0 ? help.visibleCommands(command) : [];
   const argument = command.registeredArguments[argumentCount]?.name() ?? "";
   return {

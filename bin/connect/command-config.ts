@@ -33,12 +33,14 @@ export async function loadCommandConfig({ output }: CommandContext, options: Con
     return await readConfig(configRequest(options));
   } catch (error) {
     if (output.options.isJson || !isKronError(error, "KRON_CONFIG_INVALID")) throw error;
+
     const { file, problems } = error.details as { file?: string; problems: readonly ConfigProblem[] };
     const [first, ...others] = problems;
     if (others.length === 0 && first?.path === "") throw error;
     if (others.length === 0 && first !== undefined && isFlagOrVariable(first.path)) {
       throw new CommandError(ExitCode.USAGE, first.message, first.hint);
     }
+
     for (const { path, message, hint } of problems.slice(0, maxListedProblems)) {
       output.message(`${printable(path)}: ${printable(message)}${hint === undefined ? "" : ` (${printable(hint)})`}`);
     }

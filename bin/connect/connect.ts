@@ -71,6 +71,7 @@ export async function connect(context: CommandContext, access: Access): Promise<
     }
     return { via: "socket", ...(await withStorage(context, (storage) => storage.dial())) };
   }
+
   const storage = await openStorage(context);
   let connection: Connection | undefined;
   try {
@@ -96,6 +97,7 @@ export async function withConnection<A extends Access, T>(
   const canFallBack = access === "read" || (access === "write" && isIdempotent);
   let isOffline = context.isOffline;
   let via: Connection["via"] | undefined;
+
   for (let attempt = 1; ; attempt += 1) {
     try {
       via = undefined;
@@ -157,6 +159,7 @@ export async function tryRuntime<T>(
 ): Promise<T | undefined> {
   const runtime = await findRuntime(context);
   if (runtime === undefined) return undefined;
+
   try {
     return await work(runtime);
   } catch (error) {
@@ -176,6 +179,7 @@ export async function waitForRuntime(
   const clock = systemClock();
   const deadlineMs = clock.monotonicMs() + timeoutMs;
   let storage: Storage | undefined;
+
   try {
     for (;;) {
       try {
@@ -185,6 +189,7 @@ export async function waitForRuntime(
         // A leader may come back after a database outage.
         if (!isKronError(error, "KRON_UNREACHABLE") && !isKronError(error, "KRON_STORE_FAILED")) throw error;
       }
+
       if (clock.monotonicMs() >= deadlineMs)
         throw new KronError("KRON_DEADLINE", "Timed out waiting for Kron to start");
       onAbsent?.();
@@ -215,6 +220,7 @@ export function describeSource(
     const { state, pid, lastIndex, lastAtMs, pauses } = connection.status;
     return { state, pid, asOfEntry: lastIndex, asOfMs: lastAtMs, via: "socket", ...(pauses.length > 0 && { pauses }) };
   }
+
   const { appliedIndex, atMs, pauses } = connection.state;
   const paused = pauses.all.length > 0 && { pauses: pauses.all };
   return { ...connection.runtime, asOfEntry: appliedIndex, asOfMs: atMs, via: "files", ...paused };
@@ -255,6 +261,7 @@ async function connectOffline(
       await storage.close();
     }
   };
+
   const runtime: RuntimePresence = "openLog" in data ? { state: "stopped", pid: undefined } : data.runtime;
   return {
     via: "files",

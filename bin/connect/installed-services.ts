@@ -42,8 +42,10 @@ export function withConfiguredDirectory(context: CommandContext, { dataDir, laye
 export function withServiceDirectory(context: CommandContext, { isQuiet = false } = {}): CommandContext {
   const { dataDir, output } = context;
   if (hasEndpoint(dataDir)) return context;
+
   const services = [true, false].flatMap(readServices);
   if (services.length === 0 || services.some((candidate) => candidate.dataDir === dataDir)) return context;
+
   const service = chooseService(services, process.cwd(), existsSync(dataDir));
   const suggestions = services.map(
     (candidate) => `--data-dir ${shellQuote(candidate.dataDir)} for the ${candidate.name} service`,
@@ -51,6 +53,7 @@ export function withServiceDirectory(context: CommandContext, { isQuiet = false 
   const note =
     service === undefined ? `using ${dataDir}; add ${suggestions.join(", or ")}` : formatServiceNote(service);
   if (!isQuiet && !output.options.isJson) output.message(`note: ${printable(note)}`);
+
   if (service === undefined) return context;
   // Resolve the path as the service's user, who may not be the current one.
   const owner = ownerOf(service);
@@ -68,6 +71,7 @@ export function chooseService(
 ): InstalledService | undefined {
   const containsDirectory = ({ workingDirectory }: InstalledService): boolean =>
     directory === workingDirectory || (!hasOwnDirectory && directory.startsWith(workingDirectory + sep));
+
   const ancestors = services.filter(containsDirectory);
   const longest = Math.max(...ancestors.map(({ workingDirectory }) => workingDirectory.length));
   const nearest = ancestors.filter(({ workingDirectory }) => workingDirectory.length === longest);
@@ -110,11 +114,13 @@ function readService(directory: string, file: string, isUser: boolean): Installe
   try {
     const text = readFileSync(join(directory, file), "utf8").replaceAll("%%", "%");
     if (!text.startsWith(unitHeader)) return undefined;
+
     const value = (key: string): string | undefined => new RegExp(`^${key}=(.*)$`, "m").exec(text)?.[1];
     const words = (value("ExecStart")?.match(/"(?:\\.|[^"\\])*"|\S+/g) ?? []).map(unquote);
     const home = /^KRON_HOME=(.+)$/.exec(unquote(value("Environment") ?? ""))?.[1];
     const dataDir = home ?? (words.includes("--data-dir") ? words[words.indexOf("--data-dir") + 1] : undefined);
     if (dataDir === undefined) return undefined;
+
     const configured = value("WorkingDirectory") ?? "/";
     const workingDirectory = existsSync(configured) ? realpathSync(configured) : configured;
     const user = isUser ? undefined : (value("User") ?? "root");

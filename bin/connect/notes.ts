@@ -16,6 +16,7 @@ export function reportDamage(
 ): ExitCodeValue {
   const { verdict, skipped } = journalResult;
   if (skipped !== undefined) context.output.message(`note: ${formatSkipped(skipped)}`);
+
   if (snapshot.cause !== undefined) {
     const generation = snapshot.file?.generation;
     const source = generation === undefined ? "the journal" : "the previous snapshot and the journal";
@@ -23,8 +24,10 @@ export function reportDamage(
     const message = `the latest snapshot is unusable (${reason}); using ${source} instead`;
     context.output.message(`kron: ${message}\nhint: run \`kron doctor\``);
   }
+
   if (history.isDamaged) warnOfDamagedHistory(context);
   if (verdict.kind !== "corrupt") return ExitCode.OK;
+
   const { segment, offset, firstIndex, lastIndex, fault } = verdict;
   context.output.message(
     `kron: acknowledged entries ${firstIndex} to ${lastIndex} are unreadable (${segment}:${offset}, ${fault}); ` +

@@ -76,8 +76,10 @@ export class Output {
       for (const item of items) this.jsonLine({ version: head.version, ...item });
       return;
     }
+
     const start = printableJson(JSON.stringify(head, jsonReplacer, 2)).slice(0, -2);
     this.line(`${start},\n  ${JSON.stringify(name)}: [`);
+
     let previous: string | undefined;
     for (const item of items) {
       if (previous !== undefined) this.line(`${previous},`);
@@ -97,6 +99,7 @@ export class Output {
   /** Writes the buffered data. Throws `OutputClosed`. */
   flush(): void {
     if (this.#size === 0) return;
+
     // Output to a file or pipe doesn't disturb the progress bar.
     if (this.options.width !== undefined) this.progress.clear();
     const bytes = Buffer.from(this.#forTerminal(this.#buffer.join(""), this.options.width), "utf8");

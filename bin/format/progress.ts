@@ -91,6 +91,7 @@ export class ProgressLine implements ProgressDisplay {
     this.#cancelWake = undefined;
     if (!this.#isVisible) return;
     this.#isVisible = false;
+
     // CUU, then ED: move up to the progress line and erase to the end of the screen.
     this.#screen.write("\u001b[1A\r\u001b[J");
   }
@@ -115,6 +116,7 @@ export class ProgressLine implements ProgressDisplay {
   #update(): void {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < this.#nextDrawAtMs) return;
+
     const { width, isUnicode, write } = this.#screen;
     const { startedAtMs, ...phase } = this.#phase;
     const state = { ...phase, done: this.#done, elapsedMs: nowMs - startedAtMs };
@@ -123,6 +125,7 @@ export class ProgressLine implements ProgressDisplay {
       write(`${formatProgressLine(state, lineWidth, false)}\n`);
       return;
     }
+
     // Leave the last column empty, since some terminals wrap a full line.
     const line = formatProgressLine(state, width - 1, isUnicode);
     // EL: erase what's left of a longer previous line.
@@ -153,6 +156,7 @@ export function formatProgressLine(state: ProgressState, width: number, isUnicod
   const rate = formatRate(state);
   const eta = formatEta(state);
   const suffixes = [[amount, rate, eta], [rate, eta], [eta], []].map((parts) => parts.filter((part) => part !== ""));
+
   const fraction = fractionOf(state);
   if (fraction !== undefined) {
     for (const suffix of suffixes.slice(0, 2)) {
@@ -161,6 +165,7 @@ export function formatProgressLine(state: ProgressState, width: number, isUnicod
         return [...prefix, bar(fraction, Math.min(maxBarWidth, available), isUnicode), ...suffix].join(gap);
     }
   }
+
   for (const suffix of suffixes) {
     const line = [...prefix, ...suffix].join(gap);
     if (displayWidth(line) <= width) return line;

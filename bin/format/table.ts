@@ -63,6 +63,7 @@ export function* tableLines(
   for (const row of rows) {
     for (const at of columns.keys()) natural[at] = Math.max(natural[at] ?? 0, measureCell(row[at]).width);
   }
+
   const widths = width === undefined ? natural : fitColumns(columns, natural, width);
   const headingColumns = columns.map((column) => ({ ...column, isId: false }));
   yield* renderRow(headingColumns, widths, headings, colorize);
@@ -74,6 +75,7 @@ function fitColumns(columns: readonly Column[], natural: readonly number[], widt
   const minWidthOf = (at: number): number => columns[at]?.minWidth ?? natural[at] ?? 0;
   const keptColumns = new Set(columns.keys());
   const widths = (): number[] => natural.map((actualWidth, at) => (keptColumns.has(at) ? actualWidth : 0));
+
   for (;;) {
     const shrunk = shrink(widths(), width, minWidthOf);
     if (shrunk !== undefined) return shrunk;
@@ -81,6 +83,7 @@ function fitColumns(columns: readonly Column[], natural: readonly number[], widt
     if (next === undefined) break;
     keptColumns.delete(next);
   }
+
   const lastResortWidthOf = (at: number): number =>
     columns[at]?.isId === true && columns[at].minWidth === undefined ? minWidthOf(at) : 1;
   for (;;) {
@@ -95,12 +98,14 @@ function fitColumns(columns: readonly Column[], natural: readonly number[], widt
 function shrink(widths: number[], width: number, minWidthOf: (at: number) => number): number[] | undefined {
   const visible = widths.filter((actualWidth) => actualWidth > 0);
   let excess = visible.reduce((sum, actualWidth) => sum + actualWidth, gap.length * (visible.length - 1)) - width;
+
   while (excess > 0) {
     let widest = -1;
     for (const [at, actualWidth] of widths.entries()) {
       if (actualWidth > minWidthOf(at) && (widest < 0 || actualWidth > (widths[widest] ?? 0))) widest = at;
     }
     if (widest < 0) return undefined;
+
     widths[widest] = (widths[widest] ?? 0) - 1;
     excess -= 1;
   }
@@ -132,16 +137,19 @@ function renderRow(
   // Defer padding until more text follows, to avoid trailing spaces.
   let spaces = "";
   let column = 0;
+
   for (const [at, width] of widths.entries()) {
     if (width === 0) continue;
     const { text, tone, width: actualWidth } = measureCell(row[at]);
     column += width + gap.length;
+
     if (columns[at]?.isId === true && actualWidth > width) {
       lines.push(line + spaces + colorize(tone, text));
       line = "";
       spaces = " ".repeat(column);
       continue;
     }
+
     const truncated = actualWidth > width ? truncateToWidth(text, width) : text;
     const padding = " ".repeat(width - (actualWidth > width ? displayWidth(truncated) : actualWidth));
     const isRight = columns[at]?.align === "right";
@@ -152,6 +160,7 @@ function renderRow(
     }
     spaces += isRight ? gap : padding + gap;
   }
+
   if (line !== "" || lines.length === 0) lines.push(line);
   return lines;
 }

@@ -39,6 +39,7 @@ export function enableNonBlockingOutput(onDropped: (lineCount: number) => void):
   // Keep running if the reader goes away.
   for (const stream of [process.stdout, process.stderr]) stream.on("error", () => undefined);
   if (process.platform === "win32") return;
+
   const queueOf = (file: StdioFd, stream: Stream): OutputQueue =>
     new OutputQueue({ write: (bytes) => writeNonBlocking(file, stream, bytes), clock: systemClock(), onDropped });
   const output = queueOf(1, process.stdout);
@@ -47,6 +48,7 @@ export function enableNonBlockingOutput(onDropped: (lineCount: number) => void):
   // If both streams go to the same place, share a queue so that lines stay intact and in order.
   const messages =
     stdoutStats.dev === stderrStats.dev && stdoutStats.ino === stderrStats.ino ? output : queueOf(2, process.stderr);
+
   redirectStdio((file, bytes) => (file === 1 ? output : messages).add(bytes));
   redirectStream(process.stdout, output);
   redirectStream(process.stderr, messages);
@@ -74,15 +76,18 @@ export function listenToCommandSignals({ reload, ...actions }: CommandSignalActi
     isStopping = true;
     actions.stop(signal);
   };
+
   const terminals = [0, 1, 2].filter((file) => isatty(file));
   // Only Linux's `nohup` also redirects standard input, so elsewhere a terminal on stdin proves nothing.
   const isInTerminal = terminals.some((file) => file !== 0 || process.platform === "linux");
   const onHangup = isInTerminal ? stop : reload;
   if (onHangup !== undefined) process.on("SIGHUP", onHangup);
+
   // Node.js restores terminal settings on exit, and aborts if the terminal has been closed.
   process.on("exit", () => {
     for (const file of terminals) if (!isatty(file)) closeSync(file);
   });
+
   const removeHandlers = listenForSignals({ ...actions, stop });
   return () => {
     removeHandlers();
@@ -147,6 +152,7 @@ export class OutputQueue {
   /** Writes `bytes` now or queues them. The caller must not modify them afterward. */
   add(bytes: Uint8Array): void {
     if (bytes.length === 0) return;
+
     while (this.#queued.length > 0 && this.#queuedBytes + bytes.length > maxQueueBytes) this.#dropOldest();
     this.#queued.push(bytes);
     this.#queuedBytes += bytes.length + chunkOverheadBytes;
@@ -173,6 +179,7 @@ export class OutputQueue {
   #flush(retryMs: number): void {
     const madeProgress = this.#writeAvailable();
     if (this.#current === undefined || (this.#cancelRetry !== undefined && !madeProgress)) return;
+
     const delayMs = madeProgress ? 1 : retryMs;
     const retry = (): void => {
       this.#cancelRetry = undefined;
@@ -191,6 +198,7 @@ export class OutputQueue {
       if (count === 0) return madeProgress;
       madeProgress = true;
     }
+
     const lineCount = this.#droppedLines;
     this.#droppedLines = 0;
     if (lineCount > 0) this.#deps.onDropped(lineCount);
@@ -250,6 +258,7 @@ export function createServiceLogger(level: LogLevel, zone: DisplayZone): Logger 
 function createFormattedLogger(level: LogLevel, zone: DisplayZone): Logger {
   const format = logFormat(process.env);
   if (format === "json") return createDefaultLogger({ KRON_LOG_LEVEL: level, KRON_LOG_FORMAT: format });
+
   // journald adds the time and level to each line.
   const prefix = (line: LogLine): string =>
     format === "journal"

@@ -59,9 +59,11 @@ export function formatPolicies(definition: TimerDefinition): string {
       ? "1 attempt"
       : `${retry.maxAttempts} attempts, ${retry.backoff} from ${formatDuration(retry.baseMs)}`,
   ];
+
   if (timeoutMs > 0) parts.push(`timeout ${formatDuration(timeoutMs)}`);
   if (jitterMs > 0) parts.push(`jitter ${formatDuration(jitterMs)}`);
   if (concurrency > 0) parts.push(`concurrency ${concurrency}`);
+
   for (const policy of optionalPolicies) {
     const value = formatPolicy(definition, policy);
     if (value === undefined) continue;
@@ -139,6 +141,7 @@ export function formatEventLine({ type, event }: PrintableEvent, zone: DisplayZo
   const { atMs, timerId } = fields;
   const time = typeof atMs === "number" ? formatLocalTime(atMs, zone, { precise: true }) : "";
   const tone = /FAILED|DEAD|LOST|TIMED_OUT|ERROR|WARNING|DROPPED|OPENED|ESCALATED/.test(type) ? "bad" : "strong";
+
   const parts = [time.padEnd(timeWidth), output.colored(tone, type.padEnd(typeWidth))];
   if (typeof timerId === "string") parts.push(printable(timerId));
   parts.push(formatEventDetail(fields));
@@ -157,15 +160,18 @@ export function formatEventDetail(fields: Readonly<Record<string, unknown>>): st
     .filter((name) => typeof name === "string")
     .map(printable);
   if (isPlainObject(fields.limits)) parts.push(formatJson(fields.limits));
+
   const run = typeof runId === "string" ? [runId] : [];
   if (typeof attempt === "number" && attempt > 0) run.push(`attempt ${attempt}`);
   if (run.length > 0) parts.push(run.join(" "));
+
   if (typeof durationMs === "number" && durationMs > 0) parts.push(`in ${formatElapsed(durationMs)}`);
   if (typeof count === "number") parts.push(pluralize(count, "timerId" in fields ? "occurrence" : "event"));
   if (typeof reason === "string") parts.push(`(${formatReason(reason)})`);
   if (typeof deltaMs === "number") parts.push(`by ${deltaMs} ms`);
   if (typeof fraction === "number") parts.push(`${Math.round(fraction * 100)}%`);
   if (fields.data !== undefined) parts.push(truncateText(formatJson(fields.data), maxEventDetailLength));
+
   for (const text of [message, note, isPlainObject(fields.issue) && fields.issue.message])
     if (typeof text === "string") parts.push(truncateText(text, maxEventDetailLength));
   if (isPlainObject(error)) {
@@ -179,6 +185,7 @@ export function formatResult(result: unknown, maxLength: number): string {
   if (!isPlainObject(result) || typeof result.exitCode !== "number" || typeof result.stdout !== "string") {
     return truncateText(formatJson(result), maxLength);
   }
+
   const last = result.stdout.trimEnd().split("\n").at(-1)?.trim() ?? "";
   return truncateText(`exit code ${result.exitCode}${last === "" ? "" : `: ${last}`}`, maxLength);
 }
@@ -218,12 +225,14 @@ export function entryDetail(entry: HistoryEntry): string {
   if (entry.count > 1) parts.push(`${entry.count} occurrences`);
   if (entry.missedCount > 0) parts.push(`after ${entry.missedCount} missed`);
   if (entry.reason !== undefined) parts.push(formatReason(entry.reason));
+
   const failure = entry.failures.at(-1);
   if (failure !== undefined) {
     const { outcome, error } = failure;
     parts.push(truncateText(`${outcome}: ${error.name}: ${summarizeMessage(error.message)}`, maxDetailLength));
     if (error.details !== undefined) parts.push(truncateText(formatFields(error.details), maxDetailLength));
   }
+
   const termination = entry.termination ?? failure?.termination;
   if (termination !== undefined) parts.push(termination);
   if (entry.resultOmittedReason !== undefined) parts.push(truncateText(entry.resultOmittedReason, maxDetailLength));
@@ -244,6 +253,7 @@ export function itemLines(item: SearchItem, time: (ms: number) => string): Label
   const details = entry ?? run;
   const { startedAtMs, process, workerId, failures = [], log = [], droppedLineCount } = details ?? {};
   const attempts = entry?.attempts ?? run?.attempt ?? 0;
+
   const lines: readonly (readonly [label: string, text: string | undefined])[] = [
     ["timer:", printable(scopedIdOf(item))],
     ["state:", `${item.outcome ?? item.state}${attempts > 1 ? `, ${attempts} attempts` : ""}`],
@@ -278,6 +288,7 @@ export function itemLines(item: SearchItem, time: (ms: number) => string): Label
         : `(${pluralize(droppedLineCount, "line")} dropped after the first 10)`,
     ],
   ];
+
   return lines.flatMap(([label, text]) => (text === undefined ? [] : [[label, text] as const]));
 }
 

@@ -104,6 +104,7 @@ export function withZoneLabels(zone: Zone): DisplayZone {
       const { start } = zone.spanAt(Math.floor(ms / 1_000));
       const cached = labels.get(start);
       if (cached !== undefined) return cached;
+
       const label = labelOf(zone, ms);
       labels.set(start, label);
       return label;
@@ -114,6 +115,7 @@ export function withZoneLabels(zone: Zone): DisplayZone {
 function labelOf(zone: Zone, ms: number): string {
   const offsetMs = zone.offsetMs(ms);
   if (zone.name === "UTC") return "UTC";
+
   for (const locale of locales) {
     const format = new Intl.DateTimeFormat(locale, { timeZone: zone.name, timeZoneName: "short" });
     const name = format.formatToParts(ms).find(({ type }) => type === "timeZoneName")?.value ?? "";

@@ -55,6 +55,7 @@ export function ActivityChart({ queue }: { readonly queue?: string | undefined }
   const [element, width] = useWidth();
   const choices = ranges.map((name) => [name, rangeLabels[name][0]] as const);
   const hasFailed = live.error?.key === key && live.key !== key;
+
   return (
     <Section
       name="Activity"
@@ -98,6 +99,7 @@ class Axis {
   ticks(times: TimeFormatter): readonly number[] {
     const { fromMs, atMs } = this.#activity;
     const stepMs = tickStepsMs.find((ms) => this.x(fromMs + ms) - this.left >= minTickGap) ?? 7 * dayMs;
+
     const ticks: number[] = [];
     for (let localMs = Math.ceil(times.localMs(fromMs) / stepMs) * stepMs; ; localMs += stepMs) {
       const tickMs = localMs - times.zone.offsetMs(localMs - times.zone.offsetMs(atMs));
@@ -119,13 +121,16 @@ function Lanes({
   const { buckets, recent, fromMs, stepMs, isComplete } = activity;
   const axis = new Axis(activity, width);
   const ticks = axis.ticks(times);
+
   const completed = ratesOf(activity, (bucket) => bucket.completed);
   const failed = ratesOf(activity, (bucket) => bucket.failed);
   const backlog = countsOf(buckets, ({ waiting, retrying }) => waiting + retrying);
+
   // The floors keep noise flat: a tenth of the throughput for failures, and a minute's worth for the backlog.
   const peak = Math.max(peakOf(completed), minuteMs / stepMs);
   const scales = [peak, Math.max(peakOf(failed), peak / 10, minuteMs / stepMs), Math.max(peakOf(backlog), peak, 5)];
   const [completedMax = 1, failedMax = 1, backlogMax = 1] = scales.map(roundUpScale);
+
   const pathsOf = (values: readonly (number | undefined)[], max: number) =>
     stepPaths(
       axis.edges,
@@ -144,12 +149,14 @@ function Lanes({
   const activeStartMs = activeIndex === undefined ? undefined : fromMs + activeIndex * stepMs;
   const wholePeriod = isComplete ? `in ${rangeLabels[activity.range][1]}` : "counted so far";
   const period = activeStartMs === undefined ? wholePeriod : formatBucket(activeStartMs, stepMs, times);
+
   const describeTotal = (name: keyof ActivityBucket): string =>
     `${shownBuckets.length === 0 ? "No data" : formatCount(total(name))} ${period}`;
   const rateOf = (rates: readonly (number | undefined)[], average: number | undefined): string => {
     const rate = activeIndex === undefined ? average : rates[activeIndex];
     return rate === undefined ? "–" : formatRate(rate);
   };
+
   const backlogBucket = buckets.at(activeIndex ?? -1) ?? undefined;
   const backlogCount = backlogBucket === undefined ? undefined : backlogBucket.waiting + backlogBucket.retrying;
   const lane = { axis, ticks, activity, width, activeIndex };
@@ -158,6 +165,7 @@ function Lanes({
     const x = clientX - (currentTarget as Element).getBoundingClientRect().left;
     setActiveIndex(x < axis.left || x >= axis.right ? undefined : axis.edges.findLastIndex((edge) => edge <= x));
   };
+
   const onKeyDown = (event: KeyboardEvent): void => {
     const delta = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
     if (delta === undefined || event.altKey || event.metaKey) return;
@@ -165,6 +173,7 @@ function Lanes({
     const next = Math.max(0, (activeIndex ?? buckets.length) + delta);
     setActiveIndex(next < buckets.length ? next : undefined);
   };
+
   return (
     <figure
       aria-label="Activity chart. Use the left and right arrow keys to step through time."
@@ -232,6 +241,7 @@ function TimeAxis({ activity, axis, ticks, width, activeIndex }: LaneProps): VNo
   const { atMs, fromMs, stepMs } = activity;
   // Label the active bucket's events if it has any, otherwise all events. The newest win when labels overlap.
   const activeEvents = activity.events.filter((event) => Math.floor((event.atMs - fromMs) / stepMs) === activeIndex);
+
   const labels: { readonly x: number; readonly anchor: "start" | "end"; readonly text: string }[] = [];
   let limit = axis.right - 6;
   for (const event of (activeEvents.length > 0 ? activeEvents : activity.events).toReversed()) {
@@ -243,6 +253,7 @@ function TimeAxis({ activity, axis, ticks, width, activeIndex }: LaneProps): VNo
     labels.push(x > eventX ? { x, anchor: "start", text } : { x: eventX - 6, anchor: "end", text });
     limit = Math.min(x, eventX) - 4;
   }
+
   return (
     <svg class="chart" width={width} height={axisHeight} aria-hidden="true">
       {ticks
@@ -289,6 +300,7 @@ function Lane(
       activity.buckets.map((_, index) => (isFilled(index) ? 0 : undefined)),
       laneHeight,
     ).area;
+
   return (
     <div class="lane">
       <p>
@@ -332,6 +344,7 @@ function FailureBars(props: {
   const paths = { quiet: "", retried: "", failed: "" };
   for (const [index, bucket] of buckets.entries()) {
     if (bucket === null || bucket.failed + bucket.dead === 0) continue;
+
     const { completed, failed, dead } = bucket;
     const [left = 0, right = 0] = axis.edges.slice(index, index + 2);
     const bar = (height: number): string =>
@@ -341,6 +354,7 @@ function FailureBars(props: {
     // A single dead job has to be visible at any scale.
     if (dead > 0) paths.failed += bar(Math.max(5, height * Math.min(1, dead / failed)));
   }
+
   return (
     <g>
       {Object.entries(paths).map(([name, path]) => (

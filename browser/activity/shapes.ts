@@ -37,6 +37,7 @@ export function stepPaths(
   let area = "";
   for (const [index, y] of ys.entries()) {
     if (y === undefined) continue;
+
     const step = `V${y.toFixed(1)}H${edges[index + 1]}`;
     const isFirst = ys[index - 1] === undefined;
     line += (isFirst ? `M${edges[index]} ${y.toFixed(1)}` : "") + step;

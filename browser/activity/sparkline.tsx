@@ -20,6 +20,7 @@ export function ActivitySparkline({ series }: { readonly series: ActivitySeries 
     const mean = (name: "completed" | "failed"): number => known.reduce((sum, b) => sum + b[name], 0) / known.length;
     return known.length === 0 ? undefined : { completed: mean("completed"), failed: mean("failed") };
   });
+
   const peak = Math.max(0, ...steps.map((step) => (step === undefined ? 0 : step.completed + step.failed)));
   const stepWidth = width / steps.length;
   const yOf = (count: number): number => height - 1 - (count / peak) * (height - 3);
@@ -29,10 +30,12 @@ export function ActivitySparkline({ series }: { readonly series: ActivitySeries 
     steps.map((step) => step && yOf(step.completed)),
     height,
   );
+
   const bars = steps.map((step, index) => {
     if (step === undefined || yOf(0) - yOf(step.failed) < 1) return "";
     return `M${index * stepWidth} ${yOf(step.completed)}V${yOf(step.completed + step.failed)}h${stepWidth - 1}V${yOf(step.completed)}Z`;
   });
+
   return (
     <svg class="chart sparkline" width={width} height={height} aria-hidden="true">
       <line class="grid" x2={width} y1={height - 0.5} y2={height - 0.5} />

@@ -35,10 +35,12 @@ export function HealthSection({ queues }: { readonly queues: readonly QueueView[
   const { health, isStale, apiError } = useHealth();
   const [result, setResult] = useState("");
   const [isExpanded, setExpanded] = useState(false);
+
   const { issues = [], issueCount = 0, checks = pendingChecks, asOfMs = page.times.nowMs } = health ?? {};
   const rows = isExpanded ? issues : issues.slice(0, maxInitialIssues);
   const note = health && `Updated ${page.times.when(asOfMs, { hasSeconds: true })}`;
   const error = apiError !== undefined && !page.isOffline && <LoadError subject="health" apiError={apiError} />;
+
   return (
     // Actions are disabled while the issues may be out of date.
     <PageContext.Provider value={{ ...page, isOffline: isStale }}>
@@ -114,6 +116,7 @@ function IssueRow(props: IssueProps & { readonly asOfMs: number; readonly isOpen
   const { title, cause, error, nextStep } = describeIssue(issue, asOfMs);
   const link = linkOf(issue);
   const fixes = session.canChange ? fixesOf(props, triggered) : [];
+
   return (
     <li class={isOpen ? undefined : "quiet"}>
       <Icon name={isOpen ? issueIcon(issue) : "succeeded"} />
@@ -184,6 +187,7 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
       </DialogButton>
     ));
   }
+
   if (id !== undefined && (kind === "dead-timer" || kind === "missed" || kind === "late")) {
     const dismiss = <DismissButton key="dismiss" id={id} onResult={onResult} />;
     const operation = kind === "dead-timer" ? "timer.retry" : "timer.trigger";
@@ -197,6 +201,7 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
     // A late run may still be pending, so starting another could do the work twice.
     return kind === "late" ? [dismiss] : [dismiss, run];
   }
+
   if (kind === "crash-loop" || (kind === "hung" && issue.count === 1)) {
     const { runId } = issue;
     return [
@@ -205,6 +210,7 @@ function fixesOf({ issue, queue, onResult }: IssueProps, triggered: TriggeredRun
       </DialogButton>,
     ];
   }
+
   if (queue === undefined) return [];
   if (kind === "backlog") return [<EditLimitsButton key="limits" queue={queue} />];
   return kind === "paused" ? [<PauseButton key="resume" queue={queue} />] : [];

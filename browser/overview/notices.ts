@@ -31,10 +31,12 @@ export function findNotices({ peak, zones }: Overview, times: TimeFormatter): No
     const text = `${formatCount(peak.count)} ${peak.prefix ? `${bidiIsolate(peak.prefix)}* ` : ""}timers are due in the same minute. Add jitter to spread them out.`;
     notices.push({ atMs: peak.atMs, text, linkText: "View timers", url: href("timers", { q: peak.prefix }) });
   }
+
   for (const { timezone, timers } of zones) {
     const zone = findZone(timezone);
     const [change] = zone === undefined ? [] : zoneChanges(zone, times.nowMs, times.nowMs + dayMs);
     if (change === undefined) continue;
+
     // Timers that run throughout the day aren't worth mentioning.
     const affected = timers
       .filter(({ schedule }) => schedule.kind === "cron" && resolveDstPolicy(schedule.expression, "vixie") === "fixed")
@@ -42,6 +44,7 @@ export function findNotices({ peak, zones }: Overview, times: TimeFormatter): No
         id,
         effect: clockChangesFor(schedule, id, change.atMs - 1, change.atMs)[0]?.effect,
       }));
+
     const effectSentences = (["run once", "shifted", "skipped", "run twice"] as const).map((effect) => {
       const ids = affected.filter((timer) => timer.effect === effect).map(({ id }) => shortId(id));
       return (
@@ -49,11 +52,13 @@ export function findNotices({ peak, zones }: Overview, times: TimeFormatter): No
         `${formatList(ids.length > 3 ? [...ids.slice(0, 2), "others"] : ids)} ${effects[effect][ids.length === 1 ? 0 : 1]}.`
       );
     });
+
     const text = sentences(
       `Clocks${timezone === times.zone.name ? "" : ` in ${zoneCity(timezone)}`} ${describeZoneChange(change)}.`,
       ...effectSentences,
     );
     notices.push({ atMs: change.atMs, text, linkText: "Timeline", url: href("timeline") });
   }
+
   return notices.sort((a, b) => a.atMs - b.atMs);
 }

@@ -40,11 +40,13 @@ export async function overviewScreen(): Promise<ScreenView> {
     callApi("queue.list", {}).catch(toApiError),
     callApi("process.list", {}).catch(toApiError),
   ]);
+
   // A connection error fails the whole load, which leaves the previous data on screen.
   const connectionError = [overview, queues, processes].find(
     (result) => result instanceof ApiError && result.code === undefined,
   );
   if (connectionError !== undefined) throw connectionError;
+
   return {
     title: "Overview",
     isComplete: overview instanceof ApiError || overview.isComplete,
@@ -57,6 +59,7 @@ function OverviewPage({ overview, queues, processes }: OverviewData): VNode {
   const healthState = useHealth();
   const hasIssues = healthState.health?.issues.some(({ kind }) => kind !== "stopped");
   if (!(overview instanceof ApiError) && overview.isEmpty && !hasIssues) return <FirstRun />;
+
   const [verdict, detail] = describeStatus(page, healthState);
   const knownQueues = queues instanceof ApiError ? [] : queues;
   return (
@@ -88,6 +91,7 @@ function describeStatus({ pulse, times, isOffline }: PageState, state: HealthSta
   if (!pulse.isLive) return ["Kron isn't running.", "No timers or jobs will start until it does."];
   if (health === undefined) return apiError ? ["Status unknown.", "The health checks didn't run."] : ["Checking…", ""];
   if (isStale) return ["Status unknown.", `Last checked ${formatRoughDuration(times.nowMs - health.asOfMs)} ago.`];
+
   const { verdict, detail } = describeHealth(health);
   if (pulse.pause === undefined) return [verdict, detail];
   const { untilMs } = pulse.pause;
@@ -125,11 +129,13 @@ function Last24Hours({
 }: { readonly queues: readonly QueueView[] } & Pick<ProcessList, "starts">): VNode | null {
   const { times } = usePageState();
   const { resolved = [] } = useHealth().health ?? {};
+
   const events: ActivityEvent[] = starts.map(({ atMs, name }) => ({ kind: "restart", atMs, process: name }));
   for (const { name: queue, pause, override } of queues) {
     if (pause !== undefined) events.push({ kind: "pause", atMs: pause.sinceMs, queue, by: pause.by });
     if (override !== undefined) events.push({ kind: "limits", atMs: override.atMs, queue, by: override.by });
   }
+
   const lines = [
     ...resolved.map((issue) => ({ atMs: issue.resolvedAtMs, text: describeResolved(issue) })),
     ...events.map((event) => ({ atMs: event.atMs, text: describeEvent(event) })),
@@ -137,6 +143,7 @@ function Last24Hours({
     .filter(({ atMs }) => atMs > times.nowMs - dayMs)
     .sort((a, b) => b.atMs - a.atMs);
   if (lines.length === 0) return null;
+
   return (
     <Section
       name="Last 24 hours"

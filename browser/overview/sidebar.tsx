@@ -26,8 +26,10 @@ export function QueuesSection({ queues }: { readonly queues: readonly QueueView[
   const all = queues instanceof ApiError ? [] : queues;
   const key = all.length === 0 ? undefined : "";
   const activity = useLive(key, () => callApi("activity", { byQueue: true }), sparklineIntervalMs).value;
+
   if (queues instanceof ApiError) return <FailedSection name="Queues" apiError={queues} />;
   if (all.length === 0) return null;
+
   const rows = sortByUrgency(all, health, activity).slice(0, maxRows);
   const hasIcons = rows.some((queue) => queueStatus(queue, health).severity !== undefined);
   return (
@@ -42,6 +44,7 @@ export function QueuesSection({ queues }: { readonly queues: readonly QueueView[
               // An idle queue has no series. Its rate is zero if the overall rate is known, and unknown otherwise.
               const rate =
                 series === undefined ? activity?.recent.completedPerMinute && 0 : series.recent.completedPerMinute;
+
               return (
                 <li key={queue.name}>
                   {hasIcons && <Icon name={issue ? issueIcon(issue) : stateIcon} />}
@@ -67,11 +70,13 @@ export function UpNextSection({ overview }: { readonly overview: Overview | ApiE
   if (overview instanceof ApiError) return <FailedSection name="Up next" subject="timers" apiError={overview} />;
   const { upcoming, timerCount } = overview;
   if (timerCount === 0) return null;
+
   const describeStart = (atMs: number): string => {
     if (!pulse.isLive) return "";
     if (pulse.pause !== undefined && atMs < (pulse.pause.untilMs ?? Number.POSITIVE_INFINITY)) return "paused";
     return atMs <= times.nowMs ? "now" : times.relative(atMs);
   };
+
   return (
     <Section name="Up next" note={<MoreLink screen="timers">{pluralize(timerCount, "timer")}</MoreLink>}>
       {upcoming.length === 0 && <p class="soft">No upcoming runs.</p>}

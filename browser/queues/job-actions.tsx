@@ -56,6 +56,7 @@ export function JobActionDialog(
   }));
   const { queue, state, query, ids, asOfMs } = selection;
   const id = ids?.length === 1 ? ids[0] : undefined;
+
   const [count, setCount] = useState<number>();
   const [countError, setCountError] = useState("");
   const [typed, setTyped] = useState("");
@@ -65,6 +66,7 @@ export function JobActionDialog(
       setCountError(formatApiError(toApiError(error))),
     );
   }, []);
+
   const jobs = id ?? count;
   const text = confirmJobAction(action, state, jobs ?? 0);
   const scope = queue ?? "all queues";
@@ -73,6 +75,7 @@ export function JobActionDialog(
     const changedCount = await changeJobs(action, selection, { timezone, requestId });
     onResult(describeJobResult(action, state, jobs ?? 0, changedCount));
   };
+
   return (
     <ConfirmDialog
       {...text}
@@ -117,6 +120,7 @@ function StartNote({ queue, action }: { readonly queue: string; readonly action:
     () => Promise.all([callApi("queue.get", { queue }), callApi("activity", { queue })]),
     minuteMs,
   );
+
   const [view, activity] = value ?? [];
   const isFailing = action === "retryNow" && (activity?.recent.failedPerMinute ?? 0) > 0;
   const warning =
@@ -124,6 +128,7 @@ function StartNote({ queue, action }: { readonly queue: string; readonly action:
     (view?.isPaused && "The queue is paused, so nothing starts until it's resumed.") ||
     (view?.processCount === 0 && "No running process has a handler, so nothing starts until one does.") ||
     (isFailing && "Attempts have failed in the last 5 minutes, so the retries may fail too.");
+
   return (
     <p class="box soft">
       {warning && <span class="warn block">{warning}</span>}

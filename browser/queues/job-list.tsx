@@ -44,11 +44,13 @@ export function JobList(props: { readonly queue?: string; readonly defaultState:
   const state = jobStates.find((name) => name === params.get("state")) ?? defaultState;
   const query = params.get("q")?.trim() ?? "";
   const cursor = params.get("after") ?? "";
+
   const key = JSON.stringify([state, query, cursor]);
   const live = useLive(key, async (): Promise<LoadedPage> => {
     const input = { queue, state, query: query || undefined, cursor: cursor || undefined, timezone: times.zone.name };
     return { ...(await callApi("job.table", input)), queue, state, query, cursor };
   });
+
   const page = live.value;
   const apiError = live.error?.key === key ? live.error.apiError : undefined;
   const isFilterInvalid = query !== "" && apiError?.code === "KRON_OPTION_INVALID";
@@ -143,6 +145,7 @@ function StateTabs({ selected, page }: { readonly selected: JobState; readonly p
     const tab = element.current?.querySelector<HTMLElement>("[aria-current]");
     if (tab) element.current?.scrollTo({ left: tab.offsetLeft - element.current.clientWidth / 2 });
   }, [selected, page === undefined]);
+
   const states = jobStates.filter((state) => !rareStates.includes(state) || state === selected || page?.totals[state]);
   return (
     <nav ref={element} class="tabs" aria-label="Job state">
@@ -169,6 +172,7 @@ function SelectionSummary({ page, selected, select }: SelectionProps): VNode {
   const hasMore =
     selected.kind === "ids" &&
     (selected.ids.length < page.totals[page.state] || page.partialStates.includes(page.state));
+
   return (
     <>
       <b>{selected.kind === "all" ? `All ${selected.total} matching` : selected.ids.length} selected</b>
@@ -196,11 +200,13 @@ function JobTable(props: {
   const pageIds = rows.flatMap(({ id, isRecurring }) => (isRecurring ? [] : [id]));
   const ids = selected?.kind === "all" ? pageIds : (selected?.ids ?? []);
   const selectIds = (ids: readonly string[]): void => select?.(ids.length === 0 ? undefined : { kind: "ids", ids });
+
   // A queue is named after its task by default, so don't show that name twice.
   const showsTasks = rows.some(({ task }) => task !== page.queue);
   const showsQueues = page.queue === undefined && rows.some(({ task, queue }) => task !== queue);
   const hasGroups = rows.some(({ group }) => group !== undefined);
   const showsAttempts = !["waiting", "scheduled", "blocked", "paused"].includes(page.state);
+
   return (
     <table class="job-table">
       <thead>
@@ -302,6 +308,7 @@ function Pager({ page }: { readonly page: LoadedPage }): VNode | null {
   const offset = cursor === "" ? 0 : visited.get(cursor)?.offset;
   const previous = visited.get(cursor)?.previous;
   if (cursor === "" && next === undefined) return null;
+
   const onNext = (): void => {
     if (next !== undefined && offset !== undefined)
       visited.set(next, { previous: cursor, offset: offset + rows.length });
@@ -310,6 +317,7 @@ function Pager({ page }: { readonly page: LoadedPage }): VNode | null {
     offset === undefined || rows.length === 0
       ? rows.length
       : `${formatCount(offset + 1)}–${formatCount(offset + rows.length)}`;
+
   return (
     <nav class="pager" aria-label="Pages">
       <span class="faint">

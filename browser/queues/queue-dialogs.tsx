@@ -51,6 +51,7 @@ export function ResumeGroupButton({ queue, pause }: QueueProps & { readonly paus
       onConfirm={() => callApi("queue.resume", { queue: queue.name, group: pause.group })}
     />
   );
+
   return (
     <DialogButton variant="text" renderDialog={renderDialog}>
       Resume…
@@ -115,6 +116,7 @@ function ResumeDialog({ queue, close }: QueueProps & DialogProps): VNode {
     const message = "This queue is paused for all tenants, so it can't be resumed for just one";
     throw new ApiError({ error: { code: "KRON_FORBIDDEN", message } });
   };
+
   return (
     <ConfirmDialog
       title={`Resume ${shortId(name)}?`}
@@ -147,11 +149,13 @@ function EditLimitsDialog({ queue, close }: QueueProps & DialogProps): VNode {
   // Only edited fields are sent, so someone else's change to another limit isn't undone.
   const [edits, setEdits] = useState<Readonly<Record<string, string>>>({});
   const details = useLive(name, () => callApi("queue.details", { queue: name })).value;
+
   const changes: QueueChanges = Object.fromEntries(
     Object.entries(edits).map(([limit, text]) => [limit, parseLimit(limit as keyof QueueChanges, text.trim())]),
   );
   const overridden = { ...override?.limits, ...changes };
   const limits = Object.fromEntries(limitNames.map((limit) => [limit, overridden[limit] ?? declared[limit]]));
+
   return (
     <ConfirmDialog
       title={`Edit limits for ${shortId(name)}`}

@@ -41,6 +41,7 @@ function CronTester({ timezone, dst }: Pick<CronSpec, "timezone" | "dst">): VNod
   const changes =
     parsed.cron === undefined ? [] : clockChangesFor(schedule, "", times.nowMs, times.nowMs + 731 * dayMs);
   const options = `cron: ${JSON.stringify(expression.trim())},\n  timezone: ${JSON.stringify(timezone)},${dst === "vixie" ? "" : `\n  dst: "${dst}",`}`;
+
   return (
     <>
       <Title name="Cron" description="Enter an expression to see when it runs. This doesn't change any timers." />
@@ -152,6 +153,7 @@ export function tryParseCron(schedule: CronSpec, id: string): { readonly cron?: 
     return { cron: parseSchedule(schedule, id) };
   } catch (error) {
     if (!isKronError(error)) throw error;
+
     const from = Number(error.details?.offset ?? 0);
     const to = from + Number(error.details?.length ?? 0);
     const problem = (
@@ -193,6 +195,7 @@ export function NextRuns(props: {
   const firstMs = dueMs[0];
   const lastMs = dueMs.at(-1) ?? 0;
   if (firstMs === undefined) return <p class="soft">No upcoming runs.</p>;
+
   const changes = clockChangesFor(schedule, id, firstMs - dayMs, Math.min(lastMs, firstMs + 3_660 * dayMs) + dayMs);
   const hasSeconds = dueMs.some((atMs) => atMs % minuteMs >= 1_000);
   const dstNoteFor = (dueAtMs: number): string | undefined => {
@@ -204,6 +207,7 @@ export function NextRuns(props: {
     return effect === undefined || effect === "skipped" ? undefined : dstNotes[effect];
   };
   const isLong = dueMs.some((atMs) => times.date(atMs).length > 11);
+
   return (
     <ol class="lines next">
       {dueMs.map((atMs) => (

@@ -27,6 +27,7 @@ function Failures({ list }: { readonly list: FailureList }): VNode {
   const earlierCount = groups.filter((group) => group.lastAtMs < fromMs).length;
   const recentCount = Math.min(count, groupCount - earlierCount);
   const openCount = groups.filter((group) => group.openCount > 0).length;
+
   const openText =
     recentCount === 1 ? "The error is unresolved." : `${pluralize(openCount - earlierCount, "is", "are")} unresolved.`;
   const atLeast = isComplete ? "" : "At least ";
@@ -41,6 +42,7 @@ function Failures({ list }: { readonly list: FailureList }): VNode {
       `${pluralize(earlierCount, "earlier error is", "earlier errors are")} still unresolved.`,
     !isComplete && "Still checking…",
   );
+
   return (
     <>
       <Title name="Failures" description={description} />
@@ -77,6 +79,7 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
   const [latest] = timerGroups
     .flatMap(({ last, lastOpen }) => (openCount === 0 ? last : (lastOpen ?? [])))
     .sort((a, b) => b.atMs - a.atMs);
+
   const retryLabel = `Retry ${pluralize(openIds.length, "run")}`;
   const retry = async (requestId: string): Promise<void> => {
     const { changedCount, items } = await callApi("timer.change", {
@@ -84,6 +87,7 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
       ids: [...openIds],
       requestId,
     });
+
     const reason = items.find(({ changed }) => !changed)?.reason;
     const skippedText =
       changedCount < openIds.length &&
@@ -91,6 +95,7 @@ function FailureRow({ group }: { readonly group: FailureGroup }): VNode {
     setResult(sentences(`You retried ${pluralize(changedCount, "run")} ${times.at(times.nowMs)}.`, skippedText));
   };
   const [requestId] = useState(newRequestId);
+
   return (
     <li class={isQuiet ? "quiet" : undefined}>
       <Icon name={isQuiet ? "none" : "failed"} />
@@ -157,6 +162,7 @@ function describeCause(group: FailureGroup, times: TimeFormatter): string {
     ({ openCount, recoveredAtMs }) => openCount === 0 && recoveredAtMs !== undefined,
   );
   const verb = (count: number): string => (count === 1 ? "has" : "have");
+
   return sentences(
     describeAfterStart(group, times),
     `${group.count === 1 ? "Failed" : "Last failed"} ${times.at(lastAtMs)}.`,

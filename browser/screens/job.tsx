@@ -92,6 +92,7 @@ export async function jobScreen(route: Route): Promise<ScreenView> {
     if (code !== "KRON_TIMER_NOT_FOUND") throw error;
     throw new ApiError({ error: { code, message: `There's no job ${shortId(id)}. It may have aged out of history` } });
   });
+
   if (details.job.isRecurring || details.job.task === undefined) return redirect(route, timerHref(id));
   return { title: id, content: <Job details={details} /> };
 }
@@ -112,6 +113,7 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
   const earlier = runId === current?.runId ? undefined : explanation?.entry;
   const view = earlier ?? current;
   const payload = earlier === undefined ? timer.payload : explanation?.payload;
+
   const showResult = (message: VNode | string): void => {
     replaceQuery({ shown: "" });
     setResult(message);
@@ -125,12 +127,14 @@ function Job({ details }: { readonly details: JobDetails }): VNode {
   // Before a job is due, the limits say nothing about when it will start.
   const hasConditions = state === "waiting" || isStalled(conditions);
   const hasTenant = (session.tenant ?? currentRoute().query.get("tenant")) !== null;
+
   const badge = (
     <span class={`badge ${iconTone(stateIcons[state])}`}>
       <Icon name={stateIcons[state]} />
       {state}
     </span>
   );
+
   return (
     <>
       <Breadcrumbs
@@ -238,24 +242,28 @@ function Actions({ job, payload, onResult }: ActionProps & { readonly payload: u
   // This state lives here rather than in the button, which disappears if the job's state changes while the dialog is open.
   const [request, setRequest] = useState<{ readonly action: JobAction; readonly selection: JobSelection }>();
   const [isEditing, setEditing] = useState(false);
+
   const finish = (message: VNode | string): void => {
     setEditing(false);
     setRequest(undefined);
     setBusy(false);
     onResult(message);
   };
+
   const start = (action: JobAction): void => {
     const selection = { queue, state, ids: [id] };
     if (jobActions[action].needsConfirmation) {
       setRequest({ action, selection });
       return;
     }
+
     setBusy(true);
     refreshAfter(changeJobs(action, selection, { timezone: times.zone.name, requestId: newRequestId() })).then(
       (changedCount) => finish(describeJobResult(action, state, id, changedCount)),
       (error: unknown) => finish(<span class="bad">{formatApiError(toApiError(error))}</span>),
     );
   };
+
   return (
     <div class="actions">
       {(state === "dead" || state === "dismissed" || state === "completed") && (
@@ -315,6 +323,7 @@ function Conditions({ details: { job, conditions } }: { readonly details: JobDet
   );
   const queue = useLive(fixable && job.queue, () => callApi("queue.get", { queue: job.queue ?? "" })).value;
   const Fix = fixable?.kind === "queuePause" ? PauseButton : EditLimitsButton;
+
   return (
     <Section name={job.attempt === 0 ? "Why it hasn't started" : "Why its next attempt hasn't started"}>
       <ul class="lines">
@@ -379,6 +388,7 @@ function AttemptList(props: {
           const isFailure = outcome !== "SUCCEEDED" && outcome !== "RUNNING" && outcome !== "CANCELLED";
           const failureIcon = index === 0 && isDead(view) ? "failed" : "retrying";
           const icon = isFailure ? failureIcon : outcomeLabels[outcome];
+
           return (
             <li key={attempt}>
               <Icon name={icon} />
@@ -435,6 +445,7 @@ function Details({ details: { job, timer, snoozeCount } }: { readonly details: J
   const { queue, state, task, group, priority, createdAtMs } = job;
   const filterLink = (name: string, value: string | undefined): VNode | string | undefined =>
     value && queue ? <a href={queueHref(queue, { state, q: searchTerm(name, value) })}>{value}</a> : value;
+
   return (
     <Section name="Details">
       <DescriptionList

@@ -13,6 +13,7 @@ export function LoginScreen({ kind, isTokenRejected, isBlocked }: LoginPrompt): 
     // The token goes in an HTTP header, which allows only printable ASCII.
     connection.setToken(token.trim().replace(/[^!-~]/g, "?"));
   };
+
   return (
     <main>
       <div class="standalone login">

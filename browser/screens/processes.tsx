@@ -25,6 +25,7 @@ function Processes({ list }: { readonly list: ProcessList }): VNode {
   // App processes serve every tenant, so they're hidden from a tenant's view.
   const isTenant = Boolean(session.tenant ?? currentRoute().query.get("tenant"));
   const emptyText = isTenant ? "This tenant has no workers." : "No processes are running.";
+
   const unhealthyCount = cluster?.nodes.filter((node) => nodeState(node) !== "ready").length ?? 0;
   const healthyText = processCount === 1 ? "healthy" : "all healthy";
   const health = unresponsiveCount > 0 ? `${formatCount(unresponsiveCount)} unresponsive` : healthyText;
@@ -34,6 +35,7 @@ function Processes({ list }: { readonly list: ProcessList }): VNode {
     unhealthyCount > 0 && `${pluralize(unhealthyCount, "node isn't", "nodes aren't")} ready.`,
     processCount > processes.length && `Showing the first ${processes.length}.`,
   );
+
   return (
     <>
       <Title name="Processes" description={description} />

@@ -38,6 +38,7 @@ function Queue({ details }: DetailsProps): VNode {
   const { queue, groups, errors, tasks, processes } = details;
   const { name } = queue;
   const status = queueStatus(queue, useFreshHealth());
+
   return (
     <>
       <Breadcrumbs steps={[["Queues", href("queues")], [shortId(name)]]} />
@@ -93,6 +94,7 @@ function Summary({ details, status }: DetailsProps & { readonly status: QueueSta
   const { pause } = details.queue;
   const { issue, label } = status;
   const text = issue && describeIssue(issue, times.nowMs);
+
   return (
     <>
       {pause !== undefined && issue?.check !== "pauses" && <b class="warn">{sentence(describePause(pause, times))} </b>}
@@ -112,6 +114,7 @@ function Limits({ details: { queue, processes, maxGroupRunningCount } }: Details
     globalConcurrency: running,
     groupConcurrency: maxGroupRunningCount,
   };
+
   return (
     <Section
       name="Limits"
@@ -154,6 +157,7 @@ function PausedGroups({ details: { queue } }: DetailsProps): VNode {
   const { times } = usePageState();
   const { pausedGroups = [], pausedGroupCount = 0 } = queue;
   const note = pausedGroupCount > maxPausedGroupRows && `${maxPausedGroupRows} of ${formatCount(pausedGroupCount)}`;
+
   return (
     <Section name="Paused groups" note={note}>
       <ul class="lines">
@@ -200,6 +204,7 @@ function Groups({ details: { queue, groups } }: DetailsProps): VNode {
             const link = (state: string): string => queueHref(queue.name, { state, q: searchTerm("group", group) });
             const startedState = retryingCount > 0 ? "retrying" : "running";
             const isFull = limit !== undefined && runningCount >= limit;
+
             return (
               <tr key={group}>
                 <td class="truncate">
@@ -234,6 +239,7 @@ function TopErrors({ details: { queue, errors, hasAllErrors } }: DetailsProps): 
     { text: message || name, query, state: "dead", count: deadCount },
     { text: message || name, query, state: "retrying", count: retryingCount },
   ]);
+
   return (
     <Section name="Top errors">
       <ul class="lines">

@@ -60,10 +60,12 @@ function Queues({ queues }: { readonly queues: readonly QueueView[] }): VNode {
   const health = useFreshHealth();
   const activity = useLive("", () => callApi("activity", { byQueue: true })).value;
   const series = new Map(activity?.queues.map((queue) => [queue.name, queue]));
+
   const totals = sumCounts(queues);
   const statuses = queues.map((queue) => queueStatus(queue, health));
   const issueCount = statuses.filter(({ issue }) => issue !== undefined).length;
   const isHealthy = statuses.every(({ label }) => label === "Healthy");
+
   const description = sentences(
     issueCount > 0 &&
       `${issueCount} of ${pluralize(queues.length, "queue")} ${issueCount === 1 ? "needs" : "need"} attention.`,
@@ -185,6 +187,7 @@ function QueueRow(props: {
   const isStorm = issue?.check === "retry-storms";
   const stateIcon = queue.isPaused ? "held" : "none";
   const tones: Readonly<Record<string, string | undefined>> = { dead: "bad", retrying: isStorm ? "warn" : undefined };
+
   return (
     <tr>
       <td>

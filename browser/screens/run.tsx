@@ -66,6 +66,7 @@ function Run({ details }: { readonly details: RunExplanation }): VNode | null {
   const triggered = useTriggeredRun(id);
   const view = entry ?? run;
   if (view === undefined) return null;
+
   const attempts = listAttempts(view, times.nowMs);
   const tenant = session.tenant ?? currentRoute().query.get("tenant");
   return (
@@ -119,6 +120,7 @@ function Actions({
 }): VNode | null {
   const { timerId: id, run, timer, payload } = details;
   const requestId = newRequestId();
+
   if (run !== undefined) {
     const { runId, state } = run;
     const cancel = (close: () => void): VNode => (
@@ -138,12 +140,14 @@ function Actions({
       </>
     );
   }
+
   if (timer?.state === "cancelled") return null;
   // The server doesn't let dashboard users set the payload for command, module, or HTTP targets.
   const acceptsPayload = [timer?.options.command, timer?.options.module, timer?.options.http].every(
     (target) => target === undefined,
   );
   const isJob = (timer?.options.after ?? timer?.options.at) !== undefined;
+
   const track = (runId: string): void => {
     pinRunInUrl(details);
     triggered.track(runId);
@@ -156,6 +160,7 @@ function Actions({
         : callApi("timer.trigger", { id, requestId, ...(hasOwnPayload(details) && { payload }) }),
     );
   };
+
   return (
     <>
       {acceptsPayload && (
@@ -220,10 +225,12 @@ export function EditPayloadDialog(
   const [text, setText] = useState(formatJson(props.payload ?? {}));
   // Resubmitting the same payload after a lost response must not start a second run.
   const requestId = useMemo(newRequestId, [text]);
+
   const submit = async (): Promise<void> => {
     const payload: unknown = JSON.parse(text);
     onRun((await callApi("timer.trigger", { id, payload, requestId })).runId);
   };
+
   return (
     <ConfirmDialog
       title="Edit payload and run"
@@ -260,6 +267,7 @@ export function RunOutput({
   const { times } = usePageState();
   const { log = [], droppedLineCount = 0 } = view;
   const entry = "outcome" in view ? view : undefined;
+
   return (
     <>
       {log.length > 0 && (
@@ -310,6 +318,7 @@ export function Errors({
 }): VNode | null {
   const last = failures.at(-1);
   if (last === undefined) return null;
+
   const { error, attempt } = last;
   const { noRetry: _, ...details } = error.details ?? {};
   const others = failures.filter((other) => other.error.message !== error.message);
@@ -318,6 +327,7 @@ export function Errors({
     others.length === 0 && failures.length > 1
       ? `same error on ${all}${failures.length} attempts`
       : `attempt ${attempt}`;
+
   return (
     <section aria-label="Error">
       <div
@@ -363,6 +373,7 @@ function Stack({ error }: { readonly error: ErrorInfo }): VNode | null {
     .map((line) => line.trim().replace("file://", ""));
   const appFrames = lines.filter((line) => !/node_modules|\bnode:|<anonymous>\)$/.test(line));
   if (lines.length === 0) return null;
+
   const shown = isExpanded || appFrames.length === 0 ? lines : appFrames;
   return (
     <div class="below">
@@ -390,6 +401,7 @@ function summary({ entry, run, timer, typicalMs }: RunExplanation, times: TimeFo
   const { isManual, dueAtMs = 0 } = entry ?? run ?? {};
   const due = `${isManual ? "Triggered manually" : "Due"} ${times.at(dueAtMs)}`;
   const usually = typicalMs !== undefined && `Usually takes ${formatDurationLabel(typicalMs)}.`;
+
   if (run?.state === "scheduled") return `${due}. Next attempt ${times.relative(run.retryAtMs ?? dueAtMs)}.`;
   if (run?.state === "retrying" && run.retryAtMs !== undefined)
     return `${due}. Attempt ${run.attempt} of ${run.maxAttempts} failed. Next attempt ${times.relative(run.retryAtMs)}.`;
@@ -400,6 +412,7 @@ function summary({ entry, run, timer, typicalMs }: RunExplanation, times: TimeFo
       sentence(due, `running for ${formatDurationLabel(times.nowMs - (run?.startedAtMs ?? dueAtMs))}`),
       usually,
     );
+
   const { outcome, finishedAtMs, attempts, reason } = entry;
   const next =
     timer?.nextRunAtMs !== undefined && timer.state !== "paused" && `Next run: ${times.when(timer.nextRunAtMs)}.`;
@@ -420,6 +433,7 @@ export function listAttempts(view: HistoryEntry | RunView, nowMs: number): Attem
     fromMs: endedAtMs - durationMs,
     toMs: endedAtMs,
   }));
+
   if ("state" in view) {
     if (view.state === "running")
       all.push({ attempt: view.attempt, outcome: "RUNNING", fromMs: view.startedAtMs ?? nowMs, toMs: nowMs });
@@ -443,6 +457,7 @@ function detailRows(
   const waitMs = totalMs - attempts.reduce((sum, { fromMs, toMs }) => sum + toMs - fromMs, 0);
   const host = process?.host ? ` on ${process.host}` : "";
   const hasAllAttempts = attempts.length === last?.attempt;
+
   return [
     ["Trigger", describeTrigger(view, isJob)],
     [
@@ -511,6 +526,7 @@ function findRelatedEvents(
       icon: "waiting",
       text: `Kron was down when this run was due, from ${downtime.isExact ? "" : "about "}${times.when(downtime.fromMs)} to ${times.when(downtime.toMs)}`,
     });
+
   if (group !== undefined) {
     const link = [`View all ${formatCount(group.count)}`, groupHref(group)] as const;
     const current = group.timerGroups.find(({ kind, id }) => kind === timerGroup.kind && id === timerGroup.id);
@@ -518,6 +534,7 @@ function findRelatedEvents(
       times.when(firstAtMs) === times.when(last.atMs)
         ? times.at(firstAtMs)
         : `from ${times.when(firstAtMs)} to ${times.when(last.atMs)}`;
+
     all.push({ icon: "started", text: describeAfterStart(group, times)?.slice(0, -1) });
     if (current !== undefined && current.count > 1) {
       const runs = pluralize(current.count, `${timerGroupName(current)} run`);
@@ -527,6 +544,7 @@ function findRelatedEvents(
         link,
       });
     }
+
     for (const other of otherTimerGroups(group, timerGroup).slice(0, 3)) {
       const runs = other.kind === "timer" ? "" : `${pluralize(other.count, "run")} of `;
       all.push({
@@ -541,6 +559,7 @@ function findRelatedEvents(
         });
     }
   }
+
   if (succeededBefore > 0 && entry?.outcome === "DEAD") {
     const runs = succeededBefore === 1 ? "run" : `${succeededBefore} runs`;
     all.push({
@@ -549,6 +568,7 @@ function findRelatedEvents(
       link: ["History", timerHref(timerId)],
     });
   }
+
   if (latest !== undefined && !isJob) {
     const label = outcomeLabels[latest.outcome];
     const verb = label === "succeeded" || label === "failed" ? label : `was ${label}`;
@@ -558,6 +578,7 @@ function findRelatedEvents(
       ...(latest.runId && { link: ["View run", runHref(timerId, latest.runId)] }),
     });
   }
+
   return all.filter(({ text }) => text !== undefined);
 }
 

@@ -24,6 +24,7 @@ const excerptChars = 140;
 export async function searchScreen({ query }: Route, timezone: string): Promise<ScreenView> {
   const searchText = query.get("q") ?? "";
   const after = query.get("after") ?? "";
+
   let page: SearchPage = { items: [], next: after };
   for (let count = 0; count < maxCallsPerPage && page.next !== undefined && page.items.length < pageSize; count++) {
     const more = await callApi("search", {
@@ -66,6 +67,7 @@ function Search({
   const { times } = usePageState();
   const filter = parseSearchQuery(searchText, { nowMs: times.nowMs, zone: times.zone });
   const { text: texts = [] } = filter;
+
   // A retried job has several runs.
   const noun = jobs.size === items.length ? "job" : "run";
   // We only know about this page, so the count is a lower bound if there's another.
@@ -75,11 +77,13 @@ function Search({
   const atLeast = isPartial ? "At least " : "";
   const countLabel =
     items.length === 0 ? `${no} ${more}runs` : `${atLeast}${pluralize(items.length, `${more}${noun}`)}`;
+
   const isSingular = items.length === 1;
   const isTextOnly = texts.length > 0 && Object.keys(filter).length === 1;
   let name = `${countLabel} ${isSingular ? "matches" : "match"}`;
   if (isTextOnly) name = `${countLabel} ${isSingular ? "mentions" : "mention"} ${formatList(texts.map(bidiIsolate))}`;
   else if (searchText === "") name = "Recent runs";
+
   const states = [
     ...[...jobs.values()].map(({ state }) => state),
     ...items
@@ -94,6 +98,7 @@ function Search({
   const partialCoverage =
     searchedToMs === undefined ? "unfinished runs and jobs" : `back to ${times.when(searchedToMs)}`;
   const coverage = isPartial ? partialCoverage : "all retained history";
+
   const description = sentences(
     (isPartial || isLaterPage) && counts.length > 0 && "On this page:",
     sentence(...counts),
@@ -101,6 +106,7 @@ function Search({
     prunedUntilMs !== undefined && `History before ${times.when(prunedUntilMs)} may have been pruned.`,
     isDamaged === true && "Some history is damaged or missing; run kron doctor.",
   );
+
   const { task, tags: [tag] = [] } = items[0] ?? {};
   const hints = [
     !filter.outcome && !filter.state && "is:failed",
@@ -110,6 +116,7 @@ function Search({
     filter.since === undefined && "since:yesterday",
     filter.late === undefined && "late",
   ].filter((hint) => hint !== false);
+
   return (
     <>
       <Title name={name} description={description} />
@@ -164,6 +171,7 @@ function SearchResult({
 }): VNode {
   const { timerId, runId, atMs, payload, tags, entry } = item;
   const [icon, status] = job === undefined ? describeState(item) : describeJob(item, job);
+
   const excerptSources = [
     formatIndentedJson(payload).replace(/\n */g, " "),
     tags.join(", "),
@@ -175,6 +183,7 @@ function SearchResult({
   );
   const source = excerptSources.find((text) => text !== "" && pattern.test(text)) ?? excerptSources[0] ?? "";
   const from = Math.max(0, source.search(pattern) - excerptChars / 2);
+
   return (
     <li>
       <Icon name={icon} />

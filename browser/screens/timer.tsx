@@ -58,6 +58,7 @@ export async function timerScreen(route: Route): Promise<ScreenView> {
     callApi("run.list", { timerId: id, limit: 1 }),
     callApi("timer.next", { id, count: nextRunCount }),
   ]);
+
   if (row === null) throw new ApiError({ error: { code: "KRON_TIMER_NOT_FOUND", message: `Timer not found: ${id}` } });
   if (hasJobPage(row)) return redirect(route, jobHref(id));
   return { title: id, content: <Timer row={row} entries={history.items} runs={runs.items} dueMs={dueMs} /> };
@@ -73,10 +74,12 @@ function Timer(data: TimerData): VNode {
   const { schedule, target, jitterMs } = definition;
   const { times } = usePageState();
   const triggered = useTriggeredRun(id);
+
   const durations = entries
     .flatMap(({ outcome, durationMs }) => (outcome === "SUCCEEDED" ? (durationMs ?? []) : []))
     .sort((a, b) => a - b);
   const typicalMs = durations[durations.length >> 1];
+
   const isFinished = ["completed", "dead", "missed", "dismissed", "cancelled"].includes(state);
   const isJob = schedule.kind === "after" || schedule.kind === "at";
   // A retry keeps the idempotency key. Triggering a pending job promotes it, and returns a run ID that we can track.
@@ -86,6 +89,7 @@ function Timer(data: TimerData): VNode {
   const runLabel = canReopen ? "Retry" : "Run now";
   const run = (): void =>
     triggered.start(() => callApi(canReopen ? "timer.retry" : "timer.trigger", { id, requestId: newRequestId() }));
+
   return (
     <>
       <Breadcrumbs steps={[["Timers", href("timers")], [shortId(id)]]} />
@@ -206,6 +210,7 @@ function State({ row: { timer }, entries: [last], runs: [run] }: TimerData): VNo
         {text}
       </a>
     );
+
   if (state === "paused") return link("warn", undefined, "Paused.");
   if (state === "cancelled") return link("", undefined, "Cancelled.");
   if (state === "orphaned") return link("warn", undefined, "Waiting: no running process has a handler for it.");
@@ -226,6 +231,7 @@ function HistoryRow({ entry }: { readonly entry: HistoryEntry }): VNode {
   const label = outcomeLabels[outcome];
   const when = <Time atMs={dueAtMs} />;
   const error = outcome === "DEAD" ? `: ${bidiIsolate(summarizeMessage(failures.at(-1)?.error.message ?? ""))}` : "";
+
   return (
     <li>
       <Icon name={label} />
@@ -262,6 +268,7 @@ function SchedulePreview({
   const preview = { ...schedule, expression };
   const { cron, problem } = tryParseCron(preview, id);
   const isUnchanged = expression === schedule.expression;
+
   return (
     <>
       <Section
@@ -339,6 +346,7 @@ function PauseDialog({
 }: DialogProps & { readonly timer: TimerView }): VNode {
   const [isPaused] = useState(state === "paused");
   const [catchUp, setCatchUp] = useState(false);
+
   if (!isPaused) {
     const description = `It won't run on its schedule until it's resumed.${runningCount > 0 ? ` ${pluralize(runningCount, "active run")} will finish.` : ""}`;
     return (
@@ -351,6 +359,7 @@ function PauseDialog({
       />
     );
   }
+
   const isJob = (options.after ?? options.at) !== undefined;
   const description = isJob
     ? "If it's overdue, it will run now, unless it's past its misfire cutoff."

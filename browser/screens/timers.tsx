@@ -30,6 +30,7 @@ export async function timersScreen({ query }: Route): Promise<ScreenView> {
   const show = stateFilters.find((name) => name === query.get("show"));
   const match = query.get("q") ?? "";
   const cursor = query.get("after") ?? "";
+
   const table = await callApi("timer.table", {
     sort: "attention",
     summary: true,
@@ -39,6 +40,7 @@ export async function timersScreen({ query }: Route): Promise<ScreenView> {
     ...(match && { match }),
     ...(cursor && { cursor }),
   });
+
   return {
     title: "Timers",
     isComplete: table.isComplete,
@@ -63,12 +65,14 @@ function Timers({
     ),
     match !== "" && `${pluralize(total, "matches", "match")} the filter.`,
   );
+
   const urgentCount = rows.filter(({ isDead, state }) => isDead || state === "running").length;
   const nextMs = (row: TableTimer | TableGroup): number => nextAtMsOf(row) ?? Number.MAX_VALUE;
   const all = [
     ...rows.slice(0, urgentCount),
     ...[...rows.slice(urgentCount), ...groups].sort((a, b) => nextMs(a) - nextMs(b)),
   ];
+
   return (
     <>
       <Title name="Timers" description={description}>
@@ -149,6 +153,7 @@ function TimerRow({ row: timer }: { readonly row: TableTimer }): VNode {
       ? (["failed", "failed"] as const)
       : (stateIcons[timer.state] ?? (["none", ""] as const));
   const scheduleText = describeSchedule(schedule, timer.id, times.zone.name);
+
   return (
     <tr>
       <td>
@@ -183,6 +188,7 @@ function GroupRow({ group }: { readonly group: TableGroup }): VNode {
     .map((name) => counts[name] > 0 && `${formatCount(counts[name])} ${filterLabels[name]}`)
     .filter(Boolean)
     .join(", ");
+
   return (
     <tr>
       <td>

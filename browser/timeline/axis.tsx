@@ -26,6 +26,7 @@ export function Axis({ context }: { readonly context: ChartContext }): VNode {
   const ticks = axisTicks(context).filter(
     ({ x }) => Math.abs(x - scale.middle) > 44 && x > scale.left + 16 && x < scale.right - 16,
   );
+
   return (
     <div class="axis">
       <svg class="chart" width={scale.right} height={axisHeight} aria-hidden="true">
@@ -76,6 +77,7 @@ export function Background({ context, top = 0 }: { readonly context: ChartContex
     />
   );
   const line = (className: string, x: number): VNode => <line class={className} x1={x} x2={x} y1={top} y2="100%" />;
+
   return (
     <g>
       {column("future", (scale.fromMs + scale.toMs) / 2, scale.toMs)}
@@ -185,23 +187,27 @@ function placeAnnotations({ view, scale, times }: ChartContext): Label[] {
     const lengthMs = Math.max(0, offsetBeforeMs - offsetAfterMs);
     candidates.push({ fromMs: atMs - lengthMs, toMs: atMs + lengthMs, texts: [long, "DST"] });
   }
+
   const peak = findPeak(scale.buckets(view, "future", view.all.due));
   if (peak !== undefined) {
     const count = formatCount(peak.count);
     candidates.push({ ...peak, texts: [`${count} due at ${times.clock(peak.fromMs)}`, count] });
   }
+
   for (const downtime of view.downtimes) candidates.push({ ...downtime, texts: ["Kron was down", "down"] });
   for (const start of view.starts) {
     if (!view.downtimes.some(({ toMs }) => Math.abs(toMs - start.atMs) < view.stepMs)) {
       candidates.push({ fromMs: start.atMs, toMs: start.atMs, texts: [describeStart(start), "start"] });
     }
   }
+
   const occupied = [{ from: scale.middle - 2, to: scale.middle + 2 }];
   return candidates.flatMap(({ fromMs, toMs, texts }) => {
     if (!scale.isVisible(fromMs, toMs)) return [];
     const choices = texts.flatMap((text) =>
       [scale.x(toMs) + 5, scale.x(fromMs) - 5 - textWidth(text)].map((x) => ({ x, text, end: x + textWidth(text) })),
     );
+
     // Keep annotations about the past to the left of the "now" line.
     const maxRight = toMs <= times.nowMs ? scale.middle : scale.right;
     const placement = choices.find(

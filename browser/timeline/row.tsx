@@ -77,6 +77,7 @@ export function drawRow(row: TimelineRow, context: ChartContext): DrawnRow {
     drawFailures(drawing);
   } else drawCounts(drawing);
   drawCurrent(drawing);
+
   const chart = (
     <svg class="chart" width={context.scale.right} height={rowHeight} aria-hidden="true">
       {drawing.shapes}
@@ -89,6 +90,7 @@ function drawRuns(drawing: Drawing): void {
   const { row, scale, times, shapes, hotspots } = drawing;
   const runs = spansFor(drawing, "succeeded", ({ outcome }) => outcome === "SUCCEEDED");
   const gap = row.hasAllMarks ? medianGap(runs.map(({ left }) => left)) : 1;
+
   if (gap < minRunGap) {
     for (const { left, right } of mergeSpans(runs, gap * 1.5 + 1)) {
       const from = left - scale.left < gap ? scale.left : left;
@@ -96,6 +98,7 @@ function drawRuns(drawing: Drawing): void {
       shapes.push(bar("succeeded", from, Math.max(3, to - from), 4));
     }
   }
+
   const others = row.marks.filter(({ outcome }) => outcome === "CANCELLED" || outcome === "SKIPPED_OVERLAP");
   for (const run of [...runs, ...marksToSpans(others, scale)]) {
     const { left, right, count, mark } = run;
@@ -109,12 +112,14 @@ function drawRuns(drawing: Drawing): void {
       });
       continue;
     }
+
     const { outcome, dueAtMs, fromMs, toMs, runId } = mark;
     const hasWaited = scale.pixels(fromMs - dueAtMs) > 3;
     if (gap >= minRunGap && runId !== undefined) {
       if (hasWaited) shapes.push(bar("waited", scale.x(dueAtMs), left - scale.x(dueAtMs) - 1));
       shapes.push(bar(outcomeLabels[outcome], left, Math.max(3, right - left)));
     }
+
     const text = sentences(
       runId !== undefined && `Took ${formatDurationLabel(toMs - fromMs)}.`,
       hasWaited && `Was due ${times.at(dueAtMs)}.`,
@@ -138,6 +143,7 @@ function drawMissed(drawing: Drawing): void {
     const { count, fromMs, toMs } = missed;
     const { left, right } = widen(missed, 14, drawing);
     shapes.push(bar("missed", left, right - left));
+
     const wasDown = view.downtimes.some((downtime) => downtime.fromMs <= fromMs && toMs <= downtime.toMs);
     const title =
       count === 1 && missed.mark
@@ -186,6 +192,7 @@ function drawDueTimes(drawing: Drawing): void {
   const { id, nextAtMs, typicalMs, schedule } = row;
   if (row.pausedCount > 0) shapes.push(label("", scale.middle + 8, "paused"));
   if (row.pausedCount > 0) return;
+
   const usually = typicalMs !== undefined && `Usually takes ${formatDurationLabel(typicalMs)}.`;
   const due = (atMs: number): Hotspot => ({
     left: Math.max(scale.middle, scale.x(atMs)),
@@ -193,11 +200,13 @@ function drawDueTimes(drawing: Drawing): void {
     title: `Due ${formatInstant(drawing, atMs)}`,
     text: sentences(sentence(capitalize(times.relative(atMs))), usually),
   });
+
   if (nextAtMs !== undefined && nextAtMs >= scale.toMs) {
     shapes.push(offscreenLabel(nextAtMs, drawing));
     hotspots.push({ ...due(nextAtMs), left: scale.right - 80 });
     return;
   }
+
   const ticks = row.dueTimes?.filter((atMs) => scale.isVisible(atMs)).map(due);
   const gap = ticks === undefined ? 1 : medianGap(ticks.map(({ left }) => left));
   if (ticks === undefined || gap < minRunGap) {
@@ -218,11 +227,13 @@ function drawDueTimes(drawing: Drawing): void {
     }
     return;
   }
+
   for (const tick of ticks) {
     if (tick.right - tick.left > 4) shapes.push(bar("length", tick.left, tick.right - tick.left));
     shapes.push(bar("due", tick.left, 2));
     hotspots.push(tick);
   }
+
   for (const { effect, firstLocalMs, offsetAfterMs } of clockChangesFor(schedule, id, times.nowMs, scale.toMs)) {
     const repeatedAtMs = firstLocalMs - offsetAfterMs;
     if (effect !== "run once" || !scale.isVisible(repeatedAtMs)) continue;
@@ -243,11 +254,13 @@ function drawCounts(drawing: Drawing): void {
   const past = scale.buckets(view, "past", succeeded, dead, missed);
   const future = scale.buckets(view, "future", due);
   const size = { maxCount: largestCount([...past, ...future], 4), bottom: rowHeight - 4, height: rowHeight - 9 };
+
   const ran = scale.buckets(view, "past", succeeded, dead);
   shapes.push(
     steppedArea({ className: "ran", steps: ran, ...size }, scale),
     steppedArea({ className: "later", steps: future, ...size }, scale),
   );
+
   for (const step of past) {
     const { index, left, right, count } = step;
     const [failedCount = 0, missedCount = 0] = [dead, missed].map((list) => list?.[index]);
@@ -261,8 +274,10 @@ function drawCounts(drawing: Drawing): void {
         rx={1}
       />
     );
+
     if (missedCount > 0) shapes.push(baselineBar("missed", 9));
     if (failedCount > 0) shapes.push(baselineBar("failed", 7));
+
     const title = sentence(
       pluralize(count, "run"),
       failedCount > 0 && `${formatCount(failedCount)} failed`,
@@ -279,14 +294,17 @@ function drawCounts(drawing: Drawing): void {
       href: spanSearchHref(drawing, step, failedCount > 0 ? "is:failed" : ""),
     });
   }
+
   for (const step of future)
     hotspots.push({ ...step, title: `${pluralize(step.count, "run")} due`, text: formatSpan(step, times) });
+
   for (const steps of [ran, future]) {
     const peak = findPeak(steps);
     const isAlone = peak !== undefined && !steps.some(({ left }) => left > peak.left && left < peak.right + 50);
     const hasRoom = peak !== undefined && peak.right + 50 < (steps === ran ? scale.middle : scale.right);
     if (isAlone && hasRoom) shapes.push(label("", peak.right + 5, formatCount(peak.count)));
   }
+
   if (row.nextAtMs !== undefined && row.nextAtMs >= scale.toMs) shapes.push(offscreenLabel(row.nextAtMs, drawing));
   if (row.pausedCount > 0 && row.pausedCount === row.timerCount) shapes.push(label("", scale.middle + 8, "paused"));
 }
@@ -318,8 +336,10 @@ function drawCurrent({ row, scale, times, shapes, hotspots }: Drawing): void {
       href: runHref(timerId, runId),
     });
   }
+
   // A busy queue always has jobs that wait briefly, so ignore short waits.
   if (waitingCount === 0 || times.nowMs - waitingSinceMs < 5_000) return;
+
   const left = Math.min(scale.x(waitingSinceMs), scale.middle - 6);
   const waitingLabel = `${formatCount(waitingCount)} waiting`;
   shapes.push(bar("waiting", left, scale.middle - left, 14), label("warn halo", scale.middle + 8, waitingLabel));

@@ -73,6 +73,7 @@ export class Scale {
       const fromMs = view.fromMs + index * view.stepMs;
       const toMs = fromMs + view.stepMs;
       if (count === 0 || !this.isVisible(fromMs, toMs)) continue;
+
       // The current bucket may be a sliver, so give it a minimum width.
       const left = Math.min(Math.max(minLeft, this.x(fromMs)), maxRight - 2);
       steps.push({ index, fromMs, toMs, left, right: Math.max(left + 2, Math.min(maxRight, this.x(toMs))), count });

@@ -36,6 +36,7 @@ export async function timelineScreen({ query }: Route): Promise<ScreenView> {
   // The chart keeps scrolling between fetches, so request a few buckets beyond its edges.
   const steps = (2 * span.halfMs) / stepMs + 4;
   const view = await callApi("timeline", { span: steps * stepMs, steps, ...(match && { match }) });
+
   return {
     title: "Timeline",
     isComplete: view.isComplete,
@@ -60,6 +61,7 @@ function Timeline({
     () => (width === 0 ? [] : view.rows.map((row) => drawRow(row, context))),
     [view, width, scale.fromMs, times.zone],
   );
+
   return (
     <>
       <Title name="Timeline" description={summary(view, scale, span.label, times)}>
@@ -113,12 +115,14 @@ interface ActiveMark {
 function Rows({ rows }: { readonly rows: readonly DrawnRow[] }): VNode {
   const [active, setActive] = useState<ActiveMark>();
   const error = useRunError(active?.spot);
+
   const groups = new Map<string, DrawnRow[]>();
   const hasTags = rows.some(({ row }) => row.tag !== undefined && row.kind !== "task");
   for (const drawn of rows) {
     const name = groupName(drawn.row, hasTags);
     groups.set(name, [...(groups.get(name) ?? []), drawn]);
   }
+
   const { title, text } = active?.spot ?? {};
   return (
     <>
@@ -161,6 +165,7 @@ function Row(props: {
   const shift = active === undefined ? 0 : scale.pixels(active.scale.fromMs - scale.fromMs);
   const spot = active && { ...active.spot, left: active.spot.left + shift, right: active.spot.right + shift };
   const isActive = (other: Hotspot): boolean => spot?.title === other.title && Math.abs(spot.left - other.left) < 1;
+
   const hotspotAtPointer = ({
     clientX,
     currentTarget,
@@ -169,24 +174,29 @@ function Row(props: {
     target instanceof HTMLAnchorElement
       ? undefined
       : nearestHotspot(hotspots, clientX - currentTarget.getBoundingClientRect().left);
+
   const onHover = (event: TargetedPointerEvent<HTMLElement>): void => {
     const hotspot = hotspotAtPointer(event);
     if (hotspot !== active?.spot) onSelect(hotspot && { key, scale, spot: hotspot, isFromKeyboard: false });
   };
+
   // Touch screens have no hover, so the first tap only shows the tooltip.
   const open = (event: TargetedPointerEvent<HTMLElement>): void => {
     const hotspot = hotspotAtPointer(event);
     if (hotspot?.href !== undefined && isActive(hotspot) && event.button === 0) location.assign(hotspot.href);
     else onHover(event);
   };
+
   const onKeyDown = (event: KeyboardEvent): void => {
     if (event.key === "Escape") onSelect(undefined);
     if (event.key === "Enter" && active?.isFromKeyboard && spot?.href !== undefined) {
       event.preventDefault();
       location.assign(spot.href);
     }
+
     if ((event.key !== "ArrowLeft" && event.key !== "ArrowRight") || event.altKey || event.metaKey) return;
     event.preventDefault();
+
     const at = hotspots.findIndex(isActive);
     const firstAfter = at >= 0 ? at + 1 : hotspots.filter(({ left }) => left < (spot?.left ?? scale.middle)).length;
     const countBefore = at >= 0 ? at : firstAfter;
@@ -194,10 +204,12 @@ function Row(props: {
     const next = ahead.find(({ tone }) => tone !== undefined || !event.shiftKey);
     if (next !== undefined) onSelect({ key, scale, spot: next, isFromKeyboard: true });
   };
+
   const problems = hotspots.filter(({ tone }) => tone !== undefined);
   const announced =
     problems.length > 0 ? problems.slice(-3) : hotspots.filter(({ href }) => href === undefined).slice(0, 1);
   const count = row.kind === "task" ? row.runCount : row.timerCount;
+
   return (
     <li
       class={spot?.href === undefined ? undefined : "clickable"}
@@ -282,9 +294,11 @@ function summary(view: TimelineView, scale: Scale, spanLabel: string, times: Tim
     missedCount > 0 && pluralize(missedCount, "run was missed", "runs were missed"),
   ].filter(Boolean);
   const problemText = `${view.isComplete ? "" : "at least "}${problems.join(" and ")}`;
+
   const healthyText = sum(succeeded) > 0 ? "no runs failed" : "nothing ran";
   const [change] = zoneChangesInView(view, times.zone, times.nowMs, scale.toMs);
   const where = change?.zone.name === times.zone.name ? "" : ` in ${zoneCity(change?.zone.name ?? "")}`;
+
   return sentences(
     (view.isComplete || problems.length > 0) &&
       `In the last ${spanLabel.replace(/^1 /, "")}, ${problems.length === 0 ? healthyText : problemText}.`,

@@ -67,6 +67,7 @@ export function steppedArea({ className, steps, maxCount, bottom, height }: Area
   if (steps.length === 0) return null;
   const isAtEdge = (x: number): boolean =>
     [scale.left, scale.middle, scale.right].some((edge) => Math.abs(edge - x) < 1);
+
   let areaPath = "";
   let outline = "";
   steps.forEach(({ index, left, right, count }, at) => {
@@ -81,6 +82,7 @@ export function steppedArea({ className, steps, maxCount, bottom, height }: Area
     areaPath += `V${bottom}Z`;
     if (!isAtEdge(right)) outline += `V${bottom}`;
   });
+
   return (
     <g class={className}>
       <path class="area" d={areaPath} />

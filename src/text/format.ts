@@ -10,11 +10,13 @@ export function formatBytes(bytes: number): string {
   const names = ["KiB", "MiB", "GiB", "TiB"];
   let value = bytes;
   let unit = "bytes";
+
   for (const name of names) {
     if (value < 1_024) break;
     value /= 1_024;
     unit = name;
   }
+
   return unit === "bytes" ? pluralize(bytes, "byte") : `${value.toFixed(1)} ${unit}`;
 }
 
@@ -33,9 +35,11 @@ export function formatShortDuration(ms: number, { isFixedWidth = false } = {}): 
   const at = units.findIndex(([, unitMs]) => ms >= unitMs);
   const [large, small] = at < 0 ? [] : units.slice(at);
   if (large === undefined) return "0s";
+
   const [largeName, largeMs] = large;
   const text = `${Math.floor(ms / largeMs)}${largeName}`;
   if (small === undefined) return text;
+
   const [smallName, smallMs] = small;
   const count = Math.floor((ms % largeMs) / smallMs);
   if (isFixedWidth) return `${text} ${String(count).padStart(2, "0")}${smallName}`;

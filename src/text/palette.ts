@@ -142,11 +142,13 @@ export function colorDepth(env: TerminalEnvironment, isTerminal: boolean, flag: 
   if (flag === false) return "none";
   const { NO_COLOR = "", FORCE_COLOR } = env;
   if (flag === undefined && NO_COLOR !== "") return "none";
+
   const detected = terminalDepth(env);
   if (FORCE_COLOR !== undefined) {
     const forced = forcedDepth(FORCE_COLOR, detected);
     if (forced !== "none" || flag === undefined) return forced;
   }
+
   if (flag === true) return detected === "none" ? "8" : detected;
   return isTerminal ? detected : "none";
 }

@@ -10,6 +10,7 @@ const dayMs = 24 * hourMs;
 export function formatDurationLabel(ms: number): string {
   if (ms < 999.5) return ms > 0 && ms < 0.5 ? "<1 ms" : `${Math.max(0, Math.round(ms))} ms`;
   if (ms < 59_500) return `${Number((ms / 1_000).toFixed(ms < 10_000 ? 1 : 0))} s`;
+
   const minutes = Math.round(ms / minuteMs);
   if (minutes < 60) return `${minutes} min`;
   if (ms % dayMs === 0 || ms > 2 * dayMs) return pluralize(Math.round(ms / dayMs), "day");

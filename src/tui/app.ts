@@ -59,9 +59,11 @@ export class Tui {
     const stopped = new Promise<void>((resolve) => {
       this.#onStopped = resolve;
     });
+
     this.#enter();
     this.#poller.start(source, isLive);
     this.#tick();
+
     await stopped;
     await this.#poller.stop();
   }
@@ -78,13 +80,16 @@ export class Tui {
   /** Applies an event to the model, runs its effects, and schedules a frame. */
   dispatch(event: TuiEvent, delayMs = frameMs): void {
     if (this.#isStopped) return;
+
     const { model, effects } = update(this.#model, event);
     const isChanged = model !== this.#model;
     // Render the first stats immediately.
     const isFirst = model.stats !== undefined && this.#model.stats === undefined;
+
     this.#model = model;
     for (const effect of effects) this.#runEffect(effect);
     if (!isChanged || this.#isStopped) return;
+
     this.#poller.subscribe(subscriptionsFor(model));
     this.#scheduleRender(isFirst ? 0 : delayMs);
   }
@@ -112,9 +117,11 @@ export class Tui {
   async #suspend(): Promise<void> {
     const { suspend, screen } = this.#options;
     if (suspend === undefined) return;
+
     screen.leave();
     await suspend();
     if (this.#isStopped) return;
+
     this.#enter();
     this.dispatch({ kind: "resize", columns: screen.columns, rows: screen.rows }, 0);
   }
@@ -153,6 +160,7 @@ export class Tui {
     const nowMs = clock.monotonicMs();
     const atMs = Math.max(nowMs, this.#lastFrameMs + delayMs);
     if (atMs >= this.#frameDueMs) return;
+
     this.#cancelFrame?.();
     this.#frameDueMs = atMs;
     this.#cancelFrame = clock.wakeAfter(atMs - nowMs, () => this.#render());

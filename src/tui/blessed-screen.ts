@@ -95,6 +95,7 @@ export class BlessedScreen implements Screen {
 
   enter(input: (input: Input) => void, onResize: () => void): void {
     if (this.#window !== undefined) return;
+
     const tokenizer = new InputTokenizer(this.#stdin, this.#clock, input, (oscResponse) =>
       this.#setBackground(parseBackgroundResponse(oscResponse)),
     );
@@ -103,11 +104,13 @@ export class BlessedScreen implements Screen {
     // We don't need the alternate character set for line drawing.
     program.tput.brokenACS = true;
     const window = blessed.screen({ program });
+
     // Disable line wrapping, since characters may be wider than we think. Enable bracketed paste, clicks, and the wheel, but not mouse
     // motion.
     program.resetMode("?7");
     program.setMode("?2004");
     program.setMouse({ vt200Mouse: true, sgrMouse: true }, true);
+
     program.on("keypress", (char: string | undefined, key: Key) => {
       const name = keyName(char, key);
       if (name !== "") input({ kind: "key", key: name });
@@ -117,6 +120,7 @@ export class BlessedScreen implements Screen {
       else if (action === "mousedown" && button === "left") input({ kind: "click", column: x, row: y });
     });
     program.on("resize", onResize);
+
     const resize = (): boolean => output.emit("resize");
     this.#stdout.on("resize", resize);
     window.once("destroy", () => {
@@ -127,8 +131,10 @@ export class BlessedScreen implements Screen {
       program.resetMode("?2004");
       program.setMode("?7");
     });
+
     this.#window = window;
     if (this.#background !== undefined) return;
+
     // OSC 11 queries the background color.
     this.#stdout.write(`${ESC}]11;?${BEL}`);
     this.#cancelBackgroundQuery = this.#clock.wakeAfter(backgroundTimeoutMs, () => this.#setBackground("unknown"));
@@ -137,6 +143,7 @@ export class BlessedScreen implements Screen {
   show(rows: readonly Row[]): void {
     const window = this.#window;
     if (window === undefined) return;
+
     this.#rows = rows;
     for (const [at, row] of rows.entries()) {
       const line = window.lines[at];
@@ -160,6 +167,7 @@ export class BlessedScreen implements Screen {
   #fill(line: Line, shown: readonly Cell[], row: Row): void {
     const cells = this.#toCells(row);
     if (line.every(([attribute, char], at) => attribute === cells[at]?.[0] && char === cells[at]?.[1])) return;
+
     // The row may predate a resize, and the line must keep its length.
     const fitting = cells.slice(0, line.length);
     line.splice(0, fitting.length, ...fitting);
@@ -171,6 +179,7 @@ export class BlessedScreen implements Screen {
   #toCells({ spans, style }: Row): Cell[] {
     const depth = this.#background === undefined ? "none" : this.#depth;
     const cells: Cell[] = [];
+
     for (const [text, tone] of spans) {
       const color = this.#styles.attributeFor(cellCode(tone, depth, this.#background ?? "unknown", style));
       for (const char of graphemesOf(this.#isUnicode ? text : toAscii(text))) {
@@ -182,6 +191,7 @@ export class BlessedScreen implements Screen {
         for (let column = 1; column < width; column += 1) cells.push([color, ""]);
       }
     }
+
     return cells;
   }
 }

@@ -91,6 +91,7 @@ export class Poller {
     } catch (error) {
       dispatch({ kind: "failed", text: messageOf(error) });
     }
+
     for (const name of ["timers", "runs", "detail", "health", "queues", "jobs", "job"] as const)
       this.#polls.get(name)?.refresh();
   }
@@ -110,11 +111,13 @@ export class Poller {
       this.#stopStreams();
       void diskSource.close();
     }
+
     this.#source = source;
     this.#retryMs = minRetryMs;
     this.#streams = new AbortController();
     source.onClose((reason) => this.#onDisconnected(source, reason));
     void this.#readStats(source, this.#streams.signal);
+
     if (isLive) dispatch({ kind: "connected" });
     else this.#reportOffline();
     this.subscribe(this.#subscriptions);
@@ -130,6 +133,7 @@ export class Poller {
     this.#source = undefined;
     this.#stopStreams();
     if (this.#isStopped) return;
+
     this.#options.dispatch({ kind: "lost", reason });
     this.#retryLater();
   }
@@ -176,6 +180,7 @@ export class Poller {
     const { dispatch } = this.#options;
     const source = this.#source;
     if (source === undefined) return 0;
+
     try {
       const response = await source.query(name, query as never, signal);
       dispatch({ kind: name, query, response } as ResponseEvent);
@@ -196,10 +201,12 @@ export class Poller {
   #subscribeToEvents(query: EventsQuery | undefined): void {
     const key = query === undefined ? "" : JSON.stringify([query.timerId, query.types]);
     if (key === this.#readerKey) return;
+
     this.#readerKey = key;
     this.#reader?.stop();
     this.#reader = undefined;
     if (query === undefined || this.#source === undefined) return;
+
     const { clock, dispatch } = this.#options;
     const onBatch = (items: readonly EventInfo[]): void => dispatch({ kind: "events", timerId: query.timerId, items });
     this.#reader = new EventReader(clock, (signal) => (this.#source as Source).events(query, signal), onBatch);
@@ -304,6 +311,7 @@ class Poll {
     const key = query === undefined ? "" : JSON.stringify(query);
     this.#query = query;
     if (key === this.#key) return;
+
     this.#key = key;
     if (query === undefined) {
       this.stop();
@@ -342,6 +350,7 @@ class Poll {
   async #fetch(): Promise<void> {
     const query = this.#query;
     if (query === undefined) return;
+
     const { clock, intervalMs, runQuery } = this.#options;
     const controller = new AbortController();
     this.#controller = controller;
@@ -349,6 +358,7 @@ class Poll {
     const startMs = clock.monotonicMs();
     this.#costMs = await runQuery(query, controller.signal);
     if (this.#controller !== controller) return;
+
     this.#controller = undefined;
     const endMs = clock.monotonicMs();
     this.#cooldownUntilMs = endMs + Math.max(minCooldownMs, this.#costMs * cooldownFactor);

@@ -44,6 +44,7 @@ export async function configPrint(context: CommandContext, options: ConfigOption
   const resolved = resolveOptions(config);
   const timers = Object.fromEntries(config.timers.map((timer) => [timer.id, redactedOptions(timer)]));
   const { file = null, source, dataDir } = config;
+
   printResult({ ...context, dataDir }, { file, source, options: resolved, timers }, () => {
     output.line(`file: ${file === null ? "none" : printable(file)}`);
     output.line();

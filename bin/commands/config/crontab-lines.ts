@@ -95,6 +95,7 @@ class CrontabParser implements Crontab {
     if (text !== raw) this.carriageReturnLines.push(line);
     const start = text.search(/[^ \t]/);
     if (start < 0 || text[start] === "#") return;
+
     if (text.length > maxLineLength) {
       this.#addProblem(line, maxLineLength + 1, `Line is too long (limit: ${maxLineLength} characters)`);
     } else if (text.includes("\0")) {
@@ -113,6 +114,7 @@ class CrontabParser implements Crontab {
       this.#addProblem(line, text.search(/[^ \t]/) + 1, `Invalid variable name: "${name}"`);
       return true;
     }
+
     const value = unquote(rest);
     this.variables.push({ line, name, value });
     this.#currentVariables = new Map(this.#currentVariables).set(name, value);
@@ -122,12 +124,14 @@ class CrontabParser implements Crontab {
   #parseEntry(text: string, start: number, line: number): void {
     const head = this.#parseSchedule(text, start, line);
     if (head === undefined) return;
+
     const { expression, column } = head;
     if (!expression.startsWith("@") && sixthFieldPattern.test(head.rest)) {
       const message = `Expected ${fieldCount} fields, got a sixth: ${splitWord(head.rest).word}`;
       this.#addProblem(line, head.restColumn, message, "Crontabs have no seconds field, so remove the first field");
       return;
     }
+
     const words = this.#isSystem ? splitWord(head.rest) : undefined;
     const command = (words ?? head).rest.replace(/^(-[nq]+[ \t]+)+/, "");
     if (command.trim() === "") {
@@ -135,6 +139,7 @@ class CrontabParser implements Crontab {
       this.#addProblem(line, text.length + 1, `Missing ${expected} after ${expression}`);
       return;
     }
+
     const user = words?.word;
     const userColumn = user === undefined ? 0 : head.restColumn;
     this.entries.push({ line, expression, column, user, userColumn, command, variables: this.#currentVariables });
@@ -144,6 +149,7 @@ class CrontabParser implements Crontab {
     const expectedCount = text[start] === "@" ? 1 : fieldCount;
     let at = start;
     let end = start;
+
     for (let count = 0; count < expectedCount; count++) {
       if (at >= text.length) {
         const got = `${count} ${count === 1 ? "field" : "fields"}`;
@@ -154,6 +160,7 @@ class CrontabParser implements Crontab {
       end = endOfWord(text, at);
       at = startOfWord(text, end);
     }
+
     return { expression: text.slice(start, end), column: start + 1, rest: text.slice(at), restColumn: at + 1 };
   }
 
@@ -211,6 +218,7 @@ export function splitCommand(command: string): CrontabCommand {
     if (input === undefined) shellText += text;
     else input += text;
   };
+
   for (const character of command) {
     const wasEscaped = isEscaped;
     if (wasEscaped && character === "\\" && input === undefined) {
@@ -218,6 +226,7 @@ export function splitCommand(command: string): CrontabCommand {
       isEscaped = false;
       continue;
     }
+
     isEscaped = character === "\\";
     if (wasEscaped && character !== "%") add("\\");
     if (isEscaped) continue;
@@ -225,6 +234,7 @@ export function splitCommand(command: string): CrontabCommand {
     else if (input === undefined) input = "";
     else add("\n");
   }
+
   if (isEscaped) add("\\");
   if (input === undefined || input === "") return { shellText, input: undefined };
   return { shellText, input: input.endsWith("\n") ? input : `${input}\n` };

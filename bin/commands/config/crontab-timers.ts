@@ -87,12 +87,14 @@ export function convertCrontab(
   const converted: { readonly job: CrontabJob; readonly options: ScheduleOptions; readonly entry: CrontabEntry }[] = [];
   const problems: CrontabProblem[] = [];
   const neverDue: CrontabEntry[] = [];
+
   for (const entry of entries) {
     const userProblem = checkUser(entry, settings);
     if (userProblem !== undefined) {
       problems.push(userProblem);
       continue;
     }
+
     const name = `${settings.idPrefix}${commandName(splitCommand(entry.command).shellText)}`;
     const options = entryToOptions(entry, settings);
     try {
@@ -102,6 +104,7 @@ export function convertCrontab(
       else problems.push(errorToProblem(entry, error));
     }
   }
+
   const ids = assignIds(
     converted.map(({ job }) => job),
     existing,
@@ -116,10 +119,12 @@ function entryToOptions(entry: CrontabEntry, settings: CrontabSettings): Schedul
   const { shellText, input } = splitCommand(entry.command);
   const shell = variables.get("SHELL") || defaultShell;
   const text = endsInBackground(shellText) ? detachCommand(shellText, shell) : shellText;
+
   const entryEnv = environmentOf(entry);
   const user = otherUser(entry, settings);
   const home = variables.get("HOME") || settings.home;
   const env = user === undefined ? entryEnv : { ...userVariables(user, settings), ...entryEnv };
+
   return {
     cron: hashRandomRanges(normalizeSteps(entry.expression)),
     timezone: variables.get("CRON_TZ") || settings.zone,
@@ -213,6 +218,7 @@ function checkUser(
       hint: "Add --system if each line has a user field",
     };
   }
+
   const position = { line, column: userColumn };
   if (user === settings.user) return undefined;
   if (settings.homeOf(user) === undefined) {
@@ -220,6 +226,7 @@ function checkUser(
     return { ...position, message: `User ${user} doesn't exist on this machine`, hint };
   }
   if (settings.users !== "reject") return undefined;
+
   const message = `This entry runs as ${user}, but Kron runs as ${settings.user}`;
   const hint = "Use --users runuser if Kron runs as root, or --users same to run everything as Kron's user";
   return { ...position, message, hint };

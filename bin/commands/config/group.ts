@@ -11,6 +11,7 @@ export function addConfigCommands(program: KronCommand): void {
     .example("kron config print --config /etc/kron/kron.config.mjs", "Inspect a specific config file")
     .withoutServiceDetection()
     .handler(() => import("./config-print.ts"), "configPrint");
+
   addSyncOptions(program.command("sync").option(...configFileOption))
     .description("Apply the timers in kron.config.{ts,js,mjs,json}")
     .option("--allow-empty", "Allow --prune even if the config file declares no timers")
@@ -18,6 +19,7 @@ export function addConfigCommands(program: KronCommand): void {
     .example("kron sync --prune", "Apply the changes and cancel timers that were removed from the file")
     .withoutServiceDetection()
     .handler(() => import("./sync.ts"), "sync");
+
   program
     .command("notify")
     .description("Send a test alert to each notification channel")
@@ -30,6 +32,7 @@ export function addConfigCommands(program: KronCommand): void {
     .example("kron notify test", "Check that every channel works")
     .withoutServiceDetection()
     .handler(() => import("./notify-test.ts"), "notifyTest");
+
   addServiceCommand(program);
 }
 
@@ -80,6 +83,7 @@ function addServiceCommand(program: KronCommand): void {
       "With --app, this command accepts the same options and arguments as `kron supervise`. Once a service is installed, commands such as `kron timer list` find its data directory automatically.",
     )
     .withoutServiceDetection();
+
   const supervise = program.commands.find((command) => command.name() === "supervise");
   const installFlags = new Set(install.options.map(({ long }) => long));
   const superviseOptions = (supervise?.options ?? []).filter(({ long, hidden }) => !hidden && !installFlags.has(long));

@@ -64,9 +64,11 @@ export async function importCrontab(
       "Pass either crontab files (- for standard input) or --user to read `crontab -l`",
     );
   }
+
   const conversions = await convert(context, files, options.system === true, settings, recurrences);
   const invalid = conversions.filter(({ problems }) => problems.length > 0);
   if (invalid.length > 0 && options.skipInvalid !== true) return reportProblems(context, invalid, options.asConfig);
+
   const { output } = context;
   if (options.asConfig === true) {
     for (const problem of invalid.flatMap(({ problems }) => problems))
@@ -75,21 +77,25 @@ export async function importCrontab(
     output.json({ name, timers: toConfigTimers(conversions.flatMap(({ timers }) => timers)) });
     return ExitCode.OK;
   }
+
   let exitCode: ExitCodeValue = ExitCode.OK;
   for (const conversion of conversions) {
     const { source, timers, problems, differences } = conversion;
     const config = { ...parseConfigTimers(toConfigTimers(timers), undefined, recurrences), source: source.name };
+
     // When machines share their timers, the same name may refer to a different crontab on each one.
     const isShared = context.store !== undefined || existsSync(join(context.dataDir, voteName));
     const isSameCrontab = source.hasStableName && !isShared;
     // An invalid entry could correspond to any existing timer, so it isn't safe to prune.
     const prune = (options.prune ?? isSameCrontab) && problems.length === 0;
     const fields = { entries: timers.map(({ id, entry: { line } }) => ({ id, line })), problems, differences };
+
     if (conversions.length > 1 && !output.options.isJson) output.line(`${printable(source.name)}:`);
     const code = await syncConfig(context, config, { ...options, prune }, fields);
     if (code !== ExitCode.OK) exitCode = code;
     if (!output.options.isJson) printNotes(context, conversion, conversions.length > 1);
   }
+
   return exitCode;
 }
 
@@ -105,6 +111,7 @@ async function convert(
   const taken = new Set(marks.map(([id]) => id));
   const importedSources = [...new Set(marks.map(([, markedBy]) => markedBy))];
   const validate: ValidateTimer = (id, options) => parseRegistration(id, options, recurrences, 0);
+
   const conversions: ConvertedCrontab[] = [];
   for (const source of readCrontabSources(files, settings.user, isSystem, importedSources)) {
     const ownIds = new Set(marks.flatMap(([id, markedBy]) => (markedBy === source.name ? [id] : [])));
@@ -112,6 +119,7 @@ async function convert(
       ownIds.size === 0
         ? undefined
         : await withTimerStore(context, { isDryRun: true }, (store) => store.getTimers(ownIds));
+
     const crontab = parseCrontab(source.text, source.isSystem);
     const converted = convertCrontab(
       crontab.entries,
@@ -120,6 +128,7 @@ async function convert(
       existing,
       new Set([...taken].filter((id) => !ownIds.has(id))),
     );
+
     for (const { id } of converted.timers) taken.add(id);
     const problems = [...crontab.problems, ...converted.problems].sort((a, b) => a.line - b.line);
     conversions.push({
@@ -129,6 +138,7 @@ async function convert(
       differences: crontabDifferences(crontab, converted, settings),
     });
   }
+
   return conversions;
 }
 
@@ -151,10 +161,12 @@ function resolveSettings(
     const message = `This machine's time zone isn't an IANA zone: TZ=${process.env.TZ ?? zone}`;
     throw new CommandError(ExitCode.USAGE, message, "Pass the crontab's time zone, such as --tz Europe/Riga");
   }
+
   const { username, uid } = userInfo();
   const runuser = ["/usr/sbin/runuser", "/sbin/runuser", "/usr/bin/runuser"].find((path) => existsSync(path));
   const users = options.users ?? (uid === 0 && runuser !== undefined ? "runuser" : "reject");
   const localUsers = readLocalHomes();
+
   return {
     zone,
     home,
@@ -221,6 +233,7 @@ function reportProblems(
   const { output } = context;
   // Problems go to stdout, as in `kron doctor`, except with `--as-config`, where stdout is probably redirected to a config file.
   const print = (text: string): void => (isConfig ? output.message(text) : output.line(text));
+
   let count = 0;
   for (const { source, problems } of invalid) {
     count += problems.length;
@@ -230,6 +243,7 @@ function reportProblems(
     });
   }
   if (output.options.isJson) return ExitCode.USAGE;
+
   const location =
     invalid.length > 1 ? `${invalid.length} crontabs` : `the ${printable(invalid[0]?.source.name ?? "")}`;
   const hint = "Add --skip-invalid to import the valid entries";
@@ -251,10 +265,12 @@ function printNotes(
     const [entries, they] = problems.length === 1 ? ["1 entry", "it is"] : [`${problems.length} entries`, "they are"];
     output.line(`skipped: ${entries}; no timers will be removed until ${they} fixed`);
   }
+
   // The general differences are only printed when importing a single crontab.
   const relevant = isOneOfMany ? differences.filter(({ lines }) => lines.length > 0) : differences;
   output.line();
   if (relevant.length === 0) return;
+
   output.line("How this compares with cron:");
   for (const { lines, message } of relevant) {
     const noun = lines.length === 1 ? "line" : "lines";
@@ -298,6 +314,7 @@ function readCrontabSources(
       },
     ];
   }
+
   return files.flatMap((file): CrontabSource[] => {
     if (file === "-") {
       const name = "standard input";
@@ -310,8 +327,10 @@ function readCrontabSources(
         },
       ];
     }
+
     const path = resolve(file);
     if (!isDirectory(path)) return [readCrontabFile(path, isSystem)];
+
     const present = readdirSync(path);
     // Like cron, skip subdirectories, and names with a dot, which are backups or package manager leftovers.
     const crontabs = present.filter((name) => /^[\w-]+$/.test(name) && !isDirectory(join(path, name)));
@@ -394,6 +413,7 @@ export function crontabDifferences(
   const linesWithVariable = (name: string): number[] => linesOf(entries, (entry) => entry.variables.has(name));
   const linesAssigning = (test: (name: string, value: string) => boolean): number[] =>
     variables.filter(({ name, value }) => test(name, value)).map(({ line }) => line);
+
   const specific: CrontabDifference[] = [
     { code: "mail", lines: linesAssigning((name) => name.startsWith("MAIL")), message: messages.mailTo },
     { code: "cron-tz", lines: linesWithVariable("CRON_TZ"), message: messages.cronTz },
@@ -419,6 +439,7 @@ export function crontabDifferences(
     { code: "user", lines: linesOfOtherUsers(entries, settings), message: otherUsersMessage(settings) },
     { code: "carriage-return", lines: carriageReturnLines, message: messages.carriageReturn },
   ];
+
   return [...generalDifferences(settings), ...specific.filter(({ lines }) => lines.length > 0)];
 }
 

@@ -43,9 +43,11 @@ export async function installService(
   const { name, isUser } = unit;
   const text = renderSystemdUnit(unit);
   const path = join(unitDirectory(isUser), `${name}.service`);
+
   const { output } = context;
   const isWritten = options.dryRun !== true;
   if (isWritten) writeUnit(path, text, options.force === true);
+
   const next = nextSteps(unit);
   // Skip the usual JSON header, whose `dataDir` would be this command's rather than the service's.
   const head = { version: jsonVersion, command: context.name, name, isUser, path };
@@ -81,17 +83,20 @@ async function unitOptions(
   if (runAs !== undefined && (user || !namePattern.test(runAs))) {
     throw new CommandError(ExitCode.USAGE, "--run-as takes a user name, and can't be combined with --user");
   }
+
   const workloadCount = [app, node, asServer].filter((option) => option !== undefined).length;
   if (workloadCount > 1) throw new CommandError(ExitCode.USAGE, "Pass only one of --app, --node and --as-server");
   if (workloadCount === 0 && args.length > 0) {
     const hint = `To run an app, use: kron install-service --app ${printable(shellQuote(args[0] ?? ""))}`;
     throw new CommandError(ExitCode.USAGE, "Positional arguments require --app, --node, or --as-server", hint);
   }
+
   let workload: Workload;
   if (app !== undefined) workload = await appWorkload(context, app, args, options);
   else if (node !== undefined) workload = await nodeWorkload(context, node, forwarded, options);
   else if (asServer === true) workload = await serverWorkload(context, args, options);
   else workload = await runtimeWorkload(context, options);
+
   const command =
     workload.isPlainApp === true ? workload.command : [...kronCommand(options.exec), ...workload.command, ...forwarded];
   return {
@@ -152,6 +157,7 @@ async function serverWorkload(
       hint,
     );
   }
+
   const { command, ...workload } = await runtimeWorkload(context, options);
   return { ...workload, command: ["server", ...command.slice(1), ...args], mayBeNode: true };
 }
@@ -165,6 +171,7 @@ async function nodeWorkload(
 ): Promise<Workload> {
   const script = absoluteKeepingSymlinks(file);
   if (!existsSync(script)) throw new CommandError(ExitCode.NOT_FOUND, `Cannot find ${printable(script)}`);
+
   const [flag] = [...forwarded, ...(options.config === undefined ? [] : ["--config"])].filter(
     (arg) => !arg.startsWith("--drain="),
   );
@@ -172,6 +179,7 @@ async function nodeWorkload(
     const message = `${printable(flag)} can't be combined with --node`;
     throw new CommandError(ExitCode.USAGE, message, "Pass the option to new Kron() instead");
   }
+
   const { drainMs, dataDir, hasCrontab } = await runtimeWorkload(context, options);
   const directory = findProjectRoot(script, absoluteKeepingSymlinks("."));
   return {
@@ -250,6 +258,7 @@ function ownerOf(directory: string): string {
       hint,
     );
   }
+
   const { status, stdout } = spawnSync("id", ["-nu", String(uid)], { encoding: "utf8" });
   return status === 0 ? stdout.trim() : String(uid);
 }
@@ -263,6 +272,7 @@ function forwardedArgs(forwarded: readonly ForwardedOption[], options: InstallSe
     const value = optionValues[option.attributeName()];
     if (value === undefined || value === negate) return [];
     if (needsApp && options.app === undefined) throw new CommandError(ExitCode.USAGE, `${long} requires --app`);
+
     if (typeof value === "boolean") return [long];
     const values = [value].flat().map(String);
     return values.map((text) => `${long}=${/<(path|file)>/.test(flags) ? absoluteKeepingSymlinks(text) : text}`);
@@ -387,6 +397,7 @@ export function quoteExecWord(text: string, isProgram: boolean): string {
   if (isProgram && /[\p{Cc}"'\\]/u.test(text)) {
     throw unsupportedPathError(text, "an executable path without quotes, backslashes, or control characters");
   }
+
   const escaped = text
     .replace(/[\\"]/g, "\\$&")
     .replace(/%/g, "%%")
@@ -429,6 +440,7 @@ function serviceSection(options: UnitOptions): string[] {
   const words = [...command, ...args].map((word, at) => quoteExecWord(word, at === 0));
   // In systemd, an environment file overrides `Environment=`, and /etc/environment often sets PATH.
   const canLoadSystemEnvironment = !isPlainApp && options.searchPath === undefined;
+
   return [
     "[Service]",
     ...(isPlainApp
@@ -487,12 +499,14 @@ function hardeningSettings({ isUser, dataDir, appDirectory, hasCrontab }: UnitOp
       "# To restrict them: ProtectSystem=strict with ReadWritePaths=, ProtectHome=read-only, PrivateTmp=yes, NoNewPrivileges=yes",
     ];
   }
+
   const writable = [appDirectory, dataDir].flatMap((path) =>
     path === undefined ? [] : `ReadWritePaths=${quoteListedPath(path)}`,
   );
   if (isUser) {
     return ["# Jobs can't gain privileges. Remove this line if they use sudo.", "NoNewPrivileges=yes"];
   }
+
   return [
     "# These restrictions also apply to your jobs. To change them, run systemctl edit --full.",
     "# If jobs use sudo or other setuid programs, set NoNewPrivileges=no and RestrictSUIDSGID=no.",

@@ -21,10 +21,12 @@ export async function notifyTest(context: CommandContext, options: Options<"conf
   const channels =
     runtimeResult ??
     (await sendTestNotifications(config, () => withStorage(configuredContext, (storage) => storage.readState())));
+
   if (channels.length === 0) {
     const hint = "Set the `notify` option in new Kron() or kron.config.*, then restart Kron";
     throw new CommandError(ExitCode.NOT_FOUND, "No notification rules are configured", hint);
   }
+
   printResult(configuredContext, { via: runtimeResult === undefined ? "files" : "socket", channels }, () => {
     for (const { rule, channel, error } of channels) {
       context.output.line(

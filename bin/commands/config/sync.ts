@@ -54,6 +54,7 @@ export async function sync(
 ): Promise<ExitCodeValue> {
   const { prune = false, allowEmpty = false } = options;
   const config = await loadCommandConfig(baseContext, options);
+
   if (config.file === undefined) {
     const hint = "Create a kron.config.{ts,js,mjs,json} file, or pass --config";
     throw new CommandError(ExitCode.USAGE, "No config file found in the working directory", hint);
@@ -62,6 +63,7 @@ export async function sync(
     const message = `${config.file} declares no timers, so --prune would cancel all of its existing ones`;
     throw new CommandError(ExitCode.USAGE, message, "If that's what you want, add --allow-empty");
   }
+
   return await syncConfig(withConfiguredDirectory(baseContext, config), config, options);
 }
 
@@ -74,6 +76,7 @@ export async function syncConfig(
 ): Promise<ExitCodeValue> {
   const request = { source, timers, prune, adopt, isDryRun, onRejected: "stop" } as const;
   const result = await withTimerStore(context, { isDryRun }, (store) => syncTimers(request, store));
+
   const fields = { source, isDryRun, isDone: result.isDone, counts: stepCounts(result), steps: stepsJson(result) };
   printResult(context, { ...fields, ...extraFields }, () => printSteps(context, result));
   return result.steps.some(({ kind }) => kind === "reject") ? ExitCode.FAILURE : ExitCode.OK;
@@ -91,6 +94,7 @@ function printSteps(context: CommandContext, result: SyncResult): void {
   const { output } = context;
   const table = stepsTable(result, displayZone(context));
   if (table.rows.length > 0) printTable(output, table);
+
   const parts = Object.entries(stepCounts(result))
     .filter(([, count]) => count > 0)
     .map(([kind, count]) => `${count} ${stepLabels[kind]?.[result.isDone ? 1 : 0] ?? kind}`);

@@ -26,11 +26,13 @@ export async function backup(
   const zone = displayZone(context);
   if (store === undefined) checkDirectory(dataDir);
   const path = resolveDestination(store === undefined ? dataDir : undefined, file, force);
+
   const { snapshotCause, isHistoryDamaged, skipped, ...written } = await withStorage(context, (storage) =>
     storage.backUp(path, uncommitted),
   );
   progress.begin("hashing the backup", "bytes", written.bytes);
   const sha256 = await hashFile(path, progress);
+
   if (skipped !== undefined) output.message(`note: ${formatSkipped(skipped)}`);
   if (snapshotCause !== undefined) {
     const reason = messageOf(snapshotCause);
@@ -40,6 +42,7 @@ export async function backup(
   }
   if (isHistoryDamaged)
     output.message("warning: some history is damaged or missing and isn't in the backup; run `kron doctor`");
+
   const { asOfEntry, asOfMs, timers, unfinishedRuns, bytes } = written;
   const history = isHistoryDamaged ? "all readable history" : "all history";
   printResult(context, { file: path, ...written, sha256, isHistoryDamaged }, () =>
@@ -62,16 +65,19 @@ function resolveDestination(dataDir: string | undefined, file: string, isForced:
       "Back up to a file, or use `kron export` to stream JSON Lines",
     );
   }
+
   const path = resolve(file);
   const directory = dirname(path);
   if (nodeDisk.stat(directory) === undefined && !nodeDisk.exists(directory)) {
     throw new CommandError(ExitCode.NOT_FOUND, `Directory not found: ${printable(directory)}`);
   }
+
   const real = join(realpathSync(directory), basename(path));
   // Kron could mistake a backup in the data directory for one of its own files.
   if (dataDir !== undefined && `${real}/`.startsWith(`${realpathSync(dataDir)}/`)) {
     throw new CommandError(ExitCode.USAGE, `Expected a path outside the data directory, got ${printable(path)}`);
   }
+
   const stats = nodeDisk.stat(real);
   if (stats === undefined) return real;
   if (stats.kind !== "file") {
@@ -79,6 +85,7 @@ function resolveDestination(dataDir: string | undefined, file: string, isForced:
     throw new CommandError(ExitCode.FAILURE, message);
   }
   if (isForced) return real;
+
   const message = `${printable(path)} already exists`;
   throw new CommandError(ExitCode.FAILURE, message, "Choose another name, or add --force to overwrite it");
 }

@@ -60,8 +60,10 @@ export async function doctor(context: CommandContext): Promise<ExitCodeValue> {
   const diagnosis = { ...(await withStorage(context, (storage) => storage.examine())), zone: displayZone(context) };
   reportUnresponsive(probe, diagnosis.runtime, diagnosis.report);
   reportCluster(clusterOf(probe), diagnosis.report);
+
   printResult(context, reportJson(context, diagnosis, probe), () => printReport(context, diagnosis, probe));
   if (diagnosis.report.problemCount > 0) return ExitCode.PROBLEMS;
+
   if (!output.options.isJson) {
     output.line();
     const issueCount = healthOf(probe)?.issueCount ?? 0;
@@ -79,6 +81,7 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
   const { tally } = verifier.timers;
   const pid = runtime.pid === undefined ? "" : ` (process ${runtime.pid})`;
   const line = (label: string, text: string): void => printHanging(output, label.padEnd(13), text);
+
   if (store === undefined) line("data_dir", printable(dataDir));
   else line("store", printable(String(redactValue(store))));
   line(
@@ -87,11 +90,13 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
   );
   const probeStatus = formatProbe(probe);
   if (probeStatus !== undefined) line("status", probeStatus);
+
   const health = healthOf(probe);
   if (health !== undefined) {
     line("health", describeHealth(health).verdict);
     for (const issue of health.issues.slice(0, maxIssueLines)) line("", formatHeadline(output, issue, health.asOfMs));
   }
+
   const time = (ms: number): string => formatTimeInline(ms, diagnosis.zone, nowMs());
   for (const pause of state.pauses.all) line("paused", printable(formatPause(pause, time)));
   for (const [key, pause] of state.queues.pauses) {
@@ -100,6 +105,7 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
   }
   for (const [key, { size }] of state.queues.groupPauses.byQueue)
     line("paused", printable(`${pluralize(size, "group")} in queue "${splitScopedId(key).name}"`));
+
   const segments = store === undefined ? `${pluralize(journalResult.segments, "segment")}, ` : "";
   line(
     "journal",
@@ -110,6 +116,7 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
   for (const dropped of diagnosis.history.dropped) line("pruned", formatPruned(dropped, diagnosis.zone, nowMs()));
   if (diagnosis.history.lostRows > 0) line("lost", `${pluralize(diagnosis.history.lostRows, "row")}, unrecoverable`);
   line("next start", formatNextStart(start));
+
   if (disk !== undefined) {
     const { usedBytes, freeBytes, totalBytes } = disk;
     line(
@@ -117,6 +124,7 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
       `${formatBytes(usedBytes)} used by Kron, ${formatBytes(freeBytes)} of ${formatBytes(totalBytes)} free`,
     );
   }
+
   line("replayed", formatReplay(diagnosis));
   line(
     "occurrences",
@@ -127,6 +135,7 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
     `${runs.scheduled + runs.manual} (${runs.manual} manual): ${runs.succeeded} succeeded, ${runs.dead} dead, ${runs.cancelled} cancelled, ${state.runs.size} unfinished`,
   );
   line("attempts", `${runs.attempts}: ${runs.failed} failed, ${runs.timedOut} timed out, ${runs.lost} lost`);
+
   printPending(output, pending, { ...diagnosis, tasks: tasksOf(probe), cluster: clusterOf(probe) }, nowMs());
   printSection(
     output,
@@ -140,6 +149,7 @@ function printReport(context: CommandContext, diagnosis: Diagnosis, probe: Runti
 function printPending(output: Output, pending: Pending, pendingContext: PendingContext, nowMs: number): void {
   const { table, omittedCount } = pendingTable(pending, pendingContext, nowMs);
   if (table.rows.length === 0) return;
+
   const counts = `${pluralize(pending.runCount, "run")}, ${pluralize(pending.dueTimerCount, "timer")} due`;
   printSection(output, output.colored("strong", `unfinished (${counts})`), undefined);
   printTable(output, table, indent);
@@ -248,6 +258,7 @@ function reportJson({ nowMs: now }: CommandContext, diagnosis: Diagnosis, probe:
   const { problems, problemCount, notes, noteCount } = report;
   const { startCount, crashCount } = verifier;
   const nowMs = now();
+
   return {
     nowMs,
     verdict: problemCount > 0 ? "problems" : "ok",
@@ -304,12 +315,14 @@ type RuntimeProbe =
 async function probeRuntime(context: CommandContext): Promise<RuntimeProbe | undefined> {
   const { isOffline, dataDir, store } = context;
   if (isOffline || (store === undefined && !hasEndpoint(dataDir))) return undefined;
+
   const clock = systemClock();
   try {
     const runtime = await withStorage(context, (storage) =>
       store === undefined ? storage.dial() : storage.findRuntime(),
     );
     if (runtime === undefined) return undefined;
+
     const { client, status } = runtime;
     try {
       const startMs = clock.monotonicMs();
@@ -362,6 +375,7 @@ function reportCluster(cluster: ClusterHealth | undefined, report: Report): void
 function formatProbe(probe: RuntimeProbe | undefined): string | undefined {
   if (probe === undefined) return undefined;
   if (!probe.isReachable) return `not responding: ${printable(probe.reason)}`;
+
   const { state, running, concurrency, waiting, due } = probe.status;
   const runs = `${running} running (limit: ${concurrency}), ${waiting} waiting, ${pluralize(due, "timer")} due`;
   return `${state} (responded in ${formatElapsed(probe.responseTimeMs)}): ${runs}`;
@@ -370,6 +384,7 @@ function formatProbe(probe: RuntimeProbe | undefined): string | undefined {
 function probeJson(probe: RuntimeProbe | undefined): object | null {
   if (probe === undefined) return null;
   if (!probe.isReachable) return { reachable: false, reason: probe.reason };
+
   const { state, mode, version, timers, running, concurrency, waiting, due, isWritable, lastIndex } = probe.status;
   return {
     reachable: true,
@@ -418,6 +433,7 @@ export function pendingTable(
 ): { readonly table: Table; readonly omittedCount: number } {
   const { state, zone } = pendingContext;
   const when = (ms: number): string[] => [formatLocalTime(ms, zone), formatRelativeTime(ms, nowMs, { past: "" })];
+
   const rows = [
     ...pending.runs.map((run) => [
       timerIdOf(state, run),
@@ -434,6 +450,7 @@ export function pendingTable(
       explainDue(due, pendingContext),
     ]),
   ];
+
   const visibleRows = rows.slice(0, maxPendingRows);
   return {
     table: { columns, rows: visibleRows },
@@ -483,6 +500,7 @@ function explainRun(run: Run, pendingContext: PendingContext, nowMs: number): st
   const { runtime, zone } = pendingContext;
   const pause = run.state === "running" ? undefined : explainPause(pendingContext, run.timerIndex);
   if (pause !== undefined) return pause;
+
   if (run.state === "retrying") {
     const result = run.failures?.latest().outcome === "LOST" ? "was interrupted" : "failed";
     const due = formatTimeInline(run.retryAtMs, zone, nowMs);
@@ -494,6 +512,7 @@ function explainRun(run: Run, pendingContext: PendingContext, nowMs: number): st
       ? `${next}; ${explainDelay(pendingContext, run.timerIndex)}`
       : next;
   }
+
   if (run.state === "waiting")
     return taskDelay(pendingContext, run.timerIndex) ?? "waiting for a slot or an earlier run";
   if (runtime.state === "running") return `attempt ${run.attempt} is running`;
@@ -507,6 +526,7 @@ function explainDue(due: DueOccurrences, pendingContext: PendingContext): string
   if (due.isPaused) return "the timer is paused";
   const pause = explainPause(pendingContext, due.timerIndex);
   if (pause !== undefined) return pause;
+
   const { target } = state.definitionOf(due.timerIndex);
   if (runtime.state !== "running") {
     const next =
@@ -522,6 +542,7 @@ function explainPause({ state, zone }: PendingContext, timerIndex: number): stri
   const pause = state.pauses.ofTimer(state.timers, timerIndex);
   const formatTime = (ms: number): string => formatLocalTime(ms, zone);
   if (pause !== undefined) return formatPause(pause, formatTime);
+
   const { queues, timers } = state;
   const { target } = state.definitionOf(timerIndex);
   if (target.kind !== "task" || (queues.pauses.size === 0 && queues.groupPauses.isEmpty)) return undefined;

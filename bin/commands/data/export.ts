@@ -32,12 +32,14 @@ async function printExport(
   const { timerIndexes, omittedIds } = selectTimers(state);
   let unfinished = 0;
   let redacted = 0;
+
   try {
     const { uuid } = source.journalResult;
     output.jsonLine(
       headerLine(state, { version: jsonVersion, uuid, nowMs: nowMs(), timerCount: timerIndexes.length, hasHistory }),
     );
     for (const line of queueLines(state)) output.jsonLine(line);
+
     context.progress.begin("writing timers", "timers", timerIndexes.length);
     for (const timerIndex of timerIndexes) {
       const line = timerLine(state, timerIndex, withSecrets);
@@ -46,6 +48,7 @@ async function printExport(
       if (line.redacted !== undefined) redacted += 1;
       unfinished += state.timers.liveRuns.get(timerIndex);
     }
+
     if (hasHistory) {
       context.progress.begin("writing history", "runs");
       for await (const { rows } of history.read({})) {
@@ -65,6 +68,7 @@ async function printExport(
     const what = unfinished === 1 ? "1 unfinished run isn't" : `${unfinished} unfinished runs aren't`;
     output.message(`note: ${what} included in the export; use \`kron backup\` for a full copy`);
   }
+
   const tombstoneCount = state.tombstones.size;
   if (tombstoneCount > 0) {
     output.message(
@@ -76,6 +80,7 @@ async function printExport(
       `note: secrets were redacted from ${pluralize(redacted, "timer")}; fill them in before importing, or export with --secrets`,
     );
   }
+
   return reportDamage(context, source);
 }
 

@@ -15,7 +15,9 @@ export function addDataCommands(program: KronCommand): void {
     .example("kron doctor --data-dir /var/lib/app/.kron", "Check a data directory (safe while Kron is running)")
     .example("kron doctor --json", "Run from a monitoring script; exit code 6 means problems were found")
     .handler(() => import("./doctor.ts"), "doctor");
+
   addJournalCommands(program);
+
   program
     .command("backup <file>")
     .description("Back up to a file (safe while Kron is running)")
@@ -26,6 +28,7 @@ export function addDataCommands(program: KronCommand): void {
     )
     .example("kron backup /mnt/backups/kron-2026-11-24.bak", "Back up without stopping Kron")
     .handler(() => import("./backup.ts"), "backup");
+
   program
     .command("restore <file>")
     .description("Restore a backup into a new data directory or PostgreSQL schema")
@@ -36,6 +39,7 @@ export function addDataCommands(program: KronCommand): void {
     .example(`kron restore app.bak ${storeUrl}`, "Move to PostgreSQL")
     .withoutServiceDetection()
     .handler(() => import("./restore.ts"), "restore");
+
   program
     .command("export")
     .description("Export timers as JSON Lines")
@@ -44,6 +48,7 @@ export function addDataCommands(program: KronCommand): void {
     .example("kron export > timers.jsonl", "Export all timers to a file you can edit")
     .example("kron export --history --secrets | gzip > all.jsonl.gz", "Include history and secrets")
     .handler(() => import("./export.ts"), "exportLines");
+
   addImportCommands(program);
   addStoreCommands(program);
 }
@@ -56,6 +61,7 @@ function addJournalCommands(program: KronCommand): void {
     .description("Verify every checksum in the journal and snapshots")
     .example("kron journal verify --data-dir /mnt/copy/.kron", "Verify a copy of a data directory")
     .handler(loadJournal, "journalVerify");
+
   group
     .command("dump")
     .description("Print journal entries as JSON Lines")
@@ -64,6 +70,7 @@ function addJournalCommands(program: KronCommand): void {
     .option("-n, --limit <count>", "Maximum number of entries")
     .example("kron journal dump --from 1000 --limit 10", "Print ten entries, starting at entry 1000")
     .handler(loadJournal, "journalDump");
+
   group
     .command("compact")
     .withoutStore()
@@ -71,6 +78,7 @@ function addJournalCommands(program: KronCommand): void {
     .example("kron journal compact", "Reclaim disk space")
     .example("kron log compact", "The same command, under its Kron for Python name")
     .handler(() => import("./journal.ts"), "journalCompact");
+
   group
     .command("repair")
     .withoutStore()
@@ -97,6 +105,7 @@ function addImportCommands(program: KronCommand): void {
       "Copy timers from one data directory to another",
     )
     .handler(() => import("./import.ts"), "importLines");
+
   // This subcommand takes precedence over `kron import [file]`. To import a file named `crontab`, pass `./crontab`.
   addSyncOptions(imports.command("crontab [files...]"))
     .optionAlias("--zone", "--tz")
@@ -134,12 +143,14 @@ function addStoreCommands(program: KronCommand): void {
     .example(`kron store status ${storeUrl}`, "See which process is the leader")
     .withoutServiceDetection()
     .handler(loadStore, "storeStatus");
+
   store
     .command("check")
     .description("Check the database's durability settings (exits with 6 if they're unsafe)")
     .example(`kron store check ${storeUrl}`, "Check a database before you first start Kron")
     .withoutServiceDetection()
     .handler(loadStore, "storeCheck");
+
   store
     .command("migrate")
     .description("Create Kron's tables")

@@ -33,6 +33,7 @@ export async function importLines(
   for await (const line of readLines(file ?? "-", context.progress)) parser.addLine(line);
   parser.finish();
   if (parser.problemCount > 0) return reportProblems(context, parser);
+
   const counts: ImportCounts = { created: 0, replaced: 0, skipped: 0 };
   try {
     await importInto(context, parser, { onConflict, isDryRun: dryRun }, counts);
@@ -43,6 +44,7 @@ export async function importLines(
     if (importedCount > 0) context.output.message(note);
     throw error;
   }
+
   printSummary(context, parser, counts, dryRun);
   return ExitCode.OK;
 }
@@ -61,8 +63,10 @@ function importInto(
     existingIds ??= await store.findExisting(new Set(timers.map(({ id }) => id)));
     const existing = existingIds;
     if (existing.size > 0 && onConflict === "fail") throw conflictError([...existing]);
+
     // Queues go first, or a paused queue's jobs could start.
     for (const queue of isDryRun ? [] : queues) await importQueue(store.caller, queue, context.nowMs());
+
     context.progress.begin("writing timers", "timers", remaining.size);
     const largestPayloadBytes = timers.reduce((largest, { payloadBytes }) => Math.max(largest, payloadBytes), 1);
     await inBatches(
@@ -97,6 +101,7 @@ async function importTimer(
   const imported = { fromMs, isPaused, runCount, isScheduled };
   const scheduled = client.call("timer.schedule", { id, options, isDeclared: true, imported });
   if (!exists) return (await scheduled).action !== "unchanged";
+
   // Send both calls together, so that the timer can't fire between them.
   const status = isPaused ? client.call("timer.pause", { id }) : client.call("timer.resume", { id, catchUp: true });
   const [{ action }, { changed }] = await Promise.all([scheduled, status.catch(ignoreFinished)]);
@@ -138,6 +143,7 @@ function printSummary(context: CommandContext, parser: ImportParser, counts: Imp
     [finishedTimers, "timer", " that had already finished (completed, dead, missed, dismissed, or cancelled)"],
     [historyLines, "line", " of history; to restore history too, use `kron backup` and `kron restore`"],
   ] as const;
+
   printResult(context, { outcome, ...counts, queues: queues.length, rescheduled, finishedTimers, historyLines }, () => {
     output.line(`${outcome}: ${counts.created} created, ${counts.replaced} replaced, ${counts.skipped} skipped`);
     if (queues.length > 0) output.line(`${outcome}: pauses and limits for ${pluralize(queues.length, "queue")}`);
@@ -161,6 +167,7 @@ export async function* readLines(path: string, progress: Progress): AsyncGenerat
   // Pipes and devices have no known size.
   progress.begin("reading lines", "bytes", path === "-" ? undefined : nodeDisk.stat(path)?.bytes || undefined);
   const source: AsyncIterable<Buffer> = path === "-" ? process.stdin : createReadStream(path);
+
   const decoder = new TextDecoder("utf-8", { fatal: true });
   let number = 1;
   let parts: Buffer[] = [];
@@ -176,6 +183,7 @@ export async function* readLines(path: string, progress: Progress): AsyncGenerat
     bytes = 0;
     return line;
   };
+
   for await (const chunk of withReadErrors(source, path)) {
     progress.add(chunk.length, "bytes");
     let from = 0;
@@ -188,6 +196,7 @@ export async function* readLines(path: string, progress: Progress): AsyncGenerat
     }
     append(chunk.subarray(from));
   }
+
   const last = takeLine();
   if (last.trim() !== "") yield { number, text: last };
 }

@@ -36,6 +36,7 @@ export async function journalVerify(context: CommandContext): Promise<ExitCodeVa
   const { output } = context;
   const { journalResult, records, snapshots, start } = await withStorage(context, (storage) => storage.verify());
   const isDamaged = journalResult.verdict.kind === "corrupt" || journalResult.skipped !== undefined;
+
   printResult(context, { ...journalResultJson(journalResult), records, snapshots: snapshotsJson(snapshots) }, () => {
     const { entries, firstIndex, lastIndex, durableIndex, segments, bytes } = journalResult;
     const hasSnapshotMismatch = !start.isPossible && journalResult.verdict.kind !== "corrupt";
@@ -55,6 +56,7 @@ export async function journalVerify(context: CommandContext): Promise<ExitCodeVa
       ...(hasSnapshotMismatch ? [["start:", `WILL FAIL: ${printable(start.reason)}`] as const] : []),
     ]);
   });
+
   const hasProblem = snapshots.some(({ error }) => error !== undefined);
   return isDamaged || !start.isPossible || hasProblem ? ExitCode.PROBLEMS : ExitCode.OK;
 }
@@ -77,6 +79,7 @@ export async function journalDump(
   const to = parseCountOption(options.to, "--to", { fallback: unlimited, min: 1, max: unlimited });
   const limit = parseCountOption(options.limit, "--limit", { fallback: unlimited, min: 0, max: unlimited });
   let next = parseCountOption(options.from, "--from", { fallback: 1, min: 1, max: unlimited });
+
   let count = 0;
   const visit: EntryVisitor = (index, term, entry, location) => {
     if (next > to || count >= limit) return false;
@@ -86,13 +89,16 @@ export async function journalDump(
       output.message(`kron: ${dropped}; they were compacted into a snapshot`);
     }
     if (index > to) return false;
+
     next = index + 1;
     count += 1;
     output.jsonLine(entryJson(index, term, entry, location));
     return true;
   };
+
   const journalResult = await withStorage(context, (storage) => storage.scan(next, visit));
   if (journalResult?.verdict.kind !== "corrupt") return ExitCode.OK;
+
   const { segment, offset, firstIndex, lastIndex } = journalResult.verdict;
   const lost = `acknowledged entries ${firstIndex} to ${lastIndex} are unreadable (${segment}:${offset})`;
   output.message(`kron: ${lost}, so the dump stops before them`);
@@ -128,8 +134,10 @@ export async function journalRepair(
   const { snapshotIndex, ...report } = await repairDirectory(dataDir, acceptLoss);
   const { outcome, damage = null, skipped = null, lastIndex, quarantined } = report;
   const lost = findLostRange(report);
+
   const fields = { outcome, damage, skipped, lost: lost ?? null, snapshotIndex, lastIndex, quarantined };
   printResult(context, fields, () => printRepair(context, report, lost));
+
   if (outcome !== "loss not accepted") return ExitCode.OK;
   output.message("hint: restore a backup, or discard the damaged entries with `kron journal repair --accept-loss`");
   return ExitCode.PROBLEMS;
@@ -147,6 +155,7 @@ function printRepair({ output }: CommandContext, report: RepairReport, lost: Los
     output.line("nothing to repair: no acknowledged changes are missing");
     return;
   }
+
   const { firstIndex, lastIndex: lastDamaged, segment, offset, fault } = damage;
   const lossSummary = lost === undefined ? "nothing was" : `entries ${lost.firstIndex} to ${lost.lastIndex} were`;
   output.line(`damage:    entries ${firstIndex} to ${lastDamaged}, starting at ${segment}:${offset} (${fault})`);
@@ -172,12 +181,14 @@ export async function journalCompact(context: CommandContext): Promise<void> {
     const restored = pluralize(restoredRows, "row");
     output.message(`note: history was damaged; ${restored} restored from the journal, ${lostRows} lost`);
   };
+
   const runtimeResult = await tryRuntime(context, ({ client }): Promise<CompactResult> => {
     progress.begin("waiting for Kron to compact", "");
     return client.call("journal.compact", null, { deadlineMs: compactTimeoutMs });
   });
   const { asOfEntry, before, after } =
     runtimeResult ?? (await compactDirectory({ ...lockOptions(context), onHistoryRestored }));
+
   const via = runtimeResult === undefined ? "files" : "socket";
   const sizes = (sizeOf: (sizes: DirectorySizes) => string): string =>
     `${sizeOf(before)} before, ${sizeOf(after)} after`;

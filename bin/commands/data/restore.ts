@@ -44,6 +44,7 @@ export async function restore(context: CommandContext, file: string): Promise<vo
         ...(unfinishedRuns > 0 ? [["unfinished: ", unfinishedNote] as const] : []),
         ["journal:", `${uuid} (the original was ${source})`],
       ]);
+
       output.message(
         "note: don't run this copy alongside the original, or every timer will run twice. Anything the original ran after the backup may run again",
       );
@@ -67,12 +68,14 @@ const maxMissingWarnings = 10;
 function warnOfMissingTargets({ output }: CommandContext, state: State): void {
   const { timers } = state;
   const findMissingDependency = createPreflightCheck(state, { baseDir: ".", searchPath: process.env.PATH });
+
   let count = 0;
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
     const missing = findMissingDependency(timerIndex);
     if (missing === undefined || ++count > maxMissingWarnings) continue;
     output.message(printable(`note: ${timers.idOf(timerIndex)}: ${missing}; the timer will fail until that's fixed`));
   }
+
   if (count > maxMissingWarnings)
     output.message(`note: the same applies to ${pluralize(count - maxMissingWarnings, "more timer")}`);
 }
@@ -85,6 +88,7 @@ function requireEmptyDirectory(directory: string): void {
   const isSignificant = (name: string): boolean => name !== ".gitignore";
   const names = stats.kind === "directory" ? nodeDisk.list(directory).filter(isSignificant).sort() : undefined;
   if (names?.length === 0) return;
+
   const listed = names?.slice(0, 3).map(printable).join(", ");
   const more = names?.[3] === undefined ? "" : ", …";
   const reason = listed === undefined ? "it isn't a directory" : `it isn't empty (${listed}${more})`;

@@ -33,6 +33,7 @@ export function storeCheck(context: CommandContext): Promise<ExitCodeValue> {
     // The tables don't have to exist yet, but this rejects if they're inaccessible or from another version.
     await readSchemaVersion(database, schema);
     const problems = await findProblems(database);
+
     const { output } = context;
     printStoreResult(context, { problems }, () => {
       if (problems.length === 0) output.line("no problems found");
@@ -48,9 +49,11 @@ export function storeMigrate(context: CommandContext): Promise<void> {
     const { schema } = settings;
     const version = await readSchemaVersion(database, schema);
     const isNew = version === undefined;
+
     const deps = { clock: systemClock(), random: systemRandom() };
     await migrate(database, settings, deps);
     await createOutbox(database, settings, deps.clock);
+
     const change = isNew ? "created" : "upgraded";
     const text = `${schema}: tables ${version === schemaVersion ? "already exist" : change}`;
     printStoreResult(context, { schema, tables: schemaVersion, isNew }, () => context.output.line(text));
@@ -79,6 +82,7 @@ async function withDatabase<T>(
     const hint = "Add --store postgres://user@host/database, or set KRON_STORE";
     throw new CommandError(ExitCode.USAGE, "This command requires --store", hint);
   }
+
   const settings = parseStore(store);
   const database = Database.open(settings.connection);
   try {

@@ -29,6 +29,7 @@ export async function appLogs(
       "Start the app with `kron supervise`. To see a run's output, use `kron timer logs <timer>`",
     );
   }
+
   const renderer = createLogRenderer(output);
   for await (const bytes of followLog(path, { clock: systemClock(), lines, isComplete: () => !follow })) {
     renderer.render({ kind: "output", bytes: stripPriorities(bytes) });

@@ -39,6 +39,7 @@ export async function events(context: CommandContext, options: EventsOptions): P
   await requireStorage(context);
   const past = parseRange(options, context);
   const filter = { types: expandTypes(options.type), timerId: options.timer };
+
   const zone = displayZone(context);
   // Internal: `replayInChildProcess` sets this, so that results keep their types.
   const isTagged = process.env.KRON_REPLAY_JSON === "tagged";
@@ -47,11 +48,13 @@ export async function events(context: CommandContext, options: EventsOptions): P
     else if (output.options.isJson) output.jsonLine(eventJson(event));
     else output.line(formatEventLine(event, zone, output));
   };
+
   if (options.follow !== true) return await printPast(context, { ...filter, ...past }, printEvent);
   if (context.isOffline) {
     throw new CommandError(ExitCode.USAGE, "-f needs Kron to be running, so it can't be combined with --offline");
   }
   if (options.to !== undefined) throw new CommandError(ExitCode.USAGE, "-f can't be combined with --to");
+
   const includesPast = [options.limit, options.since, options.after].some((option) => option !== undefined);
   return follow(context, filter, includesPast ? past : undefined, printEvent);
 }
@@ -84,6 +87,7 @@ async function printPast(context: CommandContext, query: ReplayQuery, printEvent
     count += 1;
     printEvent(event);
   });
+
   // Empty output would be misleading for a timer that doesn't exist, so report that as an error.
   if (count === 0 && timerId !== undefined && offline.state.tombstones.get(timerId) === undefined) {
     (await import("../../../src/engine/commands/find-timer.ts")).findTimer(offline.state, timerId);
@@ -101,6 +105,7 @@ async function replay(context: CommandContext, query: ReplayQuery, printEvent: P
     return result;
   });
   if (pruned === undefined) return readResult;
+
   if (output.options.isJson) printEvent({ type: "DROPPED", event: pruned });
   output.message(
     `note: events up to ${formatLocalTime(pruned.prunedUntilMs, displayZone(context))} (entries ${pruned.firstIndex} to ${pruned.lastIndex}) were pruned from the journal; \`kron history\` shows the outcomes of those runs`,
@@ -120,6 +125,7 @@ async function follow(
 ): Promise<never> {
   const { output } = context;
   const request = { types: filter.types && [...filter.types], timerId: filter.timerId, begin: true };
+
   let backlog = past;
   let position = endOfEntry(0);
   let hasBegun = false;
@@ -137,11 +143,13 @@ async function follow(
       if (item.index !== undefined) position = nextPosition(position, item.index);
     }
   };
+
   let hasNotified = false;
   const onAbsent = (): void => {
     if (!hasNotified) warnNotRunning(context, "waiting for it to start");
     hasNotified = true;
   };
+
   for (;;) {
     const { client } = await waitForRuntime(context, { onAbsent });
     hasNotified = true;
@@ -157,6 +165,7 @@ async function follow(
     } finally {
       await client.close();
     }
+
     // Until a stream has begun, there is no position to catch up from.
     if (hasBegun) backlog ??= { ...fullRange, after: position };
   }

@@ -33,6 +33,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .note("Issues don't affect the exit code. In a monitoring script, use `kron health`.")
     .example("kron status", "See how Kron is doing")
     .handler(() => import("./status.ts"), "status");
+
   program
     .command("health")
     .description("Check for dead jobs, backlogs, hung runs, and other issues")
@@ -41,6 +42,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .example("kron health", "See what needs attention")
     .example("kron health --json", "Run from a monitoring script")
     .handler(() => import("./health.ts"), "health");
+
   const runtime = program.command("runtime").description("Start, inspect, or shut down the scheduler");
   addConfigOptions(runtime.command("start"))
     .description("Start a standalone scheduler for command, HTTP, and module timers")
@@ -57,20 +59,24 @@ export function addRuntimeCommands(program: KronCommand): void {
     )
     .withoutServiceDetection()
     .handler(() => import("./runtime-start.ts"), "runtimeStart");
+
   runtime
     .command("status")
     .description("Show the scheduler's status")
     .example("kron runtime status --json", "Get the scheduler's state, load, and memory use as JSON")
     .handler(loadProcesses, "runtimeStatus");
+
   runtime
     .command("trust-clock")
     .description("Trust a clock that's behind the journal, and move timers back to match it")
     .note("Check the clock first. If it's really behind, jobs will run early once it's corrected.")
     .example("kron runtime trust-clock", "Run this after correcting a clock that was ahead")
     .handler(loadProcesses, "trustClock");
+
   configureShutdown(runtime.command("shutdown"))
     .description("Shut down the scheduler gracefully")
     .example("kron runtime shutdown --drain 30s", "Give active runs 30 seconds to finish");
+
   program
     .command("tui")
     .alias("top")
@@ -78,6 +84,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .example("kron tui", "Watch timers and jobs live")
     .example("kron tui --data-dir /var/lib/app/.kron --tz Europe/Riga", "Watch another data directory")
     .handler(() => import("./tui.ts"), "tui");
+
   program
     .command("ui")
     .description("Open the web dashboard")
@@ -91,6 +98,7 @@ export function addRuntimeCommands(program: KronCommand): void {
       "Use the dashboard through a tunnel, such as ssh -L 7380:127.0.0.1:7380",
     )
     .handler(() => import("./ui.ts"), "ui");
+
   program
     .command("events")
     .description("Show recent events (-f to follow)")
@@ -112,6 +120,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .example("kron events -f --since 10m", "Show the last ten minutes, then follow")
     .example("kron events -n 100 --timer backup --jsonl", "Get a timer's last 100 events as JSON Lines")
     .handler(() => import("./events.ts"), "events");
+
   program
     .command("mcp")
     .description("Start an MCP server on stdio for AI agents")
@@ -125,6 +134,7 @@ export function addRuntimeCommands(program: KronCommand): void {
     .example("kron mcp --data-dir /var/lib/app/.kron", "Allow only reads and dry runs")
     .example("kron mcp --allow-changes --allow command", "Let the agent schedule commands")
     .handler(loadMcp, "mcp");
+
   addSuperviseCommands(program);
   addWorkerCommand(program);
 }
@@ -188,18 +198,21 @@ function addSuperviseCommands(program: KronCommand): void {
     .example("kron supervise app.js --watch", "Reload on file changes during development")
     .withoutServiceDetection()
     .handler(() => import("./supervise.ts"), "supervise");
+
   program
     .command("reload")
     .withoutStore()
     .description("Reload a supervised app with zero downtime")
     .example("kron reload", "After a deploy, start the new version and stop the old one once it's ready")
     .handler(loadProcesses, "reloadOrRestart", "reload");
+
   program
     .command("restart")
     .withoutStore()
     .description("Stop a supervised app, then start it again")
     .example("kron restart", "Use this instead of reload if the old and new processes can't overlap")
     .handler(loadProcesses, "reloadOrRestart", "restart");
+
   program
     .command("logs")
     .withoutStore()

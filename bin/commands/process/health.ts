@@ -35,6 +35,7 @@ export async function health(context: CommandContext, { tenant }: Options<"tenan
 export async function measureHealth(client: Caller, tenant: string | undefined, canWait: boolean): Promise<Health> {
   const clock = systemClock();
   const untilMs = clock.monotonicMs() + pendingTimeoutMs;
+
   for (;;) {
     const result = await client.call("health", { tenant });
     const isDown = result.issues.some(({ kind }) => kind === "stopped" || kind === "no-leader");
@@ -49,6 +50,7 @@ export function printIssues(context: CommandContext, result: Health): void {
   const { output } = context;
   const { asOfMs, status, issues, issueCount } = result;
   const time = (ms: number): string => formatTimeInline(ms, displayZone(context), asOfMs);
+
   const { verdict, detail } = describeHealth(result);
   output.line(sentences(output.colored(status === "ok" ? "good" : "strong", verdict), detail));
   for (const issue of issues) {

@@ -21,6 +21,7 @@ export interface ResultPage {
 export async function fetchPage(limit: number, fetch: (limit: number) => Promise<ResultPage>): Promise<ResultPage> {
   const page = await fetch(limit);
   const items = page.items.map((item) => truncateToFit(withoutStacks(item), maxItemChars));
+
   let chars = 0;
   const fittingCount = items.findIndex((item) => {
     chars += formatJson(item).length + 1;
@@ -48,6 +49,7 @@ function truncate(value: unknown, maxLength: number, depth: number): unknown {
   }
   if (value instanceof Uint8Array) return value.length > maxLength ? `[${value.length} bytes truncated]` : value;
   if (!Array.isArray(value) && !isPlainObject(value)) return value;
+
   const maxItems = maxLength >> 4;
   if (depth > maxItems) return "[truncated]";
   if (Array.isArray(value)) {
@@ -56,6 +58,7 @@ function truncate(value: unknown, maxLength: number, depth: number): unknown {
       ? [...kept, `[${pluralize(value.length - kept.length, "item")} truncated]`]
       : kept;
   }
+
   const fields = Object.entries(value);
   const kept = fields
     .slice(0, Math.max(minFields, maxItems))

@@ -90,19 +90,23 @@ export async function mcp(
 ): Promise<void> {
   const { allowChanges = false, allow = [] } = options;
   if (allow.length > 0 && !allowChanges) throw new CommandError(ExitCode.USAGE, "--allow requires --allow-changes");
+
   const targets = [...applicationTargets, ...allow.map((kind) => parseChoice(kind, "--allow", builtInTargets))];
   const exposedTools = methodNames.flatMap((name) => exposeOperation(name, allowChanges, targets) ?? []);
+
   // Serialize changes, since only one offline change can hold the directory lock.
   let lastChange: Promise<unknown> = Promise.resolve();
   const call = (name: string, args: unknown, signal: AbortSignal): Promise<CallToolResult> => {
     const exposed = exposedTools.find(({ tool }) => tool.name === name);
     if (exposed === undefined) return Promise.resolve(errorResult(unknownToolError(name, exposedTools)));
+
     const execute = () => callTool(context, exposed, args, signal).then(successResult).catch(errorResult);
     if (exposed.tool.annotations?.readOnlyHint === true) return execute();
     const result = lastChange.then(execute);
     lastChange = result;
     return result;
   };
+
   const createServer = (): Server => {
     const server = new Server(
       { name: "kron", version: packageVersion() },
@@ -114,6 +118,7 @@ export async function mcp(
     );
     return server;
   };
+
   const connection = serveStdio(createServer, {
     onerror: (error) => context.output.message(`kron mcp: ${error.message}`),
   });
@@ -133,6 +138,7 @@ function exposeOperation(name: MethodName, allowChanges: boolean, targets: reado
   const isAdministrative = role === "admin" || (kind === "change" && !requiresLeader);
   if (isAdministrative || role === "worker" || excludedOperations.includes(name)) return undefined;
   if (isDryRun && !("dryRun" in json.properties)) return undefined;
+
   const hidden = [...reservedFields, ...(isDryRun ? ["dryRun", "requestId"] : [])];
   const properties = Object.fromEntries(
     Object.entries(json.properties)
@@ -142,6 +148,7 @@ function exposeOperation(name: MethodName, allowChanges: boolean, targets: reado
         (schema.type ?? schema.anyOf) ? schema : { ...schema, ...anyJson },
       ]),
   );
+
   if (isPaged(name)) {
     const description = `Default: ${defaultPageSize}. A page may have fewer items if they're large`;
     properties.limit = { type: "integer", description, minimum: 1, maximum: maxPageSize };
@@ -153,12 +160,14 @@ function exposeOperation(name: MethodName, allowChanges: boolean, targets: reado
       description: "The `next` value from a previous result, to read earlier output",
     };
   }
+
   const tool = {
     name: name.replace(".", "_") + (isDryRun ? "_dry_run" : ""),
     description: isDryRun ? `Dry run (changes nothing): ${summary}` : summary,
     inputSchema: { ...json, properties } as unknown as Tool["inputSchema"],
     annotations: { readOnlyHint: kind !== "change" || isDryRun },
   };
+
   const fixedValues = { targets, by: `${userName()} via MCP`.slice(0, 100), ...(isDryRun && { dryRun: true }) };
   return {
     name,
@@ -238,6 +247,7 @@ async function executeOperation(
   signal: AbortSignal,
 ): Promise<unknown> {
   if (name === "run.output") return readOutputPage(client, input, signal);
+
   const returnsTimers = name === "timer.get" || name === "timer.list";
   const format = (item: unknown): unknown => (returnsTimers && item !== null ? toTimerResult(item as TimerRow) : item);
   const options = { deadlineMs, signal };
@@ -248,6 +258,7 @@ async function executeOperation(
   }
   if (operations[name].kind !== "stream")
     return format(await callOperation(client, name as "run.list", input, options));
+
   const query = returnsTimers ? { ...input, maxPayloadSize: maxResultChars } : input;
   const { items, next, gaps } = await fetchList(client, name as "run.list", query, options);
   return { items: items.map(format), next, ...gaps };
@@ -267,6 +278,7 @@ async function readOutputPage(client: Caller, { cursor, ...input }: RawOptions, 
   const splitter = new RunLogSplitter();
   let output = "";
   let length = 0;
+
   for await (const chunk of client.stream("run.output", input as InputOf<"run.output">, { signal })) {
     for (const piece of splitter.push(chunk)) {
       const text =
@@ -276,6 +288,7 @@ async function readOutputPage(client: Caller, { cursor, ...input }: RawOptions, 
       length += wanted.length;
     }
   }
+
   return { output, next: length > output.length ? String(length - output.length) : undefined };
 }
 

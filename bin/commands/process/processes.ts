@@ -29,6 +29,7 @@ export function runtimeStatus(context: CommandContext): Promise<void> {
     const status = await clusterWideStatus(connection);
     const { dataDir, ...runtime } = status;
     const { state, mode, pid, version, startedAtMs, timers, running, concurrency, waiting, due, abandoned } = status;
+
     printResult(context, { runtime }, () => {
       const zone = displayZone(context);
       const time = (ms: number): string => formatFullTime(ms, zone, context.nowMs());
@@ -147,6 +148,7 @@ const shutdownMarginMs = 30_000;
 export function runtimeShutdown(context: CommandContext, { drain }: Options<"drain">): Promise<ExitCodeValue> {
   const { output } = context;
   const flagDrainMs = drain === undefined ? undefined : parseDrain(drain, "--drain");
+
   return withConnection(context, "runtime", async (connection) => {
     const { pid, drainMs, state } = connection.status;
     const requestedDrainMs = flagDrainMs ?? drainMs;
@@ -155,6 +157,7 @@ export function runtimeShutdown(context: CommandContext, { drain }: Options<"dra
         `waiting up to ${formatDuration(requestedDrainMs)} for ${pluralize(connection.status.running, "running attempt")}`,
       );
     }
+
     // A shutdown that's already in progress keeps its own timeout. A supervisor then waits that long again for its app.
     const deadlineMs = Math.min(maxWaitMs, Math.max(requestedDrainMs, drainMs) + shutdownMarginMs);
     const { running, interruptedRuns } = await connection.client.call(
@@ -163,6 +166,7 @@ export function runtimeShutdown(context: CommandContext, { drain }: Options<"dra
       { deadlineMs },
     );
     await waitForRelease(context, connection, drainMs + shutdownMarginMs);
+
     // `kron server shutdown` shares this handler, and reports the same command name in JSON.
     printResult({ ...context, name: "runtime shutdown" }, { pid, running, outcome: "stopped", interruptedRuns }, () => {
       const interruptedNote =
@@ -184,6 +188,7 @@ async function waitForRelease(
   client.onClose(() => {
     isClosed = true;
   });
+
   const isReleased = (): boolean => isClosed && (store !== undefined || findLockHolder(dataDir) !== status.pid);
   if (await pollUntil(systemClock(), isReleased, ms)) return;
   throw new CommandError(
@@ -206,6 +211,7 @@ export function reloadOrRestart(context: CommandContext, action: "reload" | "res
         "Only apps started with `kron supervise` can be reloaded or restarted",
       );
     });
+
     const { instances } = (await request) as { readonly instances: number };
     printResult(context, { pid: status.pid, instances }, () =>
       context.output.line(`${instances === 1 ? "app" : `${instances} app instances`} ${action}ed`),

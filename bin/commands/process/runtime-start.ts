@@ -38,6 +38,7 @@ export async function runtimeStart(context: CommandContext, options: ConfigOptio
     context,
     readConfig: () => readConfig(configRequest(options)),
   });
+
   const removeSignalHandlers = listenToCommandSignals({
     stop: (signal) => service.stop(signal),
     force: (signal) =>
@@ -47,6 +48,7 @@ export async function runtimeStart(context: CommandContext, options: ConfigOptio
       ),
     reload: () => service.reload(),
   });
+
   try {
     return await service.run();
   } finally {
@@ -94,12 +96,14 @@ class RuntimeService {
     const { runtime, dataDir, baseDir } = config;
     this.#config = config;
     this.#deps = deps;
+
     // As for every other command, --store overrides KRON_HOME and the configuration.
     const { dataDir: _, ...options } = runtime;
     const { store } = deps.context;
     const location = store === undefined ? { dataDir } : { store };
     // Run modules in a separate process, so that they can't crash the runtime.
     this.#kron = new Kron({ ...options, ...location, isolate: "process", baseDir, logger: deps.logger });
+
     this.#stopRequested = new Promise((resolve) => {
       this.#requestStop = (reason) => {
         this.#isStopping = true;
@@ -118,6 +122,7 @@ class RuntimeService {
     });
     this.#kron.on("error", (error) => this.#requestStop({ kind: "failed", error }));
     this.#kron.on("shutdown", ({ drainMs }) => this.#requestStop({ kind: "requested", by: "a command", drainMs }));
+
     let cancelStatus = (): void => undefined;
     try {
       const started = this.#start();
@@ -126,20 +131,24 @@ class RuntimeService {
         started.catch(() => undefined);
         return await this.#close(await this.#stopRequested);
       }
+
       this.#isStarted = true;
       void preloadPackageFiles(linkedDirectory(""));
       const view = await this.#kron.runtime();
       if (view.dataDir !== undefined)
         reserveDirectory(view.dataDir, notifier.isEnabled ? "kron runtime start" : undefined);
+
       logger.info({ dataDir: view.dataDir, timers: view.timers, config: this.#config.file }, "Kron is ready");
       notifier.ready(formatStatus(view.timers, view.running));
       // Keep pinging while draining, which can outlast the watchdog timeout.
       notifier.watch(() => this.#kron.state === "running" || this.#kron.state === "draining");
+
       const tick = (): void => {
         void this.#reportStatus();
         cancelStatus = clock.wakeAfter(statusIntervalMs, tick);
       };
       tick();
+
       this.#allowReloads();
       const reason = await this.#stopRequested;
       await this.#reloads;
@@ -177,6 +186,7 @@ class RuntimeService {
   async #reload(): Promise<void> {
     const { logger, notifier } = this.#deps;
     if (this.#isStopping) return;
+
     notifier.reloading();
     let outcome = "Reloaded";
     try {
@@ -184,6 +194,7 @@ class RuntimeService {
       const config = await this.#deps.readConfig();
       const { steps } = await this.#sync(config);
       this.#config = { ...config, dataDir: before.dataDir };
+
       const restartOptions = changedOptions(before, config);
       if (restartOptions.length > 0)
         logger.warn({ options: restartOptions }, "These options won't take effect until Kron restarts");
@@ -192,6 +203,7 @@ class RuntimeService {
       outcome = "Reload failed; keeping the previous configuration";
       this.#logReloadFailure(error);
     }
+
     notifier.ready(`${outcome}. ${await this.#fetchStatus()}`);
   }
 
@@ -200,6 +212,7 @@ class RuntimeService {
     assert(this.#store !== undefined, "reloads wait until the runtime has started");
     const request = { source, timers, prune: false, adopt: false, isDryRun: false, onRejected: "skip" } as const;
     const result = await syncTimers(request, this.#store);
+
     for (const step of result.steps) {
       if (step.kind === "reject")
         logger.error(
@@ -223,6 +236,7 @@ class RuntimeService {
       await this.#kron.shutdown({ drain: 0 }).catch(() => undefined);
       return ExitCode.FAILURE;
     }
+
     const { drainMs = this.#config.drainMs } = reason;
     const cancelEarlyExit = this.#isStarted ? undefined : exitSoon();
     const reportStopping = ({ running }: { readonly running: number }): void => {
@@ -230,6 +244,7 @@ class RuntimeService {
       logger.info({ by: reason.by, running, drainMs }, "Shutting down; waiting for active runs to finish");
       notifier.stopping(`Stopping: ${pluralize(running, "attempt")} running`);
     };
+
     // Don't hold up the shutdown for this, because a store's leader may be unreachable.
     this.#kron.runtime().then(reportStopping, () => undefined);
     const stopped = this.#kron.shutdown({ drain: drainMs }).then(() => this.#interruptedCount);

@@ -43,6 +43,7 @@ export async function supervise(
   const baseDir = resolveLinked(app.workingDirectory, config.baseDir);
   const logger = createDefaultLogger({ ...process.env, KRON_LOG_LEVEL: config.logLevel });
   const runtime = fromConfigFile(parseKronOptions({ ...config.runtime, dataDir, baseDir, logger }));
+
   const format = logFormat(process.env);
   const print: SupervisorDeps["print"] = (line, level = "info") => {
     process.stderr.write(`${format === "journal" ? journalPriorities[level] : ""}kron: ${printable(line)}\n`);
@@ -50,10 +51,12 @@ export async function supervise(
   enableNonBlockingOutput((lines) =>
     print(`output wasn't read fast enough (lines dropped: ${lines}); \`kron logs\` still has the app's output`, "warn"),
   );
+
   const { clock } = runtime;
   // The notifier removes systemd's variables from the environment, so that the app can't send notifications for the service.
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
   const signals = new SignalHandler(print);
+
   try {
     const { depth, messageDepth } = context.output.options;
     const { stdout, stderr } = process;
@@ -71,12 +74,14 @@ export async function supervise(
     }).catch((error: unknown) => {
       throw isKronError(error, "KRON_DIR_LOCKED") ? lockedError(error, script) : error;
     });
+
     reserveDirectory(dataDir, notifier.isEnabled ? "kron supervise" : undefined);
     const name = app.isCommand ? [app.script, ...args].join(" ") : app.script;
     print(`supervising ${name} (supervisor pid ${process.pid}, data directory ${dataDir})`);
     if (config.timers.length > 0)
       print(`supervise doesn't create the timers in ${config.file}; run kron sync to apply them`);
     for (const note of compatibilityWarnings(app, process.argv)) print(note, "warn");
+
     signals.attach(supervisor);
     const result = await supervisor.whenExited();
     return signals.exitCode ?? exitCodes[result];
@@ -198,6 +203,7 @@ const safeVariables = ["NODE_ENV", "PORT", "HOST", "TZ"];
 export async function findEntry(script: string): Promise<string> {
   const entry = resolveEntry(script);
   if (entry === undefined || script === "") return script;
+
   if (ecosystemFilePattern.test(basename(entry))) {
     const message = `Expected an app's entry point, got the config file ${entry}`;
     throw new KronError("KRON_OPTION_INVALID", message, { hint: await ecosystemHint(entry) });
@@ -225,6 +231,7 @@ function resolveEntry(script: string): string | undefined {
 export function checkIsFile(path: string): void {
   const stats = tryStat(path);
   if (stats?.isFile() === true) return;
+
   const { scripts } = readManifest(stats === undefined ? "." : path) ?? {};
   const alternative = isPlainObject(scripts) && "start" in scripts ? ", or kron supervise npm start" : "";
   const message = stats ? `Cannot find an entry point in the directory ${path}` : `App not found: ${path}`;
@@ -241,11 +248,13 @@ export function compatibilityWarnings(
   let directory = dirname(app.script);
   while (readManifest(directory) === undefined && directory !== dirname(directory)) directory = dirname(directory);
   const dependencies = Object.keys(Object(readManifest(directory)?.dependencies));
+
   const notes: string[] = [];
   if (app.instances > 1 && dependencies.some((name) => name.endsWith("socket.io")))
     notes.push(
       'socket.io: sticky sessions aren\'t supported; connect with transports: ["websocket"], or run a single instance',
     );
+
   const timerPackage = timerPackages.find((name) => dependencies.includes(name));
   if (timerPackage !== undefined) {
     const each = app.instances > 1 ? "in every instance, and " : "";
@@ -253,6 +262,7 @@ export function compatibilityWarnings(
       `${timerPackage}: its timers fire ${each}in both the old and new processes during a reload; use kron.schedule() to run them only once`,
     );
   }
+
   const watched = words.includes("--watch") ? words[words.indexOf("--watch") + 1] : undefined;
   if (watched !== undefined && app.args.length > 0 && tryStat(watched)?.isDirectory() === true)
     notes.push(`--watch doesn't take a path; to watch ${watched}, use --watch-path ${shellQuote(watched)}`);
@@ -268,10 +278,12 @@ async function ecosystemHint(path: string): Promise<string> {
     .flat()
     .filter((app): app is Fields => isPlainObject(app) && typeof app.script === "string");
   if (apps.length === 0) return `Pass the app's entry point: kron supervise server.js; for pm2's options, ${docsHint}`;
+
   const nodeApps = apps.filter((app) => isNodeApp(app, dirname(path)));
   const commands = nodeApps.map((app) => `\`${toSuperviseCommand(app, dirname(path), apps.length > 1)}\``);
   const untranslated = [...new Set(nodeApps.flatMap(Object.keys))].filter((name) => !translatedFields.includes(name));
   const unsupported = apps.filter((app) => !nodeApps.includes(app)).map(({ name, script }) => name ?? script);
+
   return [
     commands.length > 0 && `Use ${commands.join(" and ")}`,
     untranslated.length > 0 && `for ${untranslated.join(", ")}, ${docsHint}`,
@@ -286,6 +298,7 @@ async function ecosystemHint(path: string): Promise<string> {
 function isNodeApp({ script, cwd = ".", interpreter = "node" }: Fields, directory: string): boolean {
   const [program = ""] = splitWords(script);
   if (nodeCommands.includes(basename(program)) || /\.[cm]?[jt]s$/.test(program)) return true;
+
   const entry = resolveEntry(resolve(directory, String(cwd), program));
   if (entry === undefined || otherLanguagePattern.test(entry) || basename(String(interpreter)) !== "node") return false;
   // Rules out binaries and the scripts of other interpreters.
@@ -324,6 +337,7 @@ function toSuperviseCommand(app: Fields, directory: string, needsDirectory: bool
     app[name] === undefined ? [] : translate(app[name], app),
   );
   if (needsDirectory) options.push("--data-dir", `.kron-${app.name ?? parse(script).name}`);
+
   const variables = Object.entries(Object(app.env)).map(
     ([name, value]) => `${name}=${safeVariables.includes(name) ? shellQuote(String(value)) : "…"}`,
   );

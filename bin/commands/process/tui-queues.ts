@@ -46,6 +46,7 @@ export function jobDetailRows(
   const placement = [job.queue && `queue ${job.queue}`, job.group && `group ${job.group}`, `priority ${job.priority}`];
   // A pending job's history is from before it was retried or replaced.
   const current = run ?? (conditions.length === 0 ? history[0] : undefined);
+
   const facts = {
     task: `${job.task} (${placement.filter(Boolean).join(", ")})`,
     payload: json(timer.payload),
@@ -87,10 +88,12 @@ export async function changeJobs(
     state: [state],
     allTenants: true,
   };
+
   const input = { ...jobActions[action].change, ...selection, dryRun: confirmedCount === undefined, by: userName() };
   const { changedCount } = await client.call("job.change", input, { deadlineMs });
   if (confirmedCount !== undefined) return describeJobResult(action, state, confirmedCount, changedCount);
   if (changedCount === 0) return `No ${state} jobs to change.`;
+
   const { title, description } = confirmJobAction(action, state, changedCount);
   const where = queue ?? "all queues";
   const scope = `All ${state} jobs in ${where}${tenant ? ` for tenant ${tenant}` : ""}${query && ` that match ${query}`}.`;

@@ -214,6 +214,7 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
         callOperation(client, "timer.history", { id, limit: historyLimit }, { signal }),
         callOperation(client, "run.list", { timerId: id, limit: maxRuns }, { signal }),
       ]);
+
       const { delayedBy } = row.timer;
       const hasOutput = ["command", "module"].includes(row.definition.target.kind);
       return {
@@ -315,6 +316,7 @@ function pauseOutcome(
 ): string | Confirmation {
   const isPause = kind === "all.pause";
   if (!isPause && !changed) return "No global pause is in effect";
+
   const period = isPause && (input.for ?? input.until) === undefined ? " in the next hour" : "";
   const due = `${pluralize(dueCount, "occurrence")} ${isPause ? "will come" : "came"} due${period}: ${runCount} to run ${isPause ? "afterward" : "now"}, ${missedCount} missed`;
   if (input.dryRun !== true) return isPause ? "Paused all timers and jobs" : `Resumed all timers and jobs. ${due}`;
@@ -350,6 +352,7 @@ async function enrichStats(stats: RuntimeStats, store: string | undefined): Prom
   const printableFields = { dataDir: printable(store ?? status.dataDir), version: printable(status.version) };
   // With a store or in a cluster, the processes may be on other machines, so their PIDs can't be looked up here.
   if (store !== undefined || status.cluster !== null) return { ...stats, status: { ...status, ...printableFields } };
+
   const [apps, hosts] = await Promise.all([status.apps, status.hosts].map((all) => Promise.all(all.map(withMemory))));
   return { ...stats, status: { ...status, ...printableFields, apps: apps ?? [], hosts: hosts ?? [] } };
 }
@@ -366,6 +369,7 @@ function toTimerInfo(timer: Pick<TableTimer, keyof TimerInfo | "anchorMs">, zone
 /** Formats an error's stack (or its name and message, if it has none), then its code and details. */
 function errorLines(error: ErrorInfo | undefined): string[] {
   if (error === undefined) return [];
+
   const { name, message, stack = `${name}: ${message}`, code, details = {} } = error;
   const detailLines = Object.entries(details).map(
     ([field, value]) => `${field}: ${typeof value === "string" ? value : formatJson(value)}`,
@@ -388,6 +392,7 @@ function definitionLines(
     `${timer.skippedCount} skipped`,
     `${pluralize(timer.retriesIn7Days, "retry", "retries")} in 7 days`,
   ];
+
   return [
     ["schedule", formatSchedule(definition, anchorMs, zone)],
     ["target", formatTarget(definition.target) ?? "app callback"],
@@ -424,6 +429,7 @@ function toEventInfo(item: EventOrGap): EventInfo {
     const text = `${pluralize(item.count, "event")} arrived too fast to display`;
     return { type: "DROPPED", atMs: undefined, timerId: undefined, runId: undefined, text };
   }
+
   const fields = isPlainObject(item.event) ? item.event : {};
   const { atMs, timerId, runId, fraction } = fields;
   return {

@@ -36,22 +36,27 @@ export async function tui(context: CommandContext): Promise<ExitCodeValue> {
   if (context.output.options.isJson) {
     throw new CommandError(ExitCode.USAGE, "This command is interactive and doesn't support --json");
   }
+
   const { dataDir, store } = context;
   const zone = displayZone(context);
   const reconnect = async (): Promise<LiveSource> =>
     new LiveSource((await connect(context, "runtime")).client, context, zone);
+
   const hasData = store !== undefined || existsSync(dataDir);
   if (!hasData && context.isOffline)
     throw new CommandError(ExitCode.UNREACHABLE, `Data directory not found: ${dataDir}`);
   const { client, via } = await connect(context, hasData ? "read" : "runtime");
+
   // A progress bar would draw over the dashboard.
   context.output.progress.end();
   lowerPriority();
+
   const clock = systemClock();
   const screen = new BlessedScreen(stdin, stdout, clock, env, context.output.options.depth);
   const holder = (): number | undefined => (store !== undefined ? undefined : findLockHolder(dataDir));
   const suspend = process.platform === "win32" ? undefined : suspendProcess;
   const app = new Tui({ clock, zone, screen, connect: reconnect, holder, isOffline: context.isOffline, suspend });
+
   const signalHandlers = restoreOnSignal(app);
   await app.run(new LiveSource(client, context, zone), via === "socket");
   signalHandlers.close();
@@ -78,6 +83,7 @@ function restoreOnSignal(app: Tui): { close(): void } {
     process.once(signal, listener);
     return () => process.off(signal, listener);
   });
+
   const close = (): void => {
     for (const remove of listeners) remove();
   };

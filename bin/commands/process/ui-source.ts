@@ -77,6 +77,7 @@ export class DashboardSource {
     const { client, calls } = await this.#current(signal);
     const call = callOperation(client, name, input as never, { signal });
     calls?.add(call);
+
     try {
       return await call;
     } catch (error) {
@@ -99,11 +100,13 @@ export class DashboardSource {
     for (;;) {
       if (this.#runtime === undefined) await resolvesWithin(clock, this.#dial(), dialIntervalMs);
       if (this.#runtime !== undefined) return { client: this.#runtime };
+
       signal.throwIfAborted();
       const pendingRead = this.#read();
       if (!(await resolvesWithin(clock, Promise.allSettled([pendingRead]), dialIntervalMs))) continue;
       const stored = await pendingRead;
       if (pendingRead !== this.#stored) continue;
+
       if (!stored.isStale()) return stored;
       this.#discardStored();
     }
@@ -113,6 +116,7 @@ export class DashboardSource {
   #dial(): Promise<void> {
     const { clock } = this.#deps;
     if (clock.monotonicMs() < this.#nextDialMs) return this.#dialing;
+
     this.#nextDialMs = Number.POSITIVE_INFINITY;
     this.#dialing = this.#deps
       .dial()
@@ -132,6 +136,7 @@ export class DashboardSource {
   /** A failed read isn't cached. */
   #read(): Promise<StoredData> {
     if (this.#stored !== undefined) return this.#stored;
+
     const pendingRead = this.#deps.read();
     pendingRead.catch(() => pendingRead === this.#stored && this.#discardStored());
     this.#stored = pendingRead;
@@ -159,6 +164,7 @@ async function readStoredData(context: CommandContext, clock: Clock): Promise<St
     return undefined;
   });
   output.progress.clear();
+
   const endMs = clock.monotonicMs();
   const rereadAtMs = endMs + Math.max(minRereadIntervalMs, rereadFactor * (endMs - startMs));
   return {

@@ -25,6 +25,7 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
     output.line(`${label}: ${output.colored("strong", link)}`);
     output.flush();
   };
+
   let removeRedirect: (() => void) | undefined;
   try {
     const hasData = await source.open();
@@ -44,6 +45,7 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
         printLink(link, "Link for another browser");
       },
     });
+
     const stopped = new Promise((resolve) => process.once("SIGINT", resolve).once("SIGTERM", resolve));
     printLink(server.link, "Dashboard");
     const readOnlyNote = canChange ? "" : " Read-only. Use --allow-changes to enable actions.";
@@ -53,6 +55,7 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
       output.message(`There's no Kron data in ${printable(dataDir)} yet. ${next}`);
     }
     if (options.open !== false && process.stdout.isTTY) removeRedirect = openBrowser(server.link);
+
     await stopped;
     await server.close();
   } finally {
@@ -69,11 +72,13 @@ function openBrowser(link: string): (() => void) | undefined {
   const { platform, env } = process;
   const isDesktop = platform === "darwin" || platform === "win32" || Boolean(env.DISPLAY || env.WAYLAND_DISPLAY);
   if (!isDesktop) return undefined;
+
   const commands: Partial<Record<string, string[]>> = {
     darwin: ["open"],
     win32: ["rundll32", "url.dll,FileProtocolHandler"],
   };
   const [command = "xdg-open", ...args] = commands[platform] ?? [];
+
   try {
     // Browsers installed as snaps, as on Ubuntu, can read neither /tmp nor hidden directories in the home directory.
     const parent = existsSync(join(hostPath(homedir()), "snap")) ? hostPath(homedir()) : tmpdir();

@@ -46,6 +46,7 @@ export async function workerStart(
   const drainMs = parseDrain(...flagOrVariable(options.drain, "--drain", "KRON_DRAIN"));
   const lease = parseWorkerLease(options.lease, "--lease");
   const concurrency = parseInteger(toNumberIfNumeric(options.concurrency) ?? 16, "--concurrency", 1, 10_000);
+
   const tasks = await loadTasks(path);
   const { server, token } = await findServer(options, process.env, context.dataDir, { clock, logger });
   const worker = new Worker(server, {
@@ -57,11 +58,13 @@ export async function workerStart(
     concurrency,
     middleware: [logOutcomes(logger)],
   });
+
   for (const [name, task] of tasks) {
     // Each branch calls a different overload.
     if (typeof task === "function") worker.task(name, task);
     else worker.task(name, task);
   }
+
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
   let stopped: Promise<void> = Promise.resolve();
   const removeSignalHandlers = listenToCommandSignals({
@@ -73,10 +76,12 @@ export async function workerStart(
       stopped.catch(() => undefined);
     },
   });
+
   try {
     logger.info({ id: worker.id, server, tasks: [...tasks.keys()] }, "Worker started");
     notifier.ready(`Processing jobs from ${server.join(", ")}`);
     notifier.watch(() => true);
+
     await worker.run();
     await stopped;
     logger.info({}, "Worker stopped");
@@ -137,6 +142,7 @@ async function findServer(
   const { KRON_SERVER: servers = "", KRON_TOKEN: envToken = "" } = environment;
   const addresses = options.server ?? servers.split(/[\s,]+/).filter((address) => address !== "");
   const localUrl = addresses.length > 0 ? undefined : await waitForLocalServer(dataDir, clock, logger);
+
   const file = options.tokenFile;
   const clusterToken = localUrl === undefined ? undefined : readTrimmed(join(dataDir, clusterTokenName));
   return {
@@ -165,6 +171,7 @@ function createTokenReader(path: string, clock: Clock): () => string {
   let readAtMs = Number.NEGATIVE_INFINITY;
   return () => {
     if (clock.monotonicMs() - readAtMs < tokenCacheMs) return token;
+
     const contents = readTrimmed(path);
     if (contents === undefined) throw new KronError("KRON_TOKEN_INVALID", `Token file ${path} is empty or missing`);
     token = contents;
@@ -219,6 +226,7 @@ export function collectTasks(exports: object, path: string): ReadonlyMap<string,
   if (main !== undefined && !isPlainObject(main)) {
     throw unusableModuleError(path, `its default export is ${describe(main)}, not an object of functions`);
   }
+
   for (const [name, task] of Object.entries(main ?? {})) {
     if (typeof task !== "function" && !(isPlainObject(task) && task.module !== undefined))
       throw unusableModuleError(path, `its task "${name}" is ${describe(task)}, not a function`);
@@ -228,6 +236,7 @@ export function collectTasks(exports: object, path: string): ReadonlyMap<string,
     // Ignore named exports that aren't functions.
     if (typeof task === "function" && name !== "module.exports") tasks.set(name, task as Callback);
   }
+
   if (tasks.size === 0) throw unusableModuleError(path, "it exports no functions");
   return tasks;
 }

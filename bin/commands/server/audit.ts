@@ -29,17 +29,20 @@ const pollMs = 500;
 export async function auditVerify(context: CommandContext, options: Options<"known">): Promise<void> {
   const { dataDir, output, progress } = context;
   checkDirectory(dataDir);
+
   const known = options.known === undefined ? undefined : parseKnownRecord(options.known);
   const { records, firstSeq, expiredSeq, end, tornBytes, gaps, isBehind } = retryOnRotation(() => {
     progress.begin("reading the audit log", "bytes", auditBytes(nodeDisk, dataDir));
     return verifyAudit(nodeDisk, dataDir, { known, progress });
   });
   if (records === 0) throw missingAuditLogError(dataDir);
+
   const last = { lastSeq: end?.seq ?? 0, lastHash: end?.hash ?? null };
   printResult(context, { records, firstSeq, expiredSeq, ...last, tornBytes, gaps, isBehind }, () => {
     output.line(`Audit chain verified: ${pluralize(records, "record")} OK`);
     for (const { seq, ts, reason } of gaps) output.line(printable(`gap: record ${seq} at ${ts}: ${reason}`));
     if (isBehind) output.line(`gap: the records after ${last.lastSeq} couldn't be written to disk`);
+
     const isExpired = firstSeq <= expiredSeq + 1;
     const cause = isExpired
       ? "older records were removed to stay within --audit-size"
@@ -74,12 +77,15 @@ export async function auditQuery(
 ): Promise<void> {
   const { dataDir, output, progress } = context;
   checkDirectory(dataDir);
+
   const sinceMs = since === undefined ? Number.NEGATIVE_INFINITY : parseTimeOption(since, "--since", context);
   let beforeMs = before === undefined ? Number.POSITIVE_INFINITY : parseTimeOption(before, "--before", context);
   // `--to` comes from Kron for Python, where the bound is inclusive.
   if (to !== undefined) beforeMs = parseTimeOption(to, "--to", context, { isAfter: true });
+
   const bytes = auditBytes(nodeDisk, dataDir);
   if (bytes === 0) throw missingAuditLogError(dataDir);
+
   progress.begin("reading the audit log", "bytes", bytes);
   for (const record of readAudit(nodeDisk, dataDir, { progress })) {
     const matchesFilter = (actor ?? record.actor) === record.actor && (action ?? record.action) === record.action;
@@ -93,10 +99,12 @@ export async function auditTail(context: CommandContext, options: Options<"limit
   const { dataDir, output } = context;
   checkDirectory(dataDir);
   const limit = parseCountOption(options.limit, "--limit", { fallback: 20, min: 0, max: 100_000 });
+
   // Always read the last record, since new records are verified against it.
   const latest = retryOnRotation(() => [...readAudit(nodeDisk, dataDir, { last: Math.max(1, limit) })]);
   if (latest.length === 0 && options.follow === false) throw missingAuditLogError(dataDir);
   for (const record of limit === 0 ? [] : latest) printRecord(output, record);
+
   let lastSeen: ChainEnd = latest.at(-1) ?? { seq: 0, hash: "" };
   const path = join(dataDir, auditFileName);
   while (options.follow !== false) {

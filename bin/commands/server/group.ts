@@ -14,11 +14,13 @@ const loadAudit = () => import("./audit.ts");
 export function addServerCommands(program: KronCommand): void {
   const server = program.command("server").withoutStore().description("Start, inspect, or shut down a server");
   addStartCommand(server);
+
   server
     .command("status")
     .description("Show the server's status")
     .example("kron server status --json", "Get the server's state and load as JSON")
     .handler(loadCluster, "serverStatus");
+
   configureShutdown(server.command("shutdown"))
     .description("Shut down the server gracefully (runs on workers continue)")
     .example("kron server shutdown --drain 30s", "Give active runs 30 seconds to finish");
@@ -37,17 +39,20 @@ function addClusterCommands(program: KronCommand): void {
     .command("cluster")
     .withoutStore()
     .description("Inspect a cluster, or change its nodes or leader");
+
   cluster
     .command("status")
     .description("List cluster nodes and their health")
     .example("kron cluster status", "See each node's role and replication lag")
     .handler(loadCluster, "clusterStatus");
+
   cluster
     .command("transfer [node]")
     .hiddenAlias("step-down")
     .description("Transfer leadership to another node (default: the most up-to-date one)")
     .example("kron cluster transfer 2", "Make node 2 the leader before doing maintenance on the current one")
     .handler(loadCluster, "clusterTransfer");
+
   configureJoin(cluster.command("join <address...>"));
   configureLeave(cluster.command("leave [node]"));
 }
@@ -149,6 +154,7 @@ function addServerOptions(command: KronCommand): KronCommand {
 
 function addTokenCommands(program: KronCommand): void {
   const token = program.command("token").withoutStore().description("Create, list, and revoke access tokens");
+
   token
     .command("create <name>")
     .description("Create a token and print it (it's shown only once)")
@@ -171,11 +177,13 @@ function addTokenCommands(program: KronCommand): void {
       "Rotate a token, keeping the old one valid for a day",
     )
     .handler(loadTokens, "tokenCreate");
+
   token
     .command("list")
     .description("List tokens (without their secrets)")
     .example("kron token list --json", "Get names, roles, and expiry times as JSON")
     .handler(loadTokens, "tokenList");
+
   token
     .command("revoke <name>")
     .description("Revoke a token, effective immediately")
@@ -185,6 +193,7 @@ function addTokenCommands(program: KronCommand): void {
 
 function addAuditCommands(program: KronCommand): void {
   const audit = program.command("audit").withoutStore().description("Query or verify a server's audit log");
+
   audit
     .command("verify")
     .description("Check the audit log for tampering and gaps")
@@ -192,6 +201,7 @@ function addAuditCommands(program: KronCommand): void {
     .example("kron audit verify", "Exit with 6 if the hash chain is broken")
     .example("kron audit verify --json", "Get the last record's sequence number and hash, to pass to --known later")
     .handler(loadAudit, "auditVerify");
+
   audit
     .command("tail")
     .optionAlias("-l", "--limit")
@@ -201,6 +211,7 @@ function addAuditCommands(program: KronCommand): void {
     .example("kron audit tail", "Show the last 20 records, then follow")
     .example("kron audit tail --limit 100 --no-follow", "Show the last 100 records and exit")
     .handler(loadAudit, "auditTail");
+
   audit
     .command("query")
     .optionAlias("--from", "--since")

@@ -18,6 +18,7 @@ export function serverStatus(context: CommandContext): Promise<void> {
       const message = `No server is running here: the data directory is in use by process ${status.pid} (${status.mode})`;
       throw new CommandError(ExitCode.UNREACHABLE, message, "Use `kron runtime status` instead");
     }
+
     const server = (await client.call("server.status")) as NodeStatus;
     printResult(context, { server }, () => printStatus(context, server));
   });
@@ -39,6 +40,7 @@ function printStatus(context: CommandContext, status: NodeStatus): void {
   ] as const;
   printLabeled(output, lines, 13);
   if (cluster === null) return;
+
   output.line();
   printNodes(output, cluster);
 }
@@ -49,6 +51,7 @@ export function clusterStatus(context: CommandContext): Promise<void> {
     const { output } = context;
     const cluster = await client.call("cluster.status");
     const { nodes: missing } = await client.call("cluster.missing");
+
     printResult(context, { cluster, missing }, () => {
       printNodes(output, cluster);
       for (const { nodeId, count, timers } of missing) {
@@ -104,6 +107,7 @@ export function clusterLeave(context: CommandContext, node?: string): Promise<vo
     const cluster = await client.call("cluster.status");
     const nodeId = node === undefined ? cluster.nodeId : findNodeId(cluster, node);
     await client.call("cluster.remove", { node: nodeId });
+
     const label = printable(nodeLabel(cluster, nodeId));
     const text = `node ${label} has left the cluster; it can only rejoin as a new node, with an empty data directory`;
     printResult(context, { nodeId }, () => context.output.line(text));
@@ -114,10 +118,12 @@ export function clusterLeave(context: CommandContext, node?: string): Promise<vo
 function findNodeId({ nodes }: ClusterView, text: string): number {
   const named = nodes.find(({ name }) => name === text);
   if (named !== undefined) return named.id;
+
   const id = Number(text);
   // Numbers follow the join order, so someone who types 3 for n3 could otherwise remove a different node.
   const hasName = nodes.some((node) => node.id === id && node.name !== undefined);
   if (Number.isSafeInteger(id) && id > 0 && !hasName) return id;
+
   const message = `The cluster has no node named ${printable(text)}`;
   throw new CommandError(ExitCode.USAGE, message, "Run `kron cluster status` to list the nodes");
 }

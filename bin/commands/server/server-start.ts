@@ -40,12 +40,15 @@ export async function serverStart(context: CommandContext, options: ConfigOption
   const logger = createServiceLogger(logLevel, zone);
   if (options.clusterToken !== undefined)
     logger.warn({}, "Other users on this machine can see --cluster-token; use --cluster-token-file instead");
+
   const runtime = fromConfigFile(parseKronOptions({ ...config.runtime, dataDir, baseDir, logger }));
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock: runtime.clock, logger });
+
   let requestStop: (stopReason: StopReason) => void = () => undefined;
   const stopRequested = new Promise<StopReason>((resolve) => {
     requestStop = resolve;
   });
+
   const opening = new AbortController();
   let isOpen = false;
   let cancelEarlyExit = (): void => undefined;
@@ -57,6 +60,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
     },
     reload: () => logger.info({}, "Ignoring SIGHUP: the server reloads certificates automatically"),
   });
+
   const events = new EventEmitter<KronEvents>();
   logEvents(events, logger);
   let onBehind: () => void = () => undefined;
@@ -68,6 +72,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
     logger.error(omitUndefined({ code, hint }), message);
     requestStop("failed");
   });
+
   const replay = replayInChildProcess({ dataDir });
   const onStopRequested = (drainMs: number): void => requestStop({ by: "a command", drainMs });
   const open = async (unavailable?: UnavailableServer): Promise<Incarnation> => {
@@ -75,6 +80,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
     const behind = new Promise<"behind">((resolve) => {
       onBehind = () => resolve("behind");
     });
+
     // Routine run events are only logged at debug level, so don't emit them otherwise.
     const wantsRoutineRuns = logRanks[logLevel] <= logRanks.debug;
     const server = await ServerNode.start({
@@ -93,9 +99,11 @@ export async function serverStart(context: CommandContext, options: ConfigOption
       opening.signal.throwIfAborted();
       throw error;
     });
+
     isOpen = true;
     return { server, stopReason: Promise.race([stopRequested, behind]) };
   };
+
   try {
     const incarnation = await open();
     announce(context, incarnation.server);
@@ -106,6 +114,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
         "The server doesn't create the timers in its config file; run `kron sync` to apply them",
       );
     notifier.ready(`Serving ${incarnation.server.url}`);
+
     const { server, stopReason } = await serve(incarnation, open, notifier, logger);
     cancelEarlyExit();
     notifier.stopping("Stopping: waiting for active runs");
@@ -139,9 +148,11 @@ async function serve(
   let { server } = first;
   let isOpening = false;
   notifier.watch(() => isOpening || server.phase === "running" || server.phase === "draining");
+
   for (let incarnation = first; ; ) {
     const stopReason = await incarnation.stopReason;
     if (stopReason !== "behind") return { server, stopReason };
+
     logger.info({}, "Fetched a snapshot from the cluster; reopening the data directory");
     isOpening = true;
     incarnation = await open(await server.stopForReopen());
@@ -168,6 +179,7 @@ async function stop(
     await server.stop(0).catch(() => undefined);
     return ExitCode.FAILURE;
   }
+
   const { by, drainMs = defaultDrainMs } = stopReason;
   logger.info({ by, ...server.stats, drainMs }, "Shutting down; waiting for active runs to finish");
   const stopped = server.stop(drainMs).then(() => server.interruptedRuns.length);

@@ -40,12 +40,14 @@ export async function tokenCreate(context: CommandContext, name: string, options
   const { output, nowMs } = context;
   const token = parseNewToken(name, options, nowMs());
   const keepOldMs = options.keepOld === undefined ? undefined : parseDuration(options.keepOld, "--keep-old");
+
   const secret = createSecret(systemRandom());
   makeOutputPrivate();
   const logged = toLoggedToken({ ...token, digest: hashToken(secret) });
   const { isFirst } = await changeTokens(context, (client) =>
     client.call("token.create", { token: logged, keepOldMs }),
   );
+
   printResult(context, { name, role: token.role, tenant: token.tenant, token: secret }, () => {
     output.line(secret);
     output.message("kron: save this token now; it won't be shown again");
@@ -74,6 +76,7 @@ export async function tokenList(context: CommandContext): Promise<ExitCodeValue>
   const { entries, provenance } = await query(context, async (client) => ({
     entries: await client.call("token.list"),
   }));
+
   const tokens = entries.map((entry) => {
     const { name, role, tenant } = entry;
     const [notBefore, expiresAt] = [entry.notBeforeMs, entry.expiresAtMs].map((ms) =>
@@ -81,6 +84,7 @@ export async function tokenList(context: CommandContext): Promise<ExitCodeValue>
     );
     return { name, role, tenant, state: tokenStateOf(entry, nowMs()), notBefore, expiresAt };
   });
+
   printList(context, {}, ["tokens", tokens], "(no tokens)", () => {
     const zone = displayZone(context);
     return { columns, rows: entries.map((entry) => rowOf(entry, zone, nowMs())) };
@@ -93,6 +97,7 @@ export async function tokenList(context: CommandContext): Promise<ExitCodeValue>
 export async function tokenRevoke(context: CommandContext, name: string): Promise<void> {
   const { dataDir, output } = context;
   checkDirectory(dataDir);
+
   const { removed, remaining } = await changeTokens(context, async (client) => ({
     removed: (await client.call("token.revoke", { name })).changedCount,
     remaining: (await client.call("token.list")).map((token) => token.name),
@@ -101,6 +106,7 @@ export async function tokenRevoke(context: CommandContext, name: string): Promis
     const hint = didYouMean(name, remaining) ?? "Run `kron token list` to see all tokens";
     throw new CommandError(ExitCode.NOT_FOUND, `Token "${printable(name)}" not found`, hint);
   }
+
   printResult(context, { name, removed }, () => output.line(`revoked ${pluralize(removed, "token")}`));
   if (remaining.length === 0)
     output.message("note: no tokens remain, so all requests will be rejected until you create one");
@@ -139,16 +145,19 @@ export function parseNewToken(name: string, options: TokenCreateOptions, nowMs: 
     const problem = text === null ? undefined : checkName(text);
     if (problem !== undefined) throw new CommandError(ExitCode.USAGE, `Invalid ${label}: ${problem}`);
   }
+
   if (role === undefined) {
     const hint =
       "Use --role reader, worker, operator, or admin; see docs/operations/tokens.md for what each role can do";
     throw new CommandError(ExitCode.USAGE, "--role is required", hint);
   }
+
   const notBeforeMs = notBefore === undefined ? null : parseFutureTime(notBefore, "--not-before", nowMs);
   const expiresAtMs = expires === undefined ? null : parseFutureTime(expires, "--expires", nowMs);
   if (expiresAtMs !== null && expiresAtMs <= Math.max(nowMs, notBeforeMs ?? nowMs)) {
     throw new CommandError(ExitCode.USAGE, "--expires must be in the future, and later than --not-before");
   }
+
   return { name, role, tenant: tenant === "*" ? null : tenant, notBeforeMs, expiresAtMs };
 }
 

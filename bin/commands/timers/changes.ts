@@ -45,10 +45,12 @@ export async function timerChange(
     ...("by" in operations[name].input.fields && { by: userName() }),
     id,
   } as InputOf<TimerOperationName>;
+
   const { runtime, result } = await withConnection(context, "write", async (connection) => ({
     result: await connection.client.call(name, request),
     runtime: describeSource(connection),
   }));
+
   printResult(context, { runtime, ...result }, () =>
     context.output.line(`${printable(result.timerId)}: ${messages[result.changed ? 0 : 1]}`),
   );
@@ -91,21 +93,25 @@ export async function timerTrigger(
 ): Promise<ExitCodeValue> {
   const timeoutMs = parseWaitTimeout(options);
   const payload = parsePayloadOption(options.payload);
+
   return await withConnection(context, "runtime", async (connection) => {
     const request = { id, by: userName(), ...(payload !== undefined && { payload: copyPayload(payload) }) };
     const triggered = await connection.client.call("timer.trigger", request);
     // The run was created even if the runtime has stopped since, so ignore errors here.
     const delayedBy =
       triggered.state === "waiting" ? await reportDelay(context, connection, id).catch(() => undefined) : undefined;
+
     const prefix = { promoted: "promoted; ", unchanged: "was already due or running; ", none: "" }[
       triggered.action ?? "none"
     ];
     const line = (status: string): string => `${printable(id)}: ${prefix}${triggered.runId} ${status}`;
     if (timeoutMs !== undefined && !context.output.options.isJson)
       context.output.message(line(formatStartState(triggered)));
+
     // A promoted run may be queued behind the active one and have no run ID yet.
     const run = { timerId: id, ...(triggered.action === undefined && { runId: triggered.runId }) };
     const finishedRun = timeoutMs === undefined ? undefined : await waitForResult(context, connection, run, timeoutMs);
+
     const text = line(finishedRun === undefined ? formatStartState(triggered) : formatRunResult(finishedRun));
     print(context, connection, { ...triggered, delayedBy, finishedRun }, text);
     return exitCodeForResult(finishedRun);
@@ -144,6 +150,7 @@ export async function waitForResult(
   const deadlineMs = clock.monotonicMs() + timeoutMs;
   let client: RuntimeClient | undefined = connection.client;
   const failures = new FailureReporter(context, run);
+
   while (clock.monotonicMs() < deadlineMs) {
     const waiting = new AbortController();
     try {
@@ -157,6 +164,7 @@ export async function waitForResult(
         { id: run.timerId, runId: run.runId },
         { deadlineMs: remainingMs },
       );
+
       failures.report(finishedRun.failures.filter(({ attempt }) => attempt < finishedRun.attempts));
       return finishedRun;
     } catch (error) {
@@ -170,6 +178,7 @@ export async function waitForResult(
       if (client !== connection.client) await client?.close();
     }
   }
+
   throw new CommandError(
     ExitCode.FAILURE,
     `${run.runId ?? printable(run.timerId)} didn't finish within ${formatDuration(timeoutMs)}`,
@@ -209,6 +218,7 @@ class FailureReporter {
       const { attempt, error } = failure;
       if (attempt <= this.#lastReportedAttempt || output.options.isJson) continue;
       this.#lastReportedAttempt = attempt;
+
       const waitMs = retryAtMs === undefined || failure !== failures.at(-1) ? 0 : retryAtMs - nowMs();
       const next = waitMs > 0 ? `, retrying in ${formatDuration(Math.ceil(waitMs / 1_000) * 1_000)}` : "";
       const reason = errorSummary(error, maxDetailLength);
@@ -228,6 +238,7 @@ export function formatRunResult({ outcome, attempts, durationMs, result, reason,
   if (durationMs !== undefined && attempts > 0) parts.push(`in ${formatElapsed(durationMs)}`);
   if (attempts > 1) parts.push(`on attempt ${attempts}`);
   if (reason !== undefined) parts.push(`(${formatReason(reason)})`);
+
   const error = failures.at(-1)?.error;
   if (result !== undefined) return `${parts.join(" ")}: ${truncateText(formatJson(result), maxDetailLength)}`;
   if (outcome === "SUCCEEDED" || error === undefined) return parts.join(" ");

@@ -28,6 +28,7 @@ export async function enqueue(
   const job = parseJob(task, payload, { ...options, id: flags.id }, systemRandom());
   const optionLabel = (option: string): string => (option === "payload" ? option : flagForOption(option));
   const { id: timerId } = parseScheduleOptions(job.id, toTimerOptions(job.options), () => undefined, optionLabel);
+
   const requestId = randomId(systemRandom());
   const access = timeoutMs === undefined ? "write" : "runtime";
   const { action, via, delayedBy, finishedRun } = await withConnection(context, access, async (connection) => {
@@ -35,12 +36,14 @@ export async function enqueue(
     const [enqueued] = await connection.client.call("job.enqueue", { jobs, requestId });
     const result = { action: enqueued?.action, via: connection.via, delayedBy: undefined, finishedRun: undefined };
     if (connection.via === "files") return result;
+
     // The job was created even if the runtime has stopped since, so ignore errors here.
     const delayedBy = await reportDelay(context, connection, timerId).catch(() => undefined);
     const finishedRun =
       timeoutMs === undefined ? undefined : await waitForResult(context, connection, { timerId }, timeoutMs);
     return { ...result, delayedBy, finishedRun };
   });
+
   const { output } = context;
   printResult(context, { id: timerId, action, via, delayedBy, finishedRun }, () => {
     output.line(`${printable(timerId)}: ${finishedRun === undefined ? action : formatRunResult(finishedRun)}`);

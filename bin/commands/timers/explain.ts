@@ -60,9 +60,11 @@ export async function explain(context: CommandContext, expression: string, optio
     dayMatch: options.dayMatch ?? ("or" as const),
     hashSeed: options.timer === undefined ? 0 : stableHash(options.timer),
   };
+
   const explanation = withErrorPosition(context, expression, () =>
     analyze(expression, zone, zones, settings, preview, context),
   );
+
   if (context.output.options.isJson) printJson(context, explanation);
   else print(context, explanation);
   warnIfUtc(context, expression);
@@ -97,15 +99,18 @@ function analyze(
     const description = describeInterval(parseDuration(expression, "every"));
     return { ...settings, expression, zone, description, fields: undefined, next: [], nowMs: now(), changes: [] };
   }
+
   rejectOpenWeekdayStep(expression);
   const cron = compileCron(expression, { zone, ...settings });
   const next: number[] = [];
   const nowMs = now();
   const fromMs = Math.max(nowMs, startsMs - 1);
   for (let atMs = cron.next(fromMs); atMs !== undefined && next.length < count; atMs = cron.next(atMs)) next.push(atMs);
+
   const parsed = parseCron(expression, settings.hashSeed);
   const base = { ...settings, expression, zone, description: cron.describe(), next, nowMs };
   if (parsed.kind === "reboot") return { ...base, fields: undefined, changes: [] };
+
   const changes = zoneChanges(zone, fromMs, fromMs + yearMs).flatMap(
     (change) => effectOf(change, expression, { ...settings, zone: zones.get("UTC") }) ?? [],
   );
@@ -194,17 +199,20 @@ function formatCronFields(fields: CronFields): Readonly<Record<string, string>> 
     ...monthDays.nearWeekdays.values().map((day) => `${day}W`),
     ...(monthDays.lastWeekday ? ["LW"] : []),
   ];
+
   const name = (day: number): string => weekdays[day] ?? String(day);
   const week = [
     formatRanges(weekDays.days, { min: 0, max: 6 }, name),
     ...weekDays.nth.values().map((value) => `${name(value % 7)}#${Math.floor(value / 7)}`),
     ...weekDays.last.values().map((day) => `${name(day)}L`),
   ];
+
   const years = fields.years.map(({ from, to, step }) => {
     if (from === minYear && to === maxYear && step === 1) return "every";
     if (from === to) return `${from}`;
     return `${from}-${to}${step === 1 ? "" : `/${step}`}`;
   });
+
   return {
     second: formatRanges(fields.seconds, { min: 0, max: 59 }),
     minute: formatRanges(fields.minutes, { min: 0, max: 59 }),
@@ -227,6 +235,7 @@ function formatRanges(
   name: (value: number) => string = String,
 ): string {
   if (set.size === max - min + 1) return "every";
+
   const parts: string[] = [];
   for (let first = set.next(min); first >= 0; ) {
     let end = first;

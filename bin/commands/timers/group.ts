@@ -33,6 +33,7 @@ export function addTimerCommands(program: KronCommand): void {
   addTaskCommands(program);
   addPauseCommands(program);
   addQueueCommands(program);
+
   addOptionFlags(program.command("explain <cron>"), [...cronOnlyNames, ...recurringOnlyNames])
     .description("Explain a cron expression and preview its schedule")
     .option("-n, --limit <count>", "Number of upcoming runs to show (default: 10)")
@@ -74,6 +75,7 @@ function addSearch(program: KronCommand): void {
     .example('kron search "dead mail since:yesterday"', "Find dead runs since yesterday that mention mail")
     .example("kron search tag:customer:4711 --long", "Show full details for the jobs with a tag")
     .handler(() => import("./search.ts"), "search");
+
   configureHistory(program.command("history [timer]"))
     .example("kron history --since 12h", "See what ran overnight")
     .example("kron history nightly-report", "Show one timer's runs (same as kron timer history)")
@@ -101,22 +103,26 @@ function addQueryCommands(timer: KronCommand): void {
       "List the timers in another data directory",
     )
     .handler(loadTimers, "timerList");
+
   timer
     .command("status <timer>")
     .alias("show")
     .description("Show a timer's details and unfinished runs")
     .example("kron timer status nightly-report", "Show a timer's schedule, policies, and run counts")
     .handler(loadTimers, "timerStatus");
+
   configureHistory(timer.command("history [timer]"))
     .example("kron timer history nightly-report --limit 5", "Show the last five runs")
     .example("kron timer history nightly-report --since 24h --json", "Get the past day's runs as JSON")
     .handler(loadTimers, "timerHistory");
+
   timer
     .command("next <timer>")
     .description("Show a timer's upcoming run times")
     .option("-n, --limit <count>", "Number of upcoming runs to show (default: 10)")
     .example("kron timer next nightly-report -n 3 --tz Europe/Riga", "Show the next three runs in Riga time")
     .handler(loadTimers, "timerNext");
+
   timer
     .command("runs")
     .description("List unfinished runs")
@@ -125,6 +131,7 @@ function addQueryCommands(timer: KronCommand): void {
     .example("kron timer runs --state running,retrying", "List runs that are active or waiting to retry")
     .example("kron timer runs --timer backup --json", "Get a timer's unfinished runs as JSON")
     .handler(loadTimers, "runList");
+
   addLogsCommand(timer, "timer", "backup").handler(() => import("./run-logs.ts"), "runLogs");
 }
 
@@ -134,10 +141,12 @@ function addChangeCommands(timer: KronCommand): void {
     const command = action
       ? addBulkCommand(timer, "timer", action)
       : timer.command(`${verb} <timer>`).handler(loadChanges, "timerChange", name);
+
     const isOneTime = verb === "promote" || verb === "dismiss" || verb === "remove";
     const [id, prefix] = isOneTime ? ["remind:ada", "remind:"] : ["nightly-report", "report:"];
     command.description(summary).example(["kron timer", verb, id, ...example].join(" "), summary);
     for (const [flags, description] of options) command.option(flags, capitalize(description));
+
     if (verb === "remove") command.hiddenAlias("rm");
     if (verb === "cancel")
       command
@@ -150,10 +159,12 @@ function addChangeCommands(timer: KronCommand): void {
         `Preview the change for timers whose IDs start with "${prefix}"`,
       );
   }
+
   addBulkCommand(timer, "timer", "retry")
     .description("Retry a failed run now, with the same idempotency key")
     .example("kron timer retry nightly-report", "Retry a failed run now")
     .example("kron timer retry --error ECONNREFUSED", "Retry all timers that failed with the same error");
+
   addWaitOptions(addBulkCommand(timer, "timer", "trigger"), "run")
     .description("Run a timer now, in addition to its schedule")
     .note("A job that hasn't finished is promoted instead, so it still runs only once.")
@@ -314,9 +325,11 @@ function addQueueCommands(program: KronCommand): void {
     .description("List, pause, resume, update, and clear queues");
   const add = (usage: string, description: string): KronCommand =>
     queue.command(usage).description(description).option("--tenant <name>", "Apply only to this tenant's jobs");
+
   add("list", "List queues with their job counts and limits")
     .example("kron queue list", "See how much work each queue has")
     .handler(loadQueues, "queueList");
+
   add("pause <queue>", "Stop a queue from starting jobs (active runs continue)")
     .option("--group <name>", "Pause only this group, including its future jobs")
     .option("--for <duration>", "Resume automatically after this long (default: stay paused until resumed)")
@@ -325,10 +338,12 @@ function addQueueCommands(program: KronCommand): void {
     .example('kron queue pause media --for 1h --reason "storage outage"', "Pause for an hour")
     .example("kron queue pause media --group acme", "Hold one customer's jobs")
     .handler(loadQueues, "queuePause");
+
   add("resume <queue>", "Resume a paused queue")
     .option("--group <name>", "End this group's pause instead of the queue's")
     .example("kron queue resume media", "Let its jobs start again")
     .handler(loadQueues, "queueResume");
+
   add("update <queue>", "Override a queue's limits")
     .option("--concurrency <count>", "Maximum concurrent attempts in each process")
     .option("--global-concurrency <count>", "Maximum concurrent attempts across all processes")
@@ -341,6 +356,7 @@ function addQueueCommands(program: KronCommand): void {
     .example("kron queue update media --concurrency 8", "Run more jobs at once")
     .example("kron queue update media --concurrency default", "Remove the override")
     .handler(loadQueues, "queueUpdate");
+
   add("clear <queue>", "Cancel a queue's pending jobs, or remove its dead ones")
     .choices(
       "--state <states>",
@@ -364,6 +380,7 @@ function addPauseCommands(program: KronCommand): void {
       .option("--all", `Required (to ${verb} individual timers, use \`kron timer ${verb}\`)`)
       .option("--tenant <name>", "Apply only to this tenant's timers")
       .option("--dry-run", "Show the effect without changing anything");
+
   add("pause")
     .description("Pause all timers and jobs (active runs continue)")
     .option("--for <duration>", "Resume automatically after this long (default: stay paused until resumed)")
@@ -375,6 +392,7 @@ function addPauseCommands(program: KronCommand): void {
     .example('kron pause --all --for 2h --reason "database migration"', "Pause for two hours")
     .example("kron pause --all --for 2h --dry-run", "Preview how many runs would be delayed or missed")
     .handler(loadPauseAll, "pauseAll");
+
   add("resume")
     .description("Undo `kron pause --all`")
     .note("Timers paused individually with `kron timer pause` stay paused.")
@@ -408,6 +426,7 @@ function addScheduleCommands(timer: KronCommand): void {
       "Run a command once, with retries",
     )
     .handler(loadTimerAdd, "timerAdd");
+
   addTimerOptions(timer.command("update <timer> [command...]"), { showsDefaults: false })
     .description("Change some of a timer's options and keep the rest")
     .optionsGroup("Options:")

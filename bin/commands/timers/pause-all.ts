@@ -27,6 +27,7 @@ export async function pauseAll(
   const { tenant, reason, dryRun = false } = options;
   const durationMs = options.for === undefined ? undefined : parseDuration(options.for, "--for", { minMs: 1 });
   const until = options.until === undefined ? undefined : parseInstant(options.until, "--until");
+
   const { provenance, ...result } = await changePause(context, "all.pause", {
     tenant,
     reason,
@@ -34,6 +35,7 @@ export async function pauseAll(
     for: durationMs,
     until,
   });
+
   printResult(context, { isDryRun: dryRun, ...result }, () => {
     const { pause, timerCount, runningCount } = result;
     const text =
@@ -60,6 +62,7 @@ export async function resumeAll(
   requireAll("resume", timers, options);
   const { tenant, dryRun = false } = options;
   const { provenance, ...result } = await changePause(context, "all.resume", { tenant, dryRun });
+
   printResult(context, { isDryRun: dryRun, ...result }, () => {
     const { output } = context;
     const { changed, pause, waitingCount, pausedCount } = result;
@@ -67,6 +70,7 @@ export async function resumeAll(
       tenant === undefined ? "all timers and jobs" : `all timers and jobs for tenant "${printable(tenant)}"`;
     const noPause =
       tenant === undefined ? "there's no global pause" : `tenant "${printable(tenant)}" has no pause of its own`;
+
     if (!changed) output.line(`nothing to resume: ${noPause}`);
     else output.line(dryRun ? `would resume ${scope} (dry run)` : `resumed ${scope}`);
     if (pause !== undefined) output.message(`note: ${printable(formatPause(pause, timeFormatter(context)))}`);
@@ -116,6 +120,7 @@ const columns: readonly Column[] = [
 function printEffect({ output }: CommandContext, result: PauseResult, lines: readonly LabeledValue[]): void {
   printLabeled(output, lines, 13);
   if (result.timers.length === 0) return;
+
   const rows = result.timers.map(({ tenant, timerId, runCount, missedCount }) => [
     lookupId(tenant, timerId) ?? "",
     String(runCount),

@@ -9,6 +9,7 @@ import { truncateText } from "../../format/printable.ts";
 /** Parses the JSON argument called `name`, or returns undefined if it wasn't given. Throws a `CommandError` or `KRON_PAYLOAD_INVALID`. */
 export function parsePayloadOption(text: string | undefined, name = "--payload"): unknown {
   if (text === undefined) return undefined;
+
   let value: unknown;
   try {
     value = parseExactJson(text);

@@ -67,6 +67,7 @@ export async function queuePause(
   const { tenant, group, reason } = options;
   const durationMs = options.for === undefined ? undefined : parseDuration(options.for, "--for", { minMs: 1 });
   const until = options.until === undefined ? undefined : parseInstant(options.until, "--until");
+
   const input = { queue, tenant, group, reason, for: durationMs, until, by: currentUser() };
   const result = await withConnection(context, "write", ({ client }) => client.call("queue.pause", input));
   printPauseState(context, result, group, "");
@@ -94,6 +95,7 @@ export async function queueUpdate(
   const given = queueLimitNames.filter((name) => options[name] !== undefined);
   const limits: QueueChanges = Object.fromEntries(given.map((name) => [name, parseLimitFlag(options[name] as string)]));
   parseQueueChanges(limits);
+
   const input = { queue, tenant: options.tenant, limits, by: currentUser() };
   const result = await withConnection(context, "write", ({ client }) => client.call("queue.update", input));
   printResult(context, result, () => {
@@ -155,6 +157,7 @@ function printPauseState(
   const { name, tenant } = result.queue;
   const pause = group === undefined ? result.queue.pause : result.groupPause;
   const formatTime = (ms: number): string => formatTimeInline(ms, displayZone(context), context.nowMs());
+
   printResult(context, result, () =>
     context.output.line(
       pause === undefined ? unpausedText : printable(formatQueuePause(name, { ...pause, group }, formatTime, tenant)),

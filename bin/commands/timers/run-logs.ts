@@ -48,6 +48,7 @@ export async function runLogs(
 ): Promise<void> {
   const { output } = context;
   await requireStorage(context);
+
   const runTimerId =
     options.run === undefined && runPattern.test(timerOrRunId)
       ? await findTimerForRun(context, timerOrRunId)
@@ -55,6 +56,7 @@ export async function runLogs(
   const id = runTimerId ?? timerOrRunId;
   const run = runTimerId === undefined ? options.run : timerOrRunId;
   const runId = run === undefined ? await findLatestRun(context, id, follow) : await parseRunOption(context, id, run);
+
   if (runId === undefined) {
     const { kind } = await getTarget(context, id);
     const noLogLinesMessage =
@@ -63,8 +65,10 @@ export async function runLogs(
       output.line(kind === "callback" || kind === "task" ? noLogLinesMessage : await noOutputMessage(context));
     return;
   }
+
   const printedCount = await printRunLog(context, id, runId, follow);
   if (printedCount > 0 || run === undefined) return;
+
   await getTarget(context, id);
   const hint = didYouMeanRun(runId, await runsWithOutput(context, id));
   throw new CommandError(
@@ -82,6 +86,7 @@ async function noOutputMessage(context: CommandContext): Promise<string> {
   if (context.store !== undefined)
     return "(no output: with --store, a run's output stays on the leader that ran it, and only until that process exits)";
   if (!isShared(context)) return "(no runs have produced output)";
+
   const cluster = await tryRuntime(context, async ({ client }) => client.call("cluster.status"));
   if (cluster === undefined) return "(no output on this node: start it to search the other nodes too)";
   const { unreachable } = clusterHealthOf(cluster);
@@ -110,8 +115,10 @@ async function findTimerForRun(context: CommandContext, runId: string): Promise<
     timer: await callOperation(client, "timer.get", { id: runId, orNull: true }),
   }));
   if (timer !== null) return undefined;
+
   const [run] = await findRuns(context, { runId });
   if (run !== undefined) return scopedIdOf(run);
+
   const noun = nounOf(context);
   const hint = `Run \`kron ${noun} history <${noun}>\` to list a ${noun}'s runs`;
   throw new CommandError(ExitCode.NOT_FOUND, `No output found for ${runId}`, hint);
@@ -126,6 +133,7 @@ async function printRunLog(
 ): Promise<number> {
   const { output } = context;
   const clock = systemClock();
+
   let nextPollAtMs = clock.monotonicMs();
   const isComplete = async (): Promise<boolean> => {
     const startMs = clock.monotonicMs();
@@ -136,18 +144,21 @@ async function printRunLog(
     nextPollAtMs = endMs + Math.max(minPollIntervalMs, (endMs - startMs) * pollBackoffFactor);
     return !unfinished.includes(runId);
   };
+
   const zone = displayZone(context);
   const renderer = createLogRenderer(output, { timerId, runId }, (ms) => formatLocalTime(ms, zone));
   const splitter = new RunLogSplitter();
   let printedCount = 0;
   let lineCount = 0;
   let attempt = 0;
+
   const printLines = async (): Promise<void> => {
     const [item] = await findRuns(context, { id: timerId, runId });
     const { log = [], droppedLineCount = 0 } = item?.entry ?? item?.run ?? {};
     for (const [at, line] of log.entries()) {
       const number = at < retainedFirstLines ? at : at + droppedLineCount;
       if (number < lineCount) continue;
+
       if (number > lineCount && !output.options.isJson)
         output.message(`--- ${pluralize(number - lineCount, "line")} dropped`);
       if (line.attempt !== attempt)
@@ -161,12 +172,14 @@ async function printRunLog(
     }
     output.flush();
   };
+
   for await (const bytes of readOutput(context, { timerId, runId }, isFollowing ? isComplete : undefined)) {
     for (const piece of splitter.push(bytes)) renderer.render(piece);
     output.flush();
     printedCount += bytes.length;
     nextPollAtMs = Math.max(nextPollAtMs, clock.monotonicMs() + minPollIntervalMs);
   }
+
   for (const piece of splitter.end()) renderer.render(piece);
   await printLines();
   renderer.end();
@@ -181,6 +194,7 @@ async function findLatestRun(context: CommandContext, id: string, isFollowing: b
     );
     const runIds = [...(await runsWithOutput(context, id)), ...loggedRunIds];
     if (isFollowing) runIds.push(...(await unfinishedRunIds(context, id, { allowMissing: runIds.length > 0 })));
+
     const newest = runIds.sort().at(-1);
     if (newest !== undefined || !isFollowing) return newest;
     if (!hasNotified) context.output.message("kron: waiting for a run");
@@ -222,6 +236,7 @@ async function* readOutput(
     const path = runLogPath(context.dataDir, run.timerId, run.runId);
     return yield* isComplete === undefined ? readRunLog(path) : followLog(path, { clock, isComplete });
   }
+
   try {
     const chunks = runtime.client
       .stream("run.output", { ...run, follow: isComplete !== undefined })

@@ -38,6 +38,7 @@ export async function search(
     limit: parseCountOption(limit, "--limit", { fallback: 100, min: 1, max: 100_000 }),
     cursor,
   });
+
   const { provenance, items, next, searchedToMs } = page;
   const { output } = context;
   const zone = displayZone(context);
@@ -61,6 +62,7 @@ export async function search(
       () => itemsTable(items, zone),
     );
   }
+
   if (next !== undefined && !output.options.isJson) {
     output.message(`note: there may be more results; raise --limit, or add --cursor ${next}`);
   }
@@ -76,6 +78,7 @@ export async function historyOfAll(
 ): Promise<ExitCodeValue> {
   const { provenance, items, ...gaps } = await findAll(context, { ...range, state: ["finished"] });
   const entries = items.map(({ entry, tenant }) => ({ ...entry, tenant }));
+
   printList(
     context,
     { runtime: provenance.runtime, timerId: null, ...historyGapsJson(gaps) },
@@ -83,6 +86,7 @@ export async function historyOfAll(
     "(no run history)",
     () => itemsTable(items, displayZone(context)),
   );
+
   reportPauses(context, provenance);
   reportHistoryGaps(context, provenance, gaps);
   return provenance.report();

@@ -51,6 +51,7 @@ export async function changeSelection(
     const hint = `Use kron ${noun} ${action} <id>, a filter such as --task or --state, or --all`;
     throw new CommandError(ExitCode.USAGE, `No ${noun}s selected`, hint);
   }
+
   const isSingle = id !== undefined && ids.length === 1 && !hasFilter && !dryRun;
   if (isSingle && noun === "timer" && action !== "prioritize")
     return changeSingleTimer(context, action, tenant === undefined ? id : scopedId(tenant, id), flags);
@@ -64,6 +65,7 @@ export async function changeSelection(
   // Without --tenant, an ID names its own tenant, as it does in lists.
   const byId = id !== undefined && { ids, allTenants: tenant === undefined };
   const change: Change = { action, ...filter, ...byId, all, dryRun, abort, catchUp, priority };
+
   const isDestructive = (action === "cancel" || action === "remove") && id === undefined && !dryRun;
   const { provenance, ...result } = await sendIfConfirmed(context, {
     needsConfirmation: isDestructive && !flags.yes,

@@ -25,6 +25,7 @@ export function taskList(context: CommandContext): Promise<void> {
     const isDelayed = tasks.some(({ delayedBy }) => delayedBy !== null);
     const delay: readonly Column[] = isDelayed ? [{ heading: "DELAYED BY" }] : [];
     const rows = tasks.map((task) => [...rowOf(task), ...delay.map(() => task.delayedBy ?? "-")]);
+
     printList(context, { runtime: describeSource(connection) }, ["tasks", tasks], "(no tasks)", () => ({
       columns: [...columns, ...delay],
       rows,
@@ -41,10 +42,12 @@ export async function reportDelay(
   const { nextRunAtMs, waitingCount, options, delayedBy } = (await fetchTimer(client, id)).timer;
   // The run has already started or finished.
   if (nextRunAtMs === undefined && waitingCount === 0) return undefined;
+
   const { task } = options;
   const tasks = task === undefined ? [] : await client.call("task.list");
   const reason = (task && taskDelayReason(task, tasks)) ?? delayedBy;
   if (reason === undefined || output.options.isJson) return reason;
+
   const registered = tasks.filter(hasProcess).map((view) => view.task);
   const hint = task === undefined || registered.includes(task) ? undefined : didYouMean(task, registered, quote);
   output.message(`note: the run can't start yet: ${reason}${hint === undefined ? "" : `. ${hint}`}`);

@@ -41,6 +41,7 @@ export async function timerAdd(
     compile,
     flagForOption,
   );
+
   const isInPast = (nextRunAtMs: number | undefined): boolean =>
     (nextRunAtMs === undefined && scheduleOptions.cron !== undefined && scheduleOptions.cron !== "@reboot") ||
     atMs < oldestToRunMs(definition, context.nowMs());
@@ -53,6 +54,7 @@ export async function timerAdd(
     (client, request) => client.call("timer.schedule", { ...input, options: request }),
     isInPast,
   );
+
   if (output.options.isJson) return;
   if (options.cron !== undefined) warnIfUtc(context, options.cron);
   const { findMissingDependency } = await import("../../../src/runners/preflight.ts");
@@ -75,6 +77,7 @@ export async function timerUpdate(
     const hint = "Pass an option such as --timeout 5m. To change the time zone, pass both --cron and --tz";
     throw new CommandError(ExitCode.USAGE, "No options to change", hint);
   }
+
   const input = { id, timezone: context.zoneName, requestId: randomId(systemRandom()) };
   const update = (client: Caller, request: RawOptions) => client.call("timer.update", { ...input, options: request });
   await applyAndPrint(context, id, options, scheduleOptions, update).catch((error: unknown) => {
@@ -101,6 +104,7 @@ async function applyAndPrint(
     const [nextRunAtMs] = await client.call("timer.next", { id, count: 1 });
     return { action, nextRunAtMs };
   };
+
   const { action, nextRunAtMs, via } = await withConnection(context, "write", async ({ client, via }) => {
     const usesImplicitCwd = scheduleOptions.command !== undefined && options.cwd === undefined;
     const isClustered = usesImplicitCwd && via === "socket" && (await hasOtherNodes(client));
@@ -108,6 +112,7 @@ async function applyAndPrint(
     const { cwd: _, ...withoutCwd } = scheduleOptions;
     return { ...(await schedule(client, isClustered ? withoutCwd : scheduleOptions)), via };
   });
+
   printResult(context, { timerId: id, action, via, nextRunAtMs }, () => {
     const due =
       nextRunAtMs === undefined ? "" : `, due ${formatTimeInline(nextRunAtMs, displayZone(context), context.nowMs())}`;
@@ -156,12 +161,14 @@ function parseTimerFlags(
   const scheduleOptions = { ...optionsFromFlags(options) };
   const { cron, module: path, shell, cwd } = options;
   if (cron !== undefined && zoneName !== undefined) scheduleOptions.timezone = zoneName;
+
   // Paths are relative to this process's working directory, which the runtime doesn't know.
   if (path !== undefined && !path.startsWith("file:")) scheduleOptions.module = pathToFileURL(resolve(path)).href;
   if (commandWords.length > 0 || shell === true) {
     scheduleOptions.command = shell === true ? commandWords.join(" ") : commandWords;
     scheduleOptions.cwd = resolve(cwd ?? ".");
   } else if (cwd !== undefined) scheduleOptions.cwd = resolve(cwd);
+
   if (scheduleOptions.http !== undefined)
     scheduleOptions.http = { ...scheduleOptions.http, ...parseHttpFlags(options) };
   return scheduleOptions;

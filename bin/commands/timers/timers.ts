@@ -70,16 +70,19 @@ export async function timerList(
       ? undefined
       : parseCountOption(options.limit, "--limit", { fallback: 1, min: 1, max: 100_000_000 });
   const maxPayloadSize = context.output.options.isJson ? undefined : maxPreviewedBytes;
+
   // Fetch one extra row to find out whether there are more.
   const filter = { state, task, prefix, tags, since, maxPayloadSize, omitJobs: true, limit: limit && limit + 1 };
   const { provenance, items: all } = await query(context, async (client) => ({
     items: await callOperation(client, "timer.list", filter),
   }));
+
   const rows = all.slice(0, limit);
   const timers = rows.map(({ timer }) => timer);
   let emptyMessage = state === undefined ? "(no timers registered)" : "(no timers in that state)";
   if ([task, prefix, tags, since].some((value) => value !== undefined))
     emptyMessage = "(no matching timers; for enqueued jobs, use `kron job list`)";
+
   printList(context, { runtime: provenance.runtime }, ["timers", timers], emptyMessage, () =>
     timersTable(rows, displayZone(context), context.nowMs()),
   );
@@ -88,6 +91,7 @@ export async function timerList(
       "note: more timers match than are shown; raise --limit, or use `kron search` to see the newest first",
     );
   }
+
   const interruptedCount =
     provenance.runtime.state === "crashed" ? timers.filter((timer) => timer.runningCount > 0).length : 0;
   const interruptedNote =
@@ -158,6 +162,7 @@ export async function timerStatus(context: CommandContext, id: string): Promise<
     const row = await fetchTimer(client, id);
     return { row, runs: await callOperation(client, "run.list", { timerId: id, limit: maxStatusRuns }) };
   });
+
   const { provenance, row, runs } = status;
   const scheduleDescription = context.output.options.isJson ? undefined : await describeSchedule(row);
   printResult(context, { runtime: provenance.runtime, timer: row.timer, runs }, () => {
@@ -170,6 +175,7 @@ export async function timerStatus(context: CommandContext, id: string): Promise<
       );
     else printLabeled(context.output, lines, 14);
   });
+
   if (row.timer.nextRunAtMs !== undefined || runs.length > 0) warnIfNotRunning(context, provenance);
   return provenance.report();
 }
@@ -185,15 +191,18 @@ function statusLines(
   const { id, definition, anchorMs, timer } = row;
   const { lastError, payload, delayedBy } = timer;
   const time = (ms: number): string => formatFullTime(ms, zone, nowMs);
+
   let note = delayedBy === undefined ? "" : ` (delayed: ${delayedBy})`;
   if (timer.runningCount > 0 && provenance.runtime.state === "crashed") {
     note = ` (${timer.state === "running" ? "" : "running "}when the process exited)`;
   }
   if (timer.state === "orphaned") note = ` (no running process has registered its ${definition.target.kind})`;
+
   const target = formatTarget(definition.target);
   const isDue = timer.nextRunAtMs !== undefined && timer.state !== "paused";
   const errorNote = timer.lastOutcome === "SUCCEEDED" ? " (from an earlier attempt)" : "";
   const { succeededCount, deadCount, missedCount, skippedCount } = timer;
+
   const lines: readonly (readonly [label: string, text: string | undefined])[] = [
     ["timer:", printable(id)],
     ["state:", timer.state + note],
@@ -249,15 +258,18 @@ export async function timerHistory(
     const { before: until, ...rest } = range;
     return (await import("./search.ts")).historyOfAll(context, { ...rest, until });
   }
+
   const { provenance, entries, gaps } = await query(context, async (client) => {
     const gaps: HistoryGaps = {};
     const onGaps = (newGaps: HistoryGaps) => Object.assign(gaps, newGaps);
     return { entries: await callOperation(client, "timer.history", { ...range, id }, { onGaps }), gaps };
   });
+
   const fields = { runtime: provenance.runtime, timerId: id, ...historyGapsJson(gaps) };
   printList(context, fields, ["entries", entries], "(no run history)", () =>
     historyTable(entries, displayZone(context), context.nowMs()),
   );
+
   reportPauses(context, provenance);
   reportHistoryGaps(context, provenance, gaps);
   return provenance.report();
@@ -300,6 +312,7 @@ export async function timerNext(
     runs: await client.call("timer.next", { id, count }),
     row: await fetchTimer(client, id),
   }));
+
   const zone = displayZone(context);
   const { output, nowMs } = context;
   if (output.options.isJson) {
@@ -316,6 +329,7 @@ export async function timerNext(
       );
     }
   }
+
   reportPauses(context, provenance);
   if (runs.length > 0) warnIfNotRunning(context, provenance);
   return provenance.report();
@@ -329,6 +343,7 @@ export async function runList(
   const { provenance, items: runs } = await query(context, async (client) => ({
     items: await callOperation(client, "run.list", { timerId: timer, state }),
   }));
+
   printList(context, { runtime: provenance.runtime }, ["runs", runs], "(no unfinished runs)", () =>
     runsTable(runs, displayZone(context), context.nowMs()),
   );

@@ -28,11 +28,13 @@ export function activityRows(
   const peakCompleted = Math.max(1, ...buckets.map((bucket) => bucket?.completed ?? 0));
   const perMinute = (rate: number | undefined): string => (rate === undefined ? "-" : `${formatRate(rate)}/min`);
   const last = buckets.at(-1);
+
   const lane = (label: string, value: string, floor: number, measure: Measure, toneOf: ToneOf): Row[] =>
     barRows(resample(buckets, width, measure), laneRows, floor, measure, toneOf).map((bars, at) => {
       const [name, valueText] = at === laneRows - 1 ? [label, value] : ["", ""];
       return row([`  ${cell(name, labelWidth)}`, "dim"], `${cell(valueText, valueWidth, "right")}  `, ...bars);
     });
+
   // As in the web dashboard, each lane has a minimum scale so that noise doesn't look like a spike.
   const minutesPerBucket = (activity?.stepMs ?? 60_000) / 60_000;
   return [

@@ -15,6 +15,7 @@ export function detailRows(model: Model, columns: number, height: number): Row[]
   const { data, error, log, id } = detail;
   if (data === undefined)
     return [heading(id, columns), row([`  ${error ?? "…"}`, error === undefined ? "dim" : "bad"])];
+
   const right = Math.min(34, Math.floor(columns * 0.36));
   const left = columns - right - 2;
   const upperRows = Math.max(6, Math.floor(height * 0.5));
@@ -22,6 +23,7 @@ export function detailRows(model: Model, columns: number, height: number): Row[]
     0,
     upperRows,
   );
+
   const lower = [...outputSection(data, columns, height), ...logSection(model, log, columns, height)];
   const historyRows = Math.max(2, height - upper.length - lower.length);
   const history = historySection(model, data, columns, historyRows);
@@ -96,6 +98,7 @@ function entryRows({ zone }: Model, entry: HistoryInfo): Row[] {
     [` ${cell(isManual ? "manual" : "", 7)} ${cell(countLabel, 11)} `, "dim"],
     [note, outcome === "DEAD" ? "bad" : "dim"],
   );
+
   const others = failures.map((failure) =>
     row(
       [`${" ".repeat(17)}└ ${cell(`attempt ${failure.attempt}`, 11)}`, "dim"],
@@ -113,6 +116,7 @@ export function eventsRows(model: Model, columns: number, height: number): Row[]
   const end = Math.max(Math.min(visible, items.length), items.length - scrollback);
   const lines = items.slice(Math.max(0, end - visible), end).map((item) => eventRow(item, model.zone, columns));
   if (items.length === 0) lines.push(row([isPaused ? "  No events before the pause" : "  No events yet…", "dim"]));
+
   const more = unseen > 0 ? `, ${formatCount(unseen)} new` : "";
   const title = isPaused
     ? row([" Paused", "warn"], [`${more} (press Space to resume)`, "dim"])

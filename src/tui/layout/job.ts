@@ -32,11 +32,13 @@ export function jobLines(model: Model, columns: number): Row[] {
   const { id, data, error } = model.job;
   if (data === undefined)
     return [heading(id, columns), ...wrapRows(error ?? "…", columns, error === undefined ? "dim" : "bad")];
+
   const { job, conditions, errorLines } = data;
   const times = timesOf(model);
   const waitMs = estimateWaitMs(data, activityOf(model, job.queue)?.recent.completedPerMinute);
   const section = (title: string, lines: readonly Row[]): Row[] =>
     lines.length === 0 ? [] : [heading(title, columns), ...lines];
+
   const conditionRows = conditions.map((condition) => {
     const [name, value] = describeCondition(condition, job, times);
     const { isBlocking } = condition;
@@ -46,11 +48,13 @@ export function jobLines(model: Model, columns: number): Row[] {
       [value, isBlocking ? "warn" : "plain"],
     );
   });
+
   const fieldRows = data.fields.flatMap(([name, value]) =>
     wrapText(value, columns - labelWidth - 2, { breaksWords: true }).map((part, at) =>
       row([`  ${cell(at === 0 ? name : "", labelWidth)}`, "dim"], part),
     ),
   );
+
   return [
     heading(id, columns, [job.state, toneOf(job.state)]),
     ...wrapRows(explainJob(data, times, waitMs), columns, "strong"),

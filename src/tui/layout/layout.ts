@@ -24,6 +24,7 @@ export function layout(model: Model, columns: number, rows: number): Row[] {
   const height = Math.max(1, rows - frameRows);
   const body = renderBody(model, columns, height).slice(0, height);
   while (body.length < height) body.push(row());
+
   const screen = [
     header(model, columns),
     viewTabs(model, columns),
@@ -70,6 +71,7 @@ function header(model: Model, columns: number): Row {
   const status = stats?.status;
   const right: Span[] = [[` ${clockTime(nowMs, zone)} `, "plain"], connectionSpan(model), [" ", "plain"]];
   const width = Math.max(0, columns - displayWidth(rowText({ spans: right })));
+
   const left: Span[] = [[" kron ", "strong"]];
   if (status !== undefined) {
     const details =
@@ -81,6 +83,7 @@ function header(model: Model, columns: number): Row {
     while (details.length > 0 && displayWidth(status.dataDir + details.join("")) > available) details.pop();
     left.push([truncateStart(status.dataDir, available), "plain"], [details.join(""), "dim"]);
   }
+
   return { spans: [...fitRow({ spans: left }, width).spans, ...right], style: "bar" };
 }
 
@@ -100,6 +103,7 @@ function connectionSpan({ connection, stats, statsAtMs, nowMs }: Model): Span {
   if (connection.kind === "files" && connection.holder !== undefined) return ["✗ unresponsive", "bad"];
   if (connection.kind === "files") return ["✗ not running", "bad"];
   if (connection.kind === "lost") return ["✗ disconnected", "bad"];
+
   const sinceStatsMs = nowMs - statsAtMs;
   if (sinceStatsMs >= unresponsiveAfterMs) return [`✗ no response for ${shortDuration(sinceStatsMs)}`, "bad"];
   if (stats?.status.isWritable === false) return ["✗ disk full", "bad"];
@@ -119,6 +123,7 @@ function viewTabs(model: Model, columns: number): Row {
       hit: { kind: "view", view },
     }),
   );
+
   if (current === "search") tabs.push({ text: "Search", tone: "dim", isActive: true });
   if (current === "detail")
     tabs.push({
@@ -138,22 +143,27 @@ function messageRow(model: Model): Row {
     const example = overlay.text === "" ? ` e.g. ${terms}` : "";
     return row(["/", "accent"], [`${overlay.text}▏`, "strong"], [example, "dim"]);
   }
+
   if (connection.kind === "lost") {
     const since = `since ${clockTime(connection.sinceMs, zone)} (${shortDuration(nowMs - connection.sinceMs)})`;
     const shown = model.stats === undefined ? "" : "Showing last known state. ";
     return row([` Disconnected ${since}. ${shown}Retrying. ${connection.reason}`, "bad"]);
   }
+
   if (connection.kind === "files" && notice === undefined) {
     if (connection.holder === "unchecked") return row([" Started with --offline. Showing saved data.", "warn"]);
     const reason =
       connection.holder === undefined ? "Kron isn't running" : `Process ${connection.holder} isn't responding`;
     return row([` ${reason}. Showing saved data.`, "warn"]);
   }
+
   if (notice !== undefined) return row([` ${notice.text}`, notice.isError ? "bad" : "good"]);
   if (connection.kind === "connecting") return row([" Connecting…", "info"]);
+
   const [pause] = model.stats?.status.pauses ?? [];
   if (pause !== undefined)
     return row([` ${formatPause(pause, (ms) => `${clockTime(ms, zone)} (in ${shortDuration(ms - nowMs)})`)}`, "warn"]);
+
   const item = selectedItem(model);
   if (item?.kind === "issue") return row([` ${describeIssue(item.issue, nowMs).nextStep}`, "dim"]);
   if (item?.kind === "queue") {
@@ -161,6 +171,7 @@ function messageRow(model: Model): Row {
     return row([` ${name}  limits: ${formatLimits(limits) || "none"}  tasks: ${tasks.join(", ")}`, "dim"]);
   }
   if (model.view === "queue" && model.queue !== undefined) return positionRow(model, model.queue);
+
   const timer = model.view === "timers" ? timers.rows[timers.cursor] : undefined;
   // The list may truncate these, so show them in full.
   if (timer !== undefined) return row([` ${timer.id}  ${timer.schedule}`, "dim"]);
@@ -173,10 +184,12 @@ function positionRow({ health }: Model, pane: QueuePane): Row {
   const position = formatCount((pages.at(-1)?.offset ?? 0) + cursor + 1);
   const { order, primary, secondary } = jobStateText[state];
   const bulkKeys = [primary && "R", secondary && "X"].filter(Boolean).join("/");
+
   // "No tenant" would only confuse someone who doesn't use tenants.
   const hasTenants = health?.data.issues.some((issue) => issue.tenant !== null);
   const scope = tenant ? `tenant ${tenant}` : tenant === "" && hasTenants && "no tenant";
   const hasJobs = page !== undefined && page.rows.length > 0;
+
   return row(
     [hasJobs ? ` ${position} of ${formatTotal(pane.totals, state)}.` : "", "dim"],
     [`${query && ` /${query}`}${scope ? ` (${scope})` : ""}`, "accent"],
@@ -189,9 +202,11 @@ function footer(model: Model, columns: number): Row {
   const spans: Span[] = [[" ", "plain"]];
   const hits: (readonly [number, number, ClickTarget])[] = [];
   let at = 1;
+
   const keys = [...keyHints(model)];
   const widthOf = (): number => keys.reduce((sum, [key, label]) => sum + displayWidth(key + label) + 3, 1) - 2;
   while (keys.length > 3 && widthOf() > columns) keys.splice(-4, 1);
+
   for (const [key, label] of keys) {
     const width = displayWidth(key) + 1 + displayWidth(label);
     hits.push([at, at + width, { kind: "key", key: keyNames.get(key) ?? key }]);

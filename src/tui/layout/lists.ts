@@ -45,6 +45,7 @@ export function timersRows(model: Model, columns: number, height: number): Row[]
   const visible = Math.max(1, Math.min(timerRows(model), height - 2));
   const shown = rows.slice(top, top + visible);
   const widths = timerWidths(columns, shown);
+
   const lines = shown.map((timer, at) => timerRow(model, timer, top + at, widths, top + at === cursor));
   if (!isLoaded) lines.splice(0, lines.length, row(["  …", "dim"]));
   else if (total === 0) lines.push(row([emptyMessage(model), "dim"]));
@@ -63,6 +64,7 @@ function titleRow({ timers }: Model, columns: number): Row {
   left.push([`  ${sortTitles[sort]} ${sortArrow(descending)}`, "dim"]);
   if (filter !== "") left.push(["  /", "dim"], [filter, "accent"]);
   if (state !== undefined) left.push(["  only ", "dim"], [state, toneOf(state)]);
+
   const scrollPercent = total <= rows.length ? "" : `${Math.round(((offset + top) / Math.max(1, total)) * 100)}%`;
   const rest = columns - displayWidth(rowText(row(...left))) - 1;
   return row(...left, [cell(scrollPercent, Math.max(0, rest), "right"), "dim"]);
@@ -78,8 +80,10 @@ function timerWidths(columns: number, shown: readonly TimerInfo[]): TimerWidths 
   const outcomes = columns >= 72 ? outcomeCount : 0;
   const last = columns >= 120 ? 26 : 0;
   const fixed = { state: 9, next: columns >= 120 ? 22 : 12, last, took: columns >= 60 ? 7 : 0, outcomes };
+
   const used = Object.values(fixed).reduce((sum, width) => sum + (width === 0 ? 0 : width + 1), 2);
   const rest = Math.max(8, columns - used);
+
   const longest = (texts: readonly string[]): number => Math.max(8, ...texts.map(displayWidth));
   const spare = rest - 1 - longest(shown.map(({ id }) => id));
   const needed = longest(shown.map((timer) => timer.schedule));
@@ -109,6 +113,7 @@ function timerRow(model: Model, timer: TimerInfo, index: number, widths: TimerWi
   const add = (text: string, width: number, tone: Span[1], align: "left" | "right" = "left"): void => {
     if (width > 0) spans.push([` ${cell(text, width, align)}`, tone]);
   };
+
   add(timer.schedule, widths.schedule, "dim");
   add(timer.state, widths.state, toneOf(timer.state));
   add(formatNextRun(model, timer, widths.next), widths.next, timer.nextRetryAtMs === undefined ? "plain" : "warn");
@@ -120,6 +125,7 @@ function timerRow(model: Model, timer: TimerInfo, index: number, widths: TimerWi
     "right",
   );
   spans.push(...outcomeSpans(model.timers.outcomes.get(timer.id) ?? [], widths.outcomes));
+
   return listRow(index, isSelected, ...spans);
 }
 
@@ -162,9 +168,11 @@ export function runsRows(model: Model, columns: number, height: number): Row[] {
   const visible = Math.max(1, height - 2);
   const top = Math.max(0, Math.min(cursor - Math.floor(visible / 2), items.length - visible));
   const widths = runWidths(columns);
+
   const all = stats === undefined || !isPartial ? items.length : Math.max(items.length, stats.liveRuns);
   const title = ` ${formatCount(items.length === 0 ? 0 : cursor + 1)} of ${formatCount(all)} unfinished`;
   const note = isPartial ? ` (showing the first ${formatCount(items.length)})` : "";
+
   const lines = items.slice(top, top + visible).map((run, at) => runRow(model, run, top + at, widths));
   if (!isLoaded) lines.push(row(["  …", "dim"]));
   else if (items.length === 0) lines.push(row(["  No unfinished runs", "dim"]));
@@ -199,6 +207,7 @@ function runRow(model: Model, run: RunInfo, index: number, widths: RunWidths): R
   const fraction = runs.progress.get(runKey(run));
   const state = run.jobState ?? run.state;
   const percent = fraction === undefined ? "" : `${Math.round(fraction * 100)}%`;
+
   const spans: Span[] = [
     [cell(run.timerId, widths.timer), "plain"],
     [widths.runId === 0 ? "" : ` ${cell(run.runId, widths.runId)}`, "dim"],
@@ -224,6 +233,7 @@ export function searchRows({ search, zone }: Model, columns: number, height: num
   if (results === undefined) return [row([` ${words}`, "strong"]), row(["  …", "dim"])];
   const { items, isPartial, gap, error } = results;
   if (error !== undefined) return [row([` ${words}`, "strong"]), row([`  ${error}`, "bad"])];
+
   const visible = Math.max(1, height - 2);
   const top = Math.max(0, Math.min(cursor - Math.floor(visible / 2), items.length - visible));
   const idWidth = Math.max(10, Math.min(36, Math.floor(columns * 0.24)));

@@ -225,6 +225,7 @@ function helpRows(columns: number): Row[] {
 function paletteRows(model: Model, height: number): Row[] {
   const { overlay } = model;
   if (overlay.kind !== "palette") return [];
+
   const matches = paletteMatches(model, overlay.text);
   const maxRows = Math.max(1, height - 4);
   const top = Math.max(0, Math.min(overlay.selected - Math.floor(maxRows / 2), matches.length - maxRows));
@@ -233,6 +234,7 @@ function paletteRows(model: Model, height: number): Row[] {
     const line = row([isSelected ? "› " : "  ", "accent"], cell(name, 22), [cell(description, 38), "dim"]);
     return isSelected ? { ...line, style: "selected" } : line;
   });
+
   if (matches.length === 0) lines.push(row([cell("  No matching commands", 62), "dim"]));
   return [row([":", "accent"], [cell(`${overlay.text}▏`, 61), "strong"]), ...lines];
 }
@@ -243,6 +245,7 @@ function drawBox(body: readonly Row[], content: readonly Row[], columns: number,
     Math.max(0, columns - 4),
     Math.max(displayWidth(title) + 4, ...content.map((line) => displayWidth(rowText(line)))),
   );
+
   const top: Span = [`┌ ${title} ${"─".repeat(Math.max(0, inner - displayWidth(title)))}┐`, "accent"];
   const framed: Row[] = [
     row(top),
@@ -252,6 +255,7 @@ function drawBox(body: readonly Row[], content: readonly Row[], columns: number,
     }),
     row([`└${"─".repeat(inner + 2)}┘`, "accent"]),
   ].slice(0, body.length);
+
   const left = Math.max(0, Math.floor((columns - inner - 4) / 2));
   const first = Math.max(0, Math.floor((body.length - framed.length) / 2));
   return body.map((line, at) => {

@@ -34,6 +34,7 @@ export function overviewRows(model: Model, columns: number, height: number): Row
       : checkRows(health?.checks ?? [], columns, height)),
     row(),
   ];
+
   let spare = height - top.length - minActivityRows;
   /** Returns the heading, as many of `lines` as fit, and a blank line, and deducts them from `spare`. */
   const section = (title: Row, lines: readonly Row[]): Row[] => {
@@ -41,6 +42,7 @@ export function overviewRows(model: Model, columns: number, height: number): Row
     spare -= rows.length;
     return rows;
   };
+
   const viewport = {
     columns,
     maxRows: Math.max(1, spare - 3),
@@ -53,10 +55,12 @@ export function overviewRows(model: Model, columns: number, height: number): Row
     heading("Queues", columns, shownCount < queueCount ? `${shownCount} of ${formatCount(queueCount)}` : ""),
     queues.length === 0 ? [] : queueTable(model, queues, viewport),
   );
+
   const bottom = [
     ...section(heading("Next up", columns), upcomingRows(model, columns)),
     ...section(heading("Resolved", columns, "last 24 hours"), resolvedRows(model, health)),
   ];
+
   const laneRows = Math.max(1, Math.min(maxLaneRows, 1 + Math.floor(spare / 3)));
   // The last section's trailing blank line can be cut off, which leaves room for the one after the chart.
   return [...top, ...queueRows, ...activityRows(model, model.activity, columns, laneRows), row(), ...bottom];
@@ -67,6 +71,7 @@ function verdictRow({ health: last, connection, nowMs }: Model, health: Health |
     const { verdict, detail } = describeHealth(health);
     return row([` ${verdict}`, verdictTones[health.status]], [` ${detail}`, "dim"]);
   }
+
   if (last === undefined && connection.kind !== "lost") return row([" Checking…", "info"]);
   const age = last === undefined ? "" : ` Last checked ${formatRoughDuration(nowMs - last.receivedAtMs)} ago.`;
   return row([" Status unknown.", "warn"], [age, "dim"]);
@@ -84,6 +89,7 @@ function issueRows(
   const count = Math.max(1, Math.floor((issueCount * 2 <= maxRows ? maxRows : maxRows - 1) / 2));
   const top = Math.max(0, Math.min(cursor - count + 1, issues.length - count));
   const shown = issues.slice(top, top + count);
+
   const lines = shown.flatMap((issue, at) => {
     const { title, cause, error } = describeIssue(issue, asOfMs);
     const { severity, tenant, sinceMs } = issue;
@@ -95,11 +101,13 @@ function issueRows(
       [cell(title, columns - displayWidth(since) - 5), "strong"],
       [` ${since}`, "dim"],
     );
+
     // The error is more useful than the cause, so truncate the cause first.
     const room = Math.max(Math.floor(columns / 2), columns - 5 - displayWidth(error ?? ""));
     const lead = error === undefined ? cause : cell(cause, room).trimEnd();
     return [first, { ...row([`    ${lead} `, "dim"], error ?? ""), hits: first.hits ?? [] }];
   });
+
   const range = `${top + 1}${shown.length > 1 ? `-${top + shown.length}` : ""} of ${formatCount(issueCount)}`;
   return shown.length < issueCount ? [...lines, row([`    ${range} (↑ ↓ for more)`, "dim"])] : lines;
 }
@@ -111,7 +119,9 @@ function checkRows(checks: readonly HealthCheck[], columns: number, height: numb
     const mark: Span = check.status === "passed" ? ["● ", "good"] : ["◌ ", "dim"];
     return [mark, [cell(title, 14), "dim"], [cell(check.status === "pending" ? "-" : value, valueWidth), "plain"]];
   };
+
   if (height >= 40) return checks.map((check) => row("  ", ...spansOf(check, 14), [describeCheck(check).rule, "dim"]));
+
   const valueWidth = Math.min(20, Math.floor((columns - 2) / 3) - 16);
   const lineCount = Math.ceil(checks.length / 3);
   return checks.slice(0, lineCount).map((_, line) => {

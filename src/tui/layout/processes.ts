@@ -13,6 +13,7 @@ export function appsRows(model: Model, columns: number): Row[] {
   if (stats === undefined) return [row(), row(["  No data yet.", "dim"])];
   // With saved data, the status describes this process rather than a scheduler, and the task counts are incomplete.
   if (model.connection.kind === "files") return [row(), row(["  This view needs a connection to Kron.", "dim"])];
+
   const { status } = stats;
   return [
     heading("Scheduler", columns, `${status.mode}, Kron ${status.version}`),
@@ -32,6 +33,7 @@ function schedulerRows({ nowMs, zone }: Model, { status, lateness, sizes, freeBy
         value ? [[`  ${label} `, "dim"], value] : [],
       ),
     );
+
   const { p50Ms, p99Ms } = lateness;
   const { lastAtMs, lastDeltaMs } = clock;
   return [
@@ -64,6 +66,7 @@ function formatMs(ms: number): string {
 /** The task table: job counts, and which processes have registered each task. */
 function taskRows(tasks: readonly TaskView[], columns: number): Row[] {
   if (tasks.length === 0) return [];
+
   const nameWidth = Math.min(24, Math.max(10, columns - 62));
   const headers = ["WAITING", "RUNNING", "RETRYING", "DEAD"].map((head) => cell(head, 8)).join(" ");
   return [
@@ -108,6 +111,7 @@ function processTable(
   emptyMessage: string,
 ): Row[] {
   if (list.length === 0) return [heading(title, columns), row([`  ${emptyMessage}`, "dim"])];
+
   const used = processColumns.filter(([, , value]) =>
     list.some((process, at) => (value(process, at, nowMs) ?? null) !== null),
   );
@@ -118,6 +122,7 @@ function processTable(
     });
     return row("  ", ...spans);
   });
+
   const headers = row([`  ${used.map(([head, width]) => cell(head, width)).join(" ")}`, "dim"]);
   return [heading(title, columns, formatCount(list.length)), headers, ...lines];
 }
@@ -127,6 +132,7 @@ export function clusterRows({ stats }: Model, columns: number): Row[] {
   if (stats === undefined) return [row(), row(["  No data yet.", "dim"])];
   const { cluster } = stats.status;
   if (cluster === null) return [row(), row(["  Not part of a cluster.", "dim"])];
+
   const { nodeId, leaderId, term, commitIndex, appliedIndex, nodes } = cluster;
   const leader: Span =
     leaderId === null ? ["no leader", "bad"] : [`led by node ${nodeLabel(cluster, leaderId)}`, "good"];
@@ -134,6 +140,7 @@ export function clusterRows({ stats }: Model, columns: number): Row[] {
   const labelWidth = Math.min(Math.max(8, ...nodes.map(({ id }) => labelOf(id).length)), Math.floor(columns / 4));
   const headings = nodeColumns.map(([head, width]) => cell(head, width)).join(" ");
   const hint = "  Node health and replication lag are reported by the leader.";
+
   return [
     heading("Cluster", columns, pluralize(nodes.length, "node")),
     row(
@@ -175,6 +182,7 @@ function nodeRow(node: NodeView, label: string, columns: number): Row {
     [formatOptionalCount(lag), lag !== null && lag > 0 ? "warn" : "plain"],
     [formatClockSkew(clockOffsetMs), Math.abs(clockOffsetMs ?? 0) >= 1_000 ? "warn" : "plain"],
   ];
+
   const spans = values.map(([text, tone], at): Span => [`${cell(text, nodeColumns[at]?.[1] ?? 0)} `, tone]);
   const where = columns >= 110 && http !== "" ? `${address}  http ${http}` : address;
   return row("  ", [`${label} `, "strong"], ...spans, [where, "dim"]);

@@ -61,6 +61,7 @@ export function queueTable(model: Model, queues: readonly QueueView[], viewport:
     align: "right",
     value: (queue) => [formatCount(queue[state]), queue[state] === 0 ? "dim" : tone],
   });
+
   const columns: readonly Column<QueueView>[] = [
     {
       title: "QUEUE",
@@ -118,6 +119,7 @@ export function queueTable(model: Model, queues: readonly QueueView[], viewport:
       value: ({ limits }) => [formatLimits(limits), "dim"],
     },
   ];
+
   return table(columns, queues, viewport);
 }
 
@@ -134,6 +136,7 @@ function formatRunning({ running, slots }: QueueView): string {
 export function queueRows(model: Model, columns: number, height: number): Row[] {
   const { queue: pane } = model;
   if (pane === undefined) return [];
+
   const summary = summaryRows(model, pane, columns);
   // The details never crowd out the list entirely.
   const details = pane.showsDetails ? detailRows(model, pane, columns, height - summary.length - 6) : [];
@@ -154,12 +157,14 @@ function pausedGroupRows({ pausedGroups = [], pausedGroupCount }: QueueView): Ro
 function summaryRows(model: Model, pane: QueuePane, columns: number): Row[] {
   const queue = selectedQueue(model);
   if (queue === undefined) return [heading(pane.name ?? "All jobs", columns)];
+
   const status = queueStatus(queue, currentHealth(model));
   const { issue, severity } = status;
   const text = issue && describeIssue(issue, model.health?.data.asOfMs ?? model.nowMs);
   const drain = drainsIn(queue, activityOf(model, queue.name)?.recent);
   const drainTitle = /\d/.test(drain.label) ? "  drains in " : "  backlog ";
   const limits = formatLimits(queue.limits);
+
   return [
     heading(queue.name, columns, statusSpan(status)),
     ...(text === undefined ? [] : [row([`  ${text.cause} `, severityTone(severity)], text.error ?? "")]),
@@ -187,12 +192,14 @@ function detailRows(model: Model, { name, details }: QueuePane, columns: number,
   const left = Math.floor(columns / 2) - 1;
   const { groups = [], tasks = [], errors = [] } = details ?? {};
   const nameWidth = Math.max(8, Math.min(24, left - 30));
+
   const groupLines = groups.map(({ group, waitingCount, retryingCount, runningCount }) =>
     row(`  ${cell(group, nameWidth)} `, [
       `${formatCount(waitingCount + retryingCount)} pending, ${formatCount(runningCount)} running`,
       "dim",
     ]),
   );
+
   const taskLines = tasks
     .slice(0, 5)
     .map(({ task, medianMs }) =>
@@ -201,6 +208,7 @@ function detailRows(model: Model, { name, details }: QueuePane, columns: number,
         "dim",
       ]),
     );
+
   const none = [row([details === undefined ? "  …" : "  None", "dim"])];
   const sections = [
     ...sideBySide([heading("Busiest groups", left), ...(groups.length > 0 ? groupLines : none)], left, [
@@ -211,6 +219,7 @@ function detailRows(model: Model, { name, details }: QueuePane, columns: number,
       ? []
       : [heading("Top errors", columns), ...errors.map((error) => errorRow(error, columns))]),
   ];
+
   const chart = activityRows(model, activityOf(model, name), columns, maxRows - sections.length >= 24 ? 2 : 1);
   return [...(sections.length + chart.length <= maxRows ? chart : []), ...sections].slice(0, Math.max(0, maxRows));
 }
@@ -247,10 +256,12 @@ function jobRows(model: Model, pane: QueuePane, columns: number, height: number)
     const more = page.next === undefined ? "" : " so far. Press ↓ to look further back";
     return [row(), row([`  No ${state} jobs${query === "" ? "" : " match this filter"}${more}.`, "dim"])];
   }
+
   const { detail, time } = jobStateText[state];
   const times = timesOf(model);
   const isFailing = state === "dead" || state === "retrying";
   const isNamedAfterTask = page.rows.every(({ task }) => task === pane.name);
+
   const list: readonly Column<JobRow>[] = [
     {
       title: "JOB",

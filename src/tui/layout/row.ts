@@ -42,6 +42,7 @@ export function fitRow(line: Row, width: number, { isCovered = false } = {}): Ro
   const spans: Span[] = [];
   const shorten = isCovered ? clip : cell;
   let remaining = width;
+
   for (const [text, tone] of line.spans) {
     if (remaining === 0) break;
     const clean = sanitize(text);
@@ -49,6 +50,7 @@ export function fitRow(line: Row, width: number, { isCovered = false } = {}): Ro
     if (part !== "") spans.push([part, tone]);
     remaining -= displayWidth(part);
   }
+
   if (remaining > 0) spans.push([" ".repeat(remaining), "plain"]);
   return { ...line, spans };
 }
@@ -101,9 +103,11 @@ export function tabsRow(tabs: readonly TabLabel[], columns: number): Row {
     if (isTight) return isActive ? ` [${text}]` : ` ${text}`;
     return isActive ? `[${text}]` : ` ${text} `;
   });
+
   const active = tabs.findIndex(({ isActive }) => isActive);
   let first = 0;
   while (first < active && displayWidth(labels.slice(first, active + 1).join("")) > columns) first += 1;
+
   const spans: Span[] = [];
   const hits: (readonly [number, number, ClickTarget])[] = [];
   let left = 0;

@@ -67,6 +67,7 @@ export function table<Item>(all: readonly Column<Item>[], items: readonly Item[]
       const [text, tone] = spanOf(column);
       return [" ".repeat(at === 0 ? 0 : gap) + cell(text, column.width, column.align), tone];
     });
+
   const lines = items.slice(top, top + maxRows).map((_, at) => {
     const index = top + at;
     const spans = cells(({ values, width, isName }) => {
@@ -77,5 +78,6 @@ export function table<Item>(all: readonly Column<Item>[], items: readonly Item[]
     });
     return listRow(firstIndex + index, index === cursor, ...spans);
   });
+
   return [row("  ", ...cells(({ title }) => [title, "dim"])), ...lines];
 }

@@ -25,12 +25,14 @@ export function timelineRows(model: Model, columns: number, height: number): Row
   const { timeline, horizon } = model;
   const title = `Due in the next ${shortDuration(horizonsMs[horizon] ?? 0)}`;
   if (timeline === undefined) return [heading(title, columns), row(["  …", "dim"])];
+
   const { counts, overdue, bucketMs } = timeline;
   const total = counts.reduce((sum, count) => sum + count, 0);
   const overdueNote = overdue > 0 ? `, ${formatCount(overdue)} overdue` : "";
   const step = bucketMs < 1_000 ? `${Math.round(bucketMs)}ms` : shortDuration(bucketMs);
   const caption = `${pluralize(total, "run")}${overdueNote}, ${step} per column`;
   const chartRows = Math.max(3, Math.min(12, Math.floor(height * 0.4)));
+
   return [
     heading(title, columns, caption),
     ...renderChart(model, chartRows),
@@ -53,15 +55,18 @@ function renderChart({ timeline }: Model, rows: number): Row[] {
 /** The time axis, with as many labels as fit. */
 function axis({ timeline, zone }: Model): Row[] {
   if (timeline === undefined) return [];
+
   const { counts, fromMs, bucketMs } = timeline;
   const isDays = counts.length * bucketMs > 86_400_000;
   const width = isDays ? 15 : 10;
+
   let text = "";
   for (let at = 0; at + width <= counts.length + 2; at += 2 * width) {
     const atMs = fromMs + at * bucketMs;
     const label = isDays ? dayTime(atMs, zone).slice(0, 11) : clockTime(atMs, zone);
     text = cell(text, at) + cell(label, width);
   }
+
   return [
     row([`${" ".repeat(axisWidth - 1)}└${"─".repeat(counts.length)}`, "dim"]),
     row([`${" ".repeat(axisWidth)}${text}`, "dim"]),
@@ -73,12 +78,14 @@ function peakRows(model: Model, columns: number, maxRows: number): Row[] {
   const peaks = timeline?.peaks ?? [];
   const lines: Row[] = [heading("Busiest seconds", columns)];
   if (peaks.length === 0) return [...lines, row(["  No two timers are next due in the same second", "dim"])];
+
   const maxCount = Math.max(...peaks.map(({ count }) => count));
   // If the peaks don't all fit, drop the smallest.
   const largest = peaks.toSorted((a, b) => b.count - a.count).slice(0, Math.max(1, maxRows));
   const shown = peaks.filter((peak) => largest.includes(peak));
   const barWidth = Math.max(5, Math.floor(columns * 0.25) - 10);
   const idsWidth = columns - barWidth - 43;
+
   for (const { atMs, count, ids } of shown) {
     const tone: Span[1] = count >= herdThreshold ? "bad" : "plain";
     const bar = "█".repeat(Math.max(1, Math.round((count / maxCount) * barWidth)));

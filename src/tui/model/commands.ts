@@ -71,6 +71,7 @@ export function handleKey(model: Model, key: string): UpdateResult {
 function handleErrorKey(model: Model, key: string): Model {
   const { overlay } = model;
   if (overlay.kind !== "error") return model;
+
   const delta = scrollDelta(model, key);
   const scroll = Math.max(0, Math.min(overlay.lines.length - 1, overlay.scroll + delta));
   if (delta !== 0) return { ...model, overlay: { ...overlay, scroll } };
@@ -82,6 +83,7 @@ function handleErrorKey(model: Model, key: string): Model {
 function handleConfirmKey(model: Model, key: string): UpdateResult {
   const { overlay } = model;
   if (overlay.kind !== "confirm") return withoutEffects(model);
+
   const { textToType, text, action } = overlay;
   const isConfirmed = textToType === undefined ? key === "y" || key === "Y" : key === "enter" && text === textToType;
   if (isConfirmed) return runAction(model, action);
@@ -94,6 +96,7 @@ function handleConfirmKey(model: Model, key: string): UpdateResult {
 function handleFilterKey(model: Model, key: string): Model {
   const filter = listFilter(model);
   const before = model.overlay.kind === "filter" ? model.overlay.before : "";
+
   if (key === "enter" || key === "down") return { ...model, overlay: { kind: "none" } };
   if (key === "escape") return { ...withFilter(model, before), overlay: { kind: "none" } };
   const text = editText(filter, key);
@@ -109,6 +112,7 @@ function withFilter(model: Model, filter: string): Model {
 function handleSearchInputKey(model: Model, text: string, key: string): Model {
   if (key === "escape") return { ...model, overlay: { kind: "none" } };
   if (key !== "enter") return { ...model, overlay: { kind: "search", text: editText(text, key) } };
+
   const { view, search, detail, job } = model;
   // Esc must not return to the search, job, or timer detail view, whose own Esc may lead back here.
   const from =
@@ -139,6 +143,7 @@ function handleSearchKey(model: Model, key: string, delta: number): Model {
 function handlePaletteKey(model: Model, key: string): UpdateResult {
   const { overlay } = model;
   if (overlay.kind !== "palette") return withoutEffects(model);
+
   const matches = paletteMatches(model, overlay.text);
   const closed: Model = { ...model, overlay: { kind: "none" } };
   if (key === "escape") return withoutEffects(closed);
@@ -153,6 +158,7 @@ function handlePaletteKey(model: Model, key: string): UpdateResult {
     const selected = Math.max(0, Math.min(matches.length - 1, overlay.selected + delta));
     return withoutEffects({ ...model, overlay: { ...overlay, selected } });
   }
+
   if (key === "backspace" && overlay.text === "") return withoutEffects(closed);
   return withoutEffects({ ...model, overlay: { kind: "palette", text: editText(overlay.text, key), selected: 0 } });
 }
@@ -168,6 +174,7 @@ function editText(text: string, key: string): string {
 function handleGlobalKey(model: Model, key: string): UpdateResult | undefined {
   const tab = /^[1-8]$/.test(key) ? visibleTabs(model)[Number(key) - 1] : undefined;
   if (tab !== undefined) return withoutEffects(switchView(model, tab[0]));
+
   switch (key) {
     case "q":
       return { model, effects: [{ kind: "quit" }] };
@@ -265,6 +272,7 @@ function handleTimersKey(model: Model, key: string, delta: number): UpdateResult
   if (delta === Number.NEGATIVE_INFINITY) return withoutEffects({ ...model, timers: jumpTo(model, "start") });
   if (delta === Number.POSITIVE_INFINITY) return withoutEffects({ ...model, timers: jumpTo(model, "end") });
   if (delta !== 0) return withoutEffects({ ...model, timers: moveCursor(model, delta) });
+
   switch (key) {
     case "enter": {
       const timer = selectedTimer(model);
@@ -306,6 +314,7 @@ function handleDetailKey(model: Model, key: string, delta: number): UpdateResult
   if (key === "x") return cancelRun(model);
   if (key === "enter") return withoutEffects(showError(model));
   if (delta === 0) return handleTimerActionKey(model, key);
+
   const maxScroll = historyLineCount(model);
   return withoutEffects({
     ...model,
@@ -331,6 +340,7 @@ function handleRunsKey(model: Model, key: string, delta: number): UpdateResult {
     const cursor = Math.max(0, Math.min(runs.items.length - 1, runs.cursor + delta));
     return withoutEffects({ ...model, runs: { ...runs, cursor } });
   }
+
   const run = runs.items[runs.cursor];
   if (key === "enter" && run !== undefined) return withoutEffects(openTimer(model, run.timerId));
   return key === "x" ? cancelRun(model) : withoutEffects(model);
@@ -340,6 +350,7 @@ function handleEventsKey(model: Model, key: string, delta: number): Model {
   const { events } = model;
   if (key === " ") return { ...model, events: { ...events, isPaused: !events.isPaused, unseen: 0, scrollback: 0 } };
   if (delta === 0) return model;
+
   const scrollback = Math.max(0, Math.min(maxEvents, events.items.length - 1, events.scrollback - delta));
   // Scrolling back pauses the feed, so new events don't shift the lines.
   return { ...model, events: { ...events, scrollback, isPaused: events.isPaused || scrollback > 0 } };
@@ -529,6 +540,7 @@ function queueEntry(text: string): PaletteEntry | undefined {
   ] as const;
   const [name, keys, confirm] = commands.find(([candidate]) => text.startsWith(`${candidate} `)) ?? [];
   if (name === undefined) return undefined;
+
   const entry = entryWithArgs(text, name, keys, (model, valuesOf) =>
     withQueue(model, (queue) =>
       askToConfirm(
@@ -560,6 +572,7 @@ function entryWithArgs(
         showNotice(model, `Expected one of ${keys.replaceAll(" ", ", ")}, got ${invalid[0]}`, { isError: true }),
     };
   }
+
   const valuesOf = (key: string): string[] | undefined => {
     const values = args.filter(([, argKey]) => argKey === key).map(([, , quoted, plain]) => quoted ?? plain ?? "");
     return values.length === 0 ? undefined : values;
@@ -575,11 +588,13 @@ function entryWithArgs(
 export function paletteMatches(model: Model, text: string): readonly PaletteEntry[] {
   const selection = selectionEntry(text) ?? pauseEntry(text) ?? queueEntry(text);
   if (selection !== undefined) return [selection];
+
   const word = text.trim().toLowerCase();
   const prefixMatches = palette.filter(({ name }) => name.startsWith(word));
   // The closest match goes first, so that `:q` quits.
   if (word !== "") prefixMatches.sort((a, b) => a.name.length - b.name.length);
   const substringMatches = palette.filter(({ name }) => !name.startsWith(word) && name.includes(word));
+
   const timers = model.timers.rows.filter(({ id }) => word !== "" && id.toLowerCase().includes(word)).slice(0, 5);
   const timerEntries = timers.map(
     ({ id }): PaletteEntry => ({
@@ -588,6 +603,7 @@ export function paletteMatches(model: Model, text: string): readonly PaletteEntr
       run: (current) => ({ model: openTimer(current, id), effects: noEffects }),
     }),
   );
+
   const queues = (model.queues ?? [])
     .filter(({ name }) => word !== "" && name.toLowerCase().includes(word))
     .slice(0, 5);
@@ -599,5 +615,6 @@ export function paletteMatches(model: Model, text: string): readonly PaletteEntr
         withoutEffects(openQueue(current, { name: queue.name, state: defaultJobState(queue, undefined) })),
     }),
   );
+
   return [...prefixMatches, ...substringMatches, ...queueEntries, ...timerEntries];
 }

@@ -52,6 +52,7 @@ export function handleQueueOverrideKey(model: Model, key: string): UpdateResult 
   if (view !== "queue" || queue === undefined) return undefined;
   if (key === "/") return withoutEffects({ ...model, overlay: { kind: "jobFilter", text: queue.query } });
   if (key !== "left" && key !== "right" && key !== "f") return undefined;
+
   const states = stateTabs(queue);
   const state = states.at((states.indexOf(queue.state) + (key === "left" ? -1 : 1)) % states.length) ?? queue.state;
   return withoutEffects(filterJobs(model, { state }));
@@ -62,6 +63,7 @@ export function handleQueueKey(model: Model, key: string, delta: number): Update
   const { queue } = model;
   if (queue === undefined) return withoutEffects(model);
   if (delta !== 0) return withoutEffects({ ...model, queue: moveJobCursor(queue, delta) });
+
   switch (key) {
     case "enter":
       return withoutEffects(openSelectedJob(model));
@@ -98,6 +100,7 @@ export function handleJobKey(model: Model, key: string, delta: number): UpdateRe
     return withoutEffects(switchView(model, job?.from ?? "queues"));
   if (key === "r" || key === "x") return actOnJob(model, key);
   if (key === "c") return copyJob(model);
+
   const maxScroll = jobLines(model, model.columns).length - bodyRows(model);
   return withoutEffects({ ...model, job: { ...job, scroll: Math.max(0, Math.min(maxScroll, job.scroll + delta)) } });
 }
@@ -116,9 +119,11 @@ function actOnJob(model: Model, key: "r" | "x"): UpdateResult {
   const job = selectedJob(model);
   const action = selectedJobActions(model)[key];
   if (job === undefined || action === undefined) return withoutEffects(model);
+
   const change: Action = { kind: "job.change", action, state: job.state, id: jobId(job) };
   // In a live list, another job may have moved under the cursor just before the key press.
   if (model.view === "job" && !jobActions[action].needsConfirmation) return runAction(model, change);
+
   const { title, description } = confirmJobAction(action, job.state, change.id);
   return askToConfirm(model, { prompt: title, details: [description], action: change });
 }
@@ -132,6 +137,7 @@ export function canCopyJob(model: Model): boolean {
 function copyJob(model: Model): UpdateResult {
   const job = selectedJob(model);
   if (job?.task === undefined || !canCopyJob(model)) return withoutEffects(model);
+
   const action = { kind: "job.copy", id: jobId(job), task: job.task } as const;
   const { title, description } = confirmCopy(action.id);
   return askToConfirm(model, { prompt: title, details: [description], action });
@@ -180,6 +186,7 @@ export function editLimits(model: Model, queue: QueueView): UpdateResult {
 /** Keeps the selection on `queue` while the user types, even if the list is reordered. */
 function pinSelection(model: Model, queue: QueueView): Model {
   if (model.view === "queue") return model;
+
   // Overview only lists a few queues, so the selection may have to stay on the issue that's about this one.
   const queueKey = `queue ${queue.name}`;
   const isListed = listedItems(model).some(({ key }) => key === queueKey);
@@ -207,6 +214,7 @@ export function confirmLimits({ name, declared, limits: current }: QueueView, ge
     // Anything that isn't a number is passed on for the scheduler to reject.
     return [limit, value !== null && /^\d+$/.test(value) ? Number(value) : value] as const;
   });
+
   const limits = { ...declared, ...Object.fromEntries(overrides.filter(([, value]) => value !== null)) };
   const lines = { Now: current, New: limits, "In code": declared };
   return {

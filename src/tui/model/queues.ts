@@ -33,6 +33,7 @@ export function listedItems({ view, health, activity, queueFilter, queues = [] }
     (queue): Item => ({ kind: "queue", key: `queue ${queue.name}`, queue }),
   );
   if (view !== "overview") return sorted;
+
   const issues = (health?.data.issues ?? []).map((issue): Item => ({ kind: "issue", key: issue.key, issue }));
   return [...issues, ...sorted.slice(0, maxOverviewQueues)];
 }
@@ -71,6 +72,7 @@ export function selectedQueue(model: Model): QueueView | undefined {
 export function openSelectedItem(model: Model): Model {
   const item = selectedItem(model);
   if (item === undefined) return model;
+
   const selected = { ...model, selectedKey: item.key };
   if (item.kind === "issue") return openIssue(selected, item.issue);
   const { issue } = queueStatus(item.queue, model.health?.data);
@@ -93,10 +95,12 @@ function openIssue(model: Model, issue: HealthIssue): Model {
     const [id, ...others] = filter.ids ?? [];
     return id === undefined || others.length > 0 ? listed : openJob(listed, lookupId(tenant, id) ?? id);
   }
+
   if (timerId !== undefined) return openTimer(model, lookupId(tenant, timerId) ?? timerId);
   if (queue !== undefined) return openQueue(model, { name: queue, state: "waiting" });
   if (kind === "more-timers") return switchView(model, "timers");
   if (check !== "runtime") return switchView(model, "queues");
+
   const isAboutNodes = kind === "node-down" || kind === "no-leader";
   return switchView(
     model,
@@ -151,6 +155,7 @@ export function withJobs(model: Model, query: JobsQuery, response: QueryResult<"
   if (queue === undefined || JSON.stringify(query) !== JSON.stringify(jobsQuery(queue))) return model;
   const { page, error } = response;
   if (page === undefined) return { ...model, queue: { ...queue, page, error } };
+
   const found = page.rows.findIndex((job) => jobId(job) === jobId(queue.page?.rows[queue.cursor]));
   const cursor = found >= 0 ? found : Math.max(0, Math.min(queue.cursor, page.rows.length - 1));
   return { ...model, queue: { ...queue, page, totals: page, error: undefined, cursor } };
@@ -161,6 +166,7 @@ export function moveJobCursor(pane: QueuePane, by: number): QueuePane {
   const { page, pages, cursor } = pane;
   if (by === Number.NEGATIVE_INFINITY && pages.length > 0) return { ...pane, ...firstPage };
   if (page === undefined) return pane;
+
   const last = Math.max(0, page.rows.length - 1);
   if (by > 0 && cursor === last && page.next !== undefined) {
     const next = { cursor: page.next, offset: (pages.at(-1)?.offset ?? 0) + page.rows.length };

@@ -64,6 +64,7 @@ export function withWindow(model: Model, { rows, offset, total }: Omit<TimersWin
   const previousIndex = pane.offset + pane.cursor - offset;
   const fallbackIndex = pane.anchor === "end" ? rows.length - 1 : previousIndex;
   const cursor = clamp(found >= 0 ? found : fallbackIndex, 0, rows.length - 1);
+
   const visible = timerRows(model);
   const top = isAtStart && cursor < visible ? 0 : clamp(cursor - line, 0, rows.length - visible);
   return clampCursor({ ...pane, rows, offset, total, cursor, top, isLoaded: true }, visible);
@@ -86,6 +87,7 @@ export function jumpTo(model: Model, to: "start" | "end"): TimersPane {
   const visible = timerRows(model);
   const anchor = to === "start" ? undefined : "end";
   const anchored = { ...pane, anchor };
+
   if (!isLoadedThere) {
     const offset = to === "start" ? 0 : pane.offset;
     return { ...anchored, offset, selectedId: undefined, cursor, top: Math.max(0, cursor - visible + 1) };

@@ -147,19 +147,23 @@ function handleRowClick(model: Model, index: number): Model {
     if (run === undefined) return model;
     return runs.cursor === index ? openTimer(model, run.timerId) : { ...model, runs: { ...runs, cursor: index } };
   }
+
   if (model.view === "search") {
     const { search } = model;
     return search.cursor === index ? openSearchResult(model) : { ...model, search: { ...search, cursor: index } };
   }
+
   if (model.view === "overview" || model.view === "queues") {
     const items = listedItems(model);
     if (selectedIndex(model, items) === index) return openSelectedItem(model);
     return { ...model, selectedKey: items[index]?.key };
   }
+
   if (model.view === "queue" && model.queue !== undefined) {
     const { queue } = model;
     return queue.cursor === index ? openSelectedJob(model) : { ...model, queue: { ...queue, cursor: index } };
   }
+
   const { timers } = model;
   const timer = timers.rows[index];
   if (model.view !== "timers" || timer === undefined) return model;
@@ -204,6 +208,7 @@ function withRuns(model: Model, { runs: items, isPartial }: QueryResult<"runs">)
   const selected = runKey(runs.items[runs.cursor]);
   const found = items.findIndex((run) => runKey(run) === selected);
   const cursor = Math.max(0, found >= 0 ? found : Math.min(runs.cursor, items.length - 1));
+
   const live = new Set(items.map(runKey));
   const progress = new Map([...runs.progress].filter(([key]) => live.has(key)));
   return { ...model, runs: { items, cursor, isPartial, isLoaded: true, progress } };
@@ -217,6 +222,7 @@ function withEvents(model: Model, timerId: string | undefined, items: readonly E
     const log = [...detail.log, ...items.filter(({ type }) => type !== "PROGRESS")].slice(-maxLogLines);
     return { ...next, detail: { ...detail, log } };
   }
+
   if (model.view !== "events") return next;
   const { events } = model;
   if (events.isPaused) return { ...next, events: { ...events, unseen: events.unseen + items.length } };
@@ -226,6 +232,7 @@ function withEvents(model: Model, timerId: string | undefined, items: readonly E
 function withProgress(runs: RunsPane, items: readonly EventInfo[]): RunsPane {
   const reported = items.filter(({ fraction, runId }) => fraction !== undefined && runId !== undefined);
   if (reported.length === 0) return runs;
+
   const progress = new Map(runs.progress);
   for (const item of reported) progress.set(runKey(item), item.fraction ?? 0);
   return { ...runs, progress: new Map([...progress].slice(-maxProgressEntries)) };
