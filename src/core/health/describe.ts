@@ -307,8 +307,6 @@ function describeStall(issue: Extract<DescribedIssue, { kind: "stalled" }>, name
         nextStep: "Check what the handler is waiting for.",
       };
     case "hanging":
-      const lead = count === 1 ? "Running" : "The oldest has been running";
-      const where = process === undefined ? "" : ` on ${process}`;
       return {
         label: "Hung",
         title,
