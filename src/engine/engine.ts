@@ -56,6 +56,7 @@ const maxJumpAwareWakeMs = 2 ** 31 - 1;
  * How long a new leader waits before upgrading the data format, so that other processes can connect and report which formats they can read.
  */
 const formatUpgradeDelayMs = 60_000;
+const lostRecordBytes = 512;
 const invalidRetryMs = 1_000;
 const invalidLogIntervalMs = 60_000;
 
@@ -230,19 +231,18 @@ export class Engine implements LogWriterListener {
       mayPrefetch: () => this.#phase === "running",
       onOverdue: (run) => this.#onOverdue(run),
     });
-    this.#workerRegistry = new WorkerRegistry(
-      this.logWriter,
-      options.clock,
-      this.results,
-      this.signals,
-      this.notificationContext,
-      (run) => this.#onOverdue(run),
-    );
+    this.#workerRegistry = this.#createWorkerRegistry();
     this.#scheduler = this.#createScheduler();
     this.#stranded = new StrandedAttempts(this, options.runner);
     this.#dependencyFailures = new DependencyFailures(this.logWriter);
     this.#misfires = new MisfireLog(options.logger);
     this.healthSchedule = new HealthSchedule(options.clock, () => this.rearm());
+  }
+
+  #createWorkerRegistry(): WorkerRegistry {
+    const { logWriter, clock, results, signals, notificationContext } = this;
+    const onOverdue = (run: Run): void => this.#onOverdue(run);
+    return new WorkerRegistry(logWriter, clock, results, signals, notificationContext, onOverdue);
   }
 
   #createScheduler(): Scheduler {
@@ -387,14 +387,7 @@ export class Engine implements LogWriterListener {
 
   #becomeLeader(): void {
     this.#scheduler = this.#createScheduler();
-    this.#workerRegistry = new WorkerRegistry(
-      this.logWriter,
-      this.clock,
-      this.results,
-      this.signals,
-      this.notificationContext,
-      (run) => this.#onOverdue(run),
-    );
+    this.#workerRegistry = this.#createWorkerRegistry();
     this.dispatcher.open();
     this.logWriter.propose(this.#startedRecord());
     // Declare the notification rules first, so that they apply to the runs that we're about to record as lost.
@@ -432,7 +425,7 @@ export class Engine implements LogWriterListener {
   #recordLost(run: Run): void {
     const error: LoggedError = ["Error", "The process exited before the attempt finished", "", null];
     const failure = this.results.failure(run, { kind: Kind.RUN_LOST, token: run.token, durationUs: 0, error });
-    this.logWriter.propose(failure, undefined, 512);
+    this.logWriter.propose(failure, undefined, lostRecordBytes);
   }
 
   /** Aborts the attempts in this process and in the apps it owns, for a shutdown. */
@@ -443,12 +436,9 @@ export class Engine implements LogWriterListener {
 
   /** Like `abortAll`, for when the drain timeout expires. Also records the runs for `interruptedRuns`. */
   interruptAll(): void {
-    for (const { runNumber, timerId, runId } of [
-      ...this.dispatcher.executing.map(({ spec }) => spec),
-      ...this.apps.ownSpecs,
-    ]) {
-      this.#interruptedRuns.set(runNumber, { timerId, runId });
-    }
+    const specs = [...this.dispatcher.executing.map(({ spec }) => spec), ...this.apps.ownSpecs];
+    for (const { runNumber, timerId, runId } of specs) this.#interruptedRuns.set(runNumber, { timerId, runId });
+
     this.abortAll();
   }
 
@@ -534,54 +524,75 @@ export class Engine implements LogWriterListener {
     this.rearm();
   }
 
+  /** Acts on an entry that has been committed and applied. Every attempt starts and ends here. */
   applied(entry: Entry, applied: Applied): void {
-    const { events } = this.#options;
-    const isFollowing = this.#phase === "following";
+    const isLeading = this.#phase !== "following";
+
+    // Finished attempts go first, so that new ones can have their slots. Evictions must reach the log before the new ones' results.
     this.dispatcher.prefetch.pause();
-    // 1. Free the slots of attempts whose result is now durable, so that step 4 can reuse them. Don't filter by worker: a `RUNTIME_STARTED`
-    //    that the log initially rejected assigns these runs to the previous process.
-    for (const run of applied.runs) {
+    this.#removeFinishedAttempts(applied);
+    this.#announceOutcomes(entry, applied, isLeading);
+    this.finishedTimers.applied(applied, this.isInService);
+    this.#startAttempts(applied, isLeading);
+    if (isLeading) this.#stopAttempts(applied);
+    this.dispatcher.prefetch.resume();
+
+    if (isLeading) this.#updateDeadlines(entry, applied);
+    else this.clockMonitor.onAppliedAsFollower();
+  }
+
+  #removeFinishedAttempts({ runs }: Applied): void {
+    // Don't filter by worker: a `RUNTIME_STARTED` that the log initially rejected assigns these runs to the previous process.
+    for (const run of runs) {
       if (run.state === "running") continue;
       this.dispatcher.reconcile(run);
       this.output.discard(run);
     }
-    // 2. Notify the scheduler, workers, and listeners of each record's outcome.
-    for (let i = 0; i < applied.outcomes.length; i++) {
+  }
+
+  /** Tells the scheduler, workers, and event listeners what became of each record. */
+  #announceOutcomes(entry: Entry, { outcomes }: Applied, isLeading: boolean): void {
+    for (let i = 0; i < outcomes.length; i++) {
       const record = entry[i + 1] as LogRecord;
-      const outcome = applied.outcomes[i];
+      const outcome = outcomes[i];
+
       if (outcome?.kind === "accepted") this.queues.applied(record);
-      if (!isFollowing) this.scheduler.onSettled(record, outcome);
+      if (isLeading) this.scheduler.onSettled(record, outcome);
       if (outcome === undefined) continue;
+
       if (record[0] === Kind.WORKER_REGISTERED || record[0] === Kind.WORKER_LOST) this.taskDefaults.onWorkersChanged();
-      if (!isFollowing && outcome.kind === "accepted") {
-        this.workerRegistry.applied(record);
-      }
-      if (!isFollowing && record[0] === Kind.RUN_MISSED && outcome.kind === "timer")
+      if (isLeading && outcome.kind === "accepted") this.workerRegistry.applied(record);
+      if (isLeading && record[0] === Kind.RUN_MISSED && outcome.kind === "timer")
         this.#misfires.onMissed(this.state, record, outcome.timerIndex);
       if (record[0] === Kind.RUN_LOST || record[0] === Kind.RUN_LEASE_EXPIRED) this.#onLost(record, outcome);
-      emitRecord(events, this.state, entry[0], record, outcome);
+
+      emitRecord(this.events, this.state, entry[0], record, outcome);
     }
-    // 3. Evict old timers. This must reach the log before the results of the runs that step 4 starts.
-    this.finishedTimers.applied(applied, this.isInService);
-    // 4. Start and stop attempts.
-    for (const run of applied.runs) {
-      if (!isFollowing) {
+  }
+
+  /** Hands each running run to its executor: an HTTP worker, an attached app, or this process. Other runs are requeued if they're unfinished. */
+  #startAttempts({ runs }: Applied, isLeading: boolean): void {
+    for (const run of runs) {
+      if (isLeading) {
         this.scheduler.timeline.onRunChanged(run);
         this.workerRegistry.reconcile(run);
         this.apps.reconcile(run);
       }
+
       const confirm = this.scheduler.slots.takeUnconfirmed(run);
       if (confirm !== undefined) this.#startRateLimited(run, confirm);
       else if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
     }
-    if (!isFollowing) for (const run of applied.runsToStop) this.#stop(run);
-    this.dispatcher.prefetch.resume();
-    if (isFollowing) {
-      this.clockMonitor.onAppliedAsFollower();
-      return;
-    }
-    // 5. Requeue the timers that changed.
+  }
+
+  #stopAttempts({ runsToStop }: Applied): void {
+    for (const run of runsToStop) this.#stop(run);
+  }
+
+  /** Requeues the timers that changed, which is how a new job reaches its lane. */
+  #updateDeadlines(entry: Entry, applied: Applied): void {
     for (const timerIndex of applied.timerIndexes) this.scheduler.timeline.arm(timerIndex);
+
     this.#alerts?.applied(entry, applied);
     this.clockMonitor.onApplied();
     this.healthSchedule.onActivity();

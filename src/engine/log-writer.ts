@@ -63,7 +63,8 @@ export interface LogWriterListener {
 
 const maxRecordsPerEntry = 4_096;
 const maxEntryBytes = 1 << 20;
-const defaultRecordBytes = 64;
+/** The estimated size of a record, not counting any payload. */
+export const defaultRecordBytes = 64;
 /** An upper bound on the size of a result record, including its error but not its return value. */
 const retriedRecordBytes = 64 << 10;
 const maxBacklogBytes = 64 << 20;
@@ -143,13 +144,9 @@ export class LogWriter implements LogSink {
     if (this.#failure !== undefined) return this.#failure;
     if (this.#log === undefined) return new KronError("KRON_NOT_STARTED", "Kron is not running");
     if (this.#log.pendingBytes < maxBacklogBytes) return undefined;
-    return new KronError(
-      "KRON_BACKLOG_FULL",
-      `More than ${maxBacklogBytes} bytes of changes are waiting to be written`,
-      {
-        hint: "Await earlier calls before making more",
-      },
-    );
+
+    const message = `More than ${maxBacklogBytes} bytes of changes are waiting to be written`;
+    return new KronError("KRON_BACKLOG_FULL", message, { hint: "Await earlier calls before making more" });
   }
 
   /** Adds a record to the current batch. `estimatedBytes` only matters for large records. */
@@ -251,7 +248,10 @@ export class LogWriter implements LogSink {
       groupStarts = [0, ...groupStarts.map((start) => start + 1)];
     }
     entry[0] = atMs ?? this.#clock.nowMs();
-    if (this.#write(entry, settles) === undefined) return;
+    const invalid = this.#write(entry, settles);
+    if (invalid === undefined) return;
+
+    // One caller's invalid record must not fail the others.
     for (const [index, start] of groupStarts.entries()) {
       const end = groupStarts[index + 1] ?? settles.length;
       this.#writeGroup(entry[0], entry.slice(start + 1, end + 1) as LogRecord[], settles.slice(start, end));

@@ -88,11 +88,10 @@ const definitionCache = new Map<string, Pick<Registration, "definition" | "key">
 function optionsKey(options: object, isNested = false): string | undefined {
   let key = "";
   for (const name of Object.keys(options)) {
-    if (
-      !isNested &&
-      (name === "task" || name === "payload" || name === "tags" || name === "group" || name === "dependsOn")
-    )
-      continue;
+    const isPerJob =
+      name === "task" || name === "payload" || name === "tags" || name === "group" || name === "dependsOn";
+    if (isPerJob && !isNested) continue;
+
     const value = (options as RawOptions)[name];
     const nested = isNested || !isPlainObject(value) ? undefined : optionsKey(value, true);
     if (nested === undefined && !primitiveTypes.has(typeof value)) return undefined;
@@ -140,7 +139,7 @@ export class Jobs {
   enqueue(jobs: readonly Registration[], areIdsNew = false, call?: Call): Promise<ScheduleResult[]> {
     // No other call can name an ID that was just generated.
     const hasDependencies = jobs.some(({ dependsOn }) => dependsOn !== undefined);
-    if (areIdsNew && !hasDependencies) return this.#enqueue(jobs, true, call);
+    if (areIdsNew && !hasDependencies) return this.#enqueue(jobs, areIdsNew, call);
 
     // A dependency may still be on its way to the log.
     const keys = hasDependencies ? [...idsOf(jobs), ...jobs.flatMap(dependencyIdsOf)] : idsOf(jobs);
@@ -208,6 +207,7 @@ export class Jobs {
     const growth = backPressure.reserve(records);
     for (const job of batch) if (isMerge(job)) mergesInFlight.add(job.request);
 
+    // A callback, unlike an `await`, runs before the engine acts on the entry.
     return new Promise((resolve, reject) => {
       this.#propose(batch, blocks, receipt, (outcome, error) => {
         backPressure.release(growth);
@@ -311,7 +311,9 @@ export class Jobs {
     const { logWriter, scheduler } = this.#engine;
     // If the jobs differ in task, priority, group, or dependencies, the first ones may not be the ones that should start first.
     const mayStart = blocks.length === 0 && jobs.every((job) => isInSameLane(job, jobs[0] ?? job));
-    logWriter.inSameEntry(receipt ?? (jobs.length + blocks.length > 1 ? atomicBatch : undefined), () => {
+    const batchId = jobs.length + blocks.length > 1 ? atomicBatch : undefined;
+
+    logWriter.inSameEntry(receipt ?? batchId, () => {
       for (const [index, { record, definition, nowMs, estimatedBytes }] of jobs.entries()) {
         logWriter.propose(record, index === 0 ? settle : undefined, estimatedBytes);
         if (record[0] === Kind.TIMER_CREATED) scheduler.starter.onJobCreated(definition, record, nowMs, mayStart);
@@ -368,7 +370,8 @@ function changesDependencies(job: PlannedJob): boolean {
 }
 
 function blockRecord({ request }: PlannedJob): TimerBlocked {
-  return [Kind.TIMER_BLOCKED, request.id, request.dependsOn?.on === "finished" ? 1 : 0, dependencyIdsOf(request)];
+  const acceptsFailures = request.dependsOn?.on === "finished" ? 1 : 0;
+  return [Kind.TIMER_BLOCKED, request.id, acceptsFailures, dependencyIdsOf(request)];
 }
 
 function isMerge({ record }: PlannedJob): boolean {
@@ -377,7 +380,9 @@ function isMerge({ record }: PlannedJob): boolean {
 
 function isInSameLane(a: PlannedJob, b: PlannedJob): boolean {
   if (a.record[0] !== Kind.TIMER_CREATED || b.record[0] !== Kind.TIMER_CREATED) return false;
-  const [{ 7: group }, { 7: otherGroup }] = [a.record, b.record];
+
+  const { 7: group } = a.record;
+  const { 7: otherGroup } = b.record;
   return a.definition === b.definition && group === otherGroup;
 }
 

@@ -2,7 +2,7 @@
  * The dispatcher reconciles the runs that the state shows as running in this process with the attempts that are actually executing.
  *
  * It starts the ones that are missing, and aborts attempts whose run has finished. An attempt's result is proposed as a record, and the
- * attempt isn't over until that record commits. See `attempt.ts` for how attempts are stopped.
+ * attempt isn't over until that record commits. `#start` and `#finish` have the steps, and `attempt.ts` explains how attempts are stopped.
  */
 
 import type { AbortReason } from "../../core/model/abort-reasons.ts";
@@ -52,7 +52,7 @@ export class Dispatcher {
     this.#deps = deps;
     this.#timeouts = new AttemptTimeouts<RunAttemptSpec>({
       ...deps,
-      onResult: (attempt, report) => this.#recordResult(attempt, report),
+      onResult: (attempt, report) => this.#finish(attempt, report),
       onOverdue: ({ spec }) => deps.onOverdue(spec.run),
     });
     this.prefetch = new PrefetchBuffer({
@@ -114,6 +114,38 @@ export class Dispatcher {
     else if (this.#isOpen && !this.prefetch.has(run)) this.#start(run);
   }
 
+  #start(run: Run, monotonicMs?: number): void {
+    const { logWriter, clock, runner, notificationContext } = this.#deps;
+
+    // 1. Capture the payload and options, so that later edits don't affect this attempt.
+    const spec = new RunAttemptSpec(logWriter.state, run, clock.nowMs(), notificationContext);
+    this.#markExecuting(spec);
+
+    // 2. Start the timeout.
+    const attempt = this.#timeouts.create(spec, monotonicMs);
+    this.#attempts.set(run.id, attempt);
+
+    // 3. Call the handler. However it ends, `#finish` is next, possibly before this returns.
+    this.#timeouts.execute(attempt, runner);
+  }
+
+  #finish({ spec }: Attempt<RunAttemptSpec>, report: ResultReport): void {
+    const { logWriter, results } = this.#deps;
+
+    // 4. Free the slot now, so that the next start can share a write with this result.
+    this.#finishingCount += 1;
+    this.#freeSlot(spec, report);
+
+    // 5. Decide whether the run has succeeded, will run again, is dead, or was cancelled.
+    const { record, estimatedBytes } = results.recordFor(spec.run, spec.fencingToken, report);
+
+    // 6. Log that. Once it commits, `reconcile` removes the attempt.
+    logWriter.propose(record, undefined, estimatedBytes);
+
+    // 7. Give the slot to a prefetched job, if there is one.
+    this.prefetch.dispatch();
+  }
+
   /** Aborts a run's attempt. Its result is recorded once it stops or its grace period expires. */
   abort(run: Run, reason: AbortReason): void {
     const attempt = this.#attempts.get(run.id);
@@ -166,10 +198,20 @@ export class Dispatcher {
   /** Whether the timer's own `concurrency` allows another attempt. The log's count won't do, because it includes prefetched jobs. */
   #hasTimerSlot({ timerIndex }: Run): boolean {
     const count = this.#runsByLimitedTimer.get(timerIndex)?.size ?? 0;
-    return (
-      count === 0 ||
-      count < (this.#deps.logWriter.state.definitionOf(timerIndex).concurrency || Number.POSITIVE_INFINITY)
-    );
+    if (count === 0) return true;
+
+    const { concurrency } = this.#deps.logWriter.state.definitionOf(timerIndex);
+    return concurrency === 0 || count < concurrency;
+  }
+
+  #markExecuting({ run, definition }: RunAttemptSpec): void {
+    const pool = this.#deps.slots().of(run)?.pool;
+    if (pool !== undefined) pool.lastToken = run.token;
+
+    if (definition.concurrency > 0) {
+      const runs = this.#runsByLimitedTimer.get(run.timerIndex) ?? new Set<Run>();
+      this.#runsByLimitedTimer.set(run.timerIndex, runs.add(run));
+    }
   }
 
   #markNotExecuting(run: Run): void {
@@ -177,33 +219,13 @@ export class Dispatcher {
     if (runs?.delete(run) === true && runs.size === 0) this.#runsByLimitedTimer.delete(run.timerIndex);
   }
 
-  #start(run: Run, monotonicMs?: number): void {
-    const { logWriter, clock, runner } = this.#deps;
-    const pool = this.#deps.slots().of(run)?.pool;
-    if (pool !== undefined) pool.lastToken = run.token;
-    const spec = new RunAttemptSpec(logWriter.state, run, clock.nowMs(), this.#deps.notificationContext);
-    if (spec.definition.concurrency > 0) {
-      this.#runsByLimitedTimer.set(
-        run.timerIndex,
-        (this.#runsByLimitedTimer.get(run.timerIndex) ?? new Set<Run>()).add(run),
-      );
-    }
-    const attempt = this.#timeouts.create(spec, monotonicMs);
-    this.#attempts.set(run.id, attempt);
-    this.#timeouts.execute(attempt, runner);
-  }
-
-  #recordResult(attempt: Attempt<RunAttemptSpec>, report: ResultReport): void {
-    const { spec } = attempt;
+  #freeSlot({ run, definition }: RunAttemptSpec, { durationUs }: ResultReport): void {
     const slots = this.#deps.slots();
-    const slot = slots.of(spec.run);
-    this.#finishingCount += 1;
-    this.#markNotExecuting(spec.run);
+    const slot = slots.of(run);
+
+    this.#markNotExecuting(run);
     slots.free(slot);
-    if (canPrefetch(spec.definition)) this.prefetch.recordDuration(slot, report.durationUs);
-    const { record, estimatedBytes } = this.#deps.results.recordFor(spec.run, spec.fencingToken, report);
-    this.#deps.logWriter.propose(record, undefined, estimatedBytes);
-    this.prefetch.dispatch();
+    if (canPrefetch(definition)) this.prefetch.recordDuration(slot, durationUs);
   }
 
   #remove(attempt: Attempt<RunAttemptSpec>): void {

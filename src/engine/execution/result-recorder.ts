@@ -27,6 +27,7 @@ import { isFixedDelay } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import type { BackPressure } from "../commands/back-pressure.ts";
+import { defaultRecordBytes } from "../log-writer.ts";
 import type { PayloadRejections } from "./payload-rejections.ts";
 import type { RunOutput } from "./run-output.ts";
 
@@ -94,15 +95,18 @@ export class ResultRecorder {
     if (report.kind === "succeeded") return this.#success(run, token, report.durationUs, report);
     const { durationUs, error, termination, abortReason, isFinal } = report;
     if (isCancellation(abortReason)) {
-      return { record: this.#cancellation(run, abortReason, termination), estimatedBytes: 64 };
+      return { record: this.#cancellation(run, abortReason, termination), estimatedBytes: defaultRecordBytes };
     }
-    const isLost = report.kind === "lost" || abortReason !== undefined;
-    const kind = abortReason === "timeout" ? Kind.RUN_TIMED_OUT : isLost ? lostKind : Kind.RUN_FAILED;
+
+    const kind = failureKindOf(report, lostKind);
     const snoozeMs =
       kind === Kind.RUN_FAILED ? (snoozeMsOf(error) ?? this.#rejections.onFailed(run, error)) : undefined;
     if (snoozeMs !== undefined) {
       this.#output.write(run);
-      return { record: [Kind.RUN_SNOOZED, run.id, token, this.#clock.nowMs() + snoozeMs], estimatedBytes: 64 };
+      return {
+        record: [Kind.RUN_SNOOZED, run.id, token, this.#clock.nowMs() + snoozeMs],
+        estimatedBytes: defaultRecordBytes,
+      };
     }
     const record = this.failure(run, {
       kind,
@@ -135,7 +139,7 @@ export class ResultRecorder {
     const nextAtMs = this.#nextFixedDelayAtMs(run);
     return {
       record: runSucceeded({ run: run.id, token, durationUs, nextAtMs, result, omittedReason: note }),
-      estimatedBytes: 64 + ((result ?? note)?.length ?? 0),
+      estimatedBytes: defaultRecordBytes + ((result ?? note)?.length ?? 0),
     };
   }
 
@@ -210,4 +214,12 @@ function abbreviate([name, message, , code]: LoggedError): LoggedError {
 /** Estimates an upper bound on a failure record's size. An error can have a long message, which its stack repeats. */
 function estimateFailureBytes({ 6: [, message, stack, , details] }: RunFailed): number {
   return 256 + 3 * (message.length + (stack?.length ?? 0)) + (details === undefined ? 0 : maxDetailsBytes);
+}
+
+function failureKindOf(
+  { kind, abortReason }: Exclude<ResultReport, { kind: "succeeded" }>,
+  lostKind: LostKind,
+): RunFailed[0] {
+  if (abortReason === "timeout") return Kind.RUN_TIMED_OUT;
+  return kind === "lost" || abortReason !== undefined ? lostKind : Kind.RUN_FAILED;
 }

@@ -8,6 +8,9 @@ import type { GroupState } from "./lanes.ts";
 /** The most jobs that a pool holds on top of its slots. */
 export const maxPrefetchDepth = 512;
 
+/** A slot's `timerIndex` if its job starts in the entry that creates it. */
+export const noTimerIndex = -1;
+
 /** A fixed number of slots in one process. */
 export class Pool {
   limit: number;

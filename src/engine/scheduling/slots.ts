@@ -10,7 +10,7 @@
 
 import type { LogRecord } from "../../core/model/record.ts";
 import type { AppRoster } from "../execution/app.ts";
-import { Pool, type Pools, Slot } from "./slot.ts";
+import { noTimerIndex, Pool, type Pools, Slot } from "./slot.ts";
 import type { Run } from "../../core/model/run.ts";
 import { wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
@@ -118,7 +118,8 @@ export class Slots {
     if (gate === "rate") return rate !== undefined && this.rateOpensAtMs(queue) > this.#deps.clock.monotonicMs();
     const { own, shared } = this.poolsOf(queue, worker);
     if (gate === "payloads") return own.payloadBytes >= this.#deps.backPressure.maxRunningPayloadBytes;
-    return ((gate === "concurrency" ? own : shared)?.freeCount ?? 1) <= 0;
+    if (gate === "concurrency") return own.freeCount <= 0;
+    return shared !== undefined && shared.freeCount <= 0;
   }
 
   /** Returns the monotonic time at which the queue's rate next allows a start. */
@@ -140,7 +141,7 @@ export class Slots {
   /** Takes a slot for a start that's being proposed, until `settle`. */
   reserve(record: LogRecord, address: LaneAddress, timerIndex: number, worker: number, payloadBytes: number): Slot {
     const slot = new Slot(address, timerIndex, worker, payloadBytes);
-    slot.confirmStart = this.#reserveRates(this.#place(slot, true));
+    slot.confirmStart = this.#reserveRates(this.#place(slot, { isNew: true }));
     this.#proposed.set(record, slot);
     this.#countProposed(slot, 1);
     return slot;
@@ -207,7 +208,7 @@ export class Slots {
       slot.run = run;
       slot.worker = run.worker;
       this.#byRunId.set(run.id, slot);
-      this.#place(slot, false);
+      this.#place(slot, { isNew: false });
       this.suspects.onStart(run, slot);
     }
   }
@@ -266,11 +267,11 @@ export class Slots {
       const own = byWorker.get(0)?.own;
       if (own !== undefined && queue.groups.size > 0) this.#createPools(queue, 0, own);
     }
-    for (const slot of [...this.values()]) this.#place(slot, false);
+    for (const slot of [...this.values()]) this.#place(slot, { isNew: false });
   }
 
   /** Counts a slot in its group and pools, instead of the ones that it was in before. */
-  #place(slot: Slot, isNew: boolean): GroupState {
+  #place(slot: Slot, { isNew }: { isNew: boolean }): GroupState {
     const group = this.#lanes.enter(slot.address, isNew);
     this.free(slot);
     const { own, shared } = this.poolsOf(group.queue, slot.worker);
@@ -292,13 +293,15 @@ export class Slots {
     const isCeiling = isLocal ? isConcurrencyCeiling : app?.isConcurrencyCeiling;
     const isShared = queue.config.key !== slotlessRoute && (isCeiling || own.limit === Number.POSITIVE_INFINITY);
     if (app !== undefined && !this.#sharedByApp.has(worker)) this.#sharedByApp.set(worker, new Pool(app.concurrency));
-    const pools = { own, shared: isShared ? (isLocal ? this.shared : this.#sharedByApp.get(worker)) : undefined };
+
+    const processPool = isLocal ? this.shared : this.#sharedByApp.get(worker);
+    const pools = { own, shared: isShared ? processPool : undefined };
     this.#pools.set(queue, (this.#pools.get(queue) ?? new Map<number, Pools>()).set(worker, pools));
     return pools;
   }
 
   #countProposed({ timerIndex, worker }: Slot, delta: 1 | -1): void {
-    if (timerIndex !== -1) this.#proposedByTimer.add(timerIndex, delta);
+    if (timerIndex !== noTimerIndex) this.#proposedByTimer.add(timerIndex, delta);
     if (worker === 0) this.#localProposedCount += delta;
     else this.#deps.apps.adjustStarting(worker, delta);
   }

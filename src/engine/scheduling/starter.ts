@@ -23,6 +23,7 @@ import type { Job } from "./job-table.ts";
 import type { Lane } from "./lanes.ts";
 import { hasTimerCapacity, overlapAllowsStart } from "./occurrences.ts";
 import { canPrefetchJob } from "./prefetch.ts";
+import { noTimerIndex } from "./slot.ts";
 import { type Executor, isTaskRoute, type LaneAddress } from "./task-router.ts";
 import type { Timeline } from "./timeline.ts";
 
@@ -89,7 +90,7 @@ export class Starter {
       const lane = this.next(worker);
       if (lane === undefined) return undefined;
       const job = this.#parts.lanes.peek(lane);
-      if (this.#start(lane, worker, nowMs, false)) return job;
+      if (this.#start(lane, worker, nowMs, { isPrefetched: false })) return job;
     }
     // None of these jobs started. Once their records commit, `Scheduler.pump` notifies workers of any that remain.
     return undefined;
@@ -127,7 +128,7 @@ export class Starter {
     const isPrefetched = hasJobsAhead && this.#canPrefetchFirst(lane) && this.#canPrefetchIn(candidate, lane);
 
     this.#balancer.takeTurn(candidate);
-    this.#start(lane, candidate.executor, nowMs, isPrefetched);
+    this.#start(lane, candidate.executor, nowMs, { isPrefetched });
     return true;
   }
 
@@ -197,7 +198,7 @@ export class Starter {
     }
 
     this.#balancer.takeTurn(candidate);
-    this.#start(lane, candidate.executor, nowMs, true);
+    this.#start(lane, candidate.executor, nowMs, { isPrefetched: true });
     return true;
   }
 
@@ -232,7 +233,7 @@ export class Starter {
   }
 
   /** Takes a lane's first job. Returns whether an attempt is starting, which it isn't if the job was missed or its timer holds it back. */
-  #start(lane: Lane, executor: Executor, nowMs: number, isPrefetched: boolean): boolean {
+  #start(lane: Lane, executor: Executor, nowMs: number, { isPrefetched }: { isPrefetched: boolean }): boolean {
     const { timerIndex, run } = this.#parts.lanes.peek(lane);
     this.#parts.lanes.remove(timerIndex, run);
     const isStarting = this.#deps.logWriter.inSameEntry(undefined, () => {
@@ -313,29 +314,35 @@ export class Starter {
 
   /** Starts a job if it's the one that a process would start next anyway. Call it right after proposing `created`. */
   onJobCreated(definition: TimerDefinition, created: TimerCreated, nowMs: number, mayStart = true): void {
+    const hasStarted = mayStart && this.#tryStartNewJob(definition, created, nowMs);
+    if (!hasStarted) this.#lastWaitingJob = created;
+  }
+
+  #tryStartNewJob(definition: TimerDefinition, created: TimerCreated, nowMs: number): boolean {
     const { target, jitterMs } = definition;
     const { 1: id, 4: dueMs, 7: group } = created;
     const isOnTime = jitterMs === 0 && dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
     const areOthersWaiting =
       this.#lastWaitingJob !== undefined || this.#timeline.isMemoryFull || !this.#parts.slots.suspects.isEmpty;
-    const isFirst = mayStart && !areOthersWaiting && this.#canStart() && this.#timeline.nextDueMs > nowMs;
+    const isFirst = !areOthersWaiting && this.#canStart() && this.#timeline.nextDueMs > nowMs;
+    if (!isOnTime || !isFirst || target.kind !== "task") return false;
 
     // A cancelled ID may still have a run.
-    if (isOnTime && isFirst && target.kind === "task" && this.#state.timers.indexOf(id) === undefined) {
-      const address = { route: target.task, tenant: tenantOf(id), group: group || undefined, isNotification: false };
-      const candidate = this.#candidateAt(address);
-      const hasRate = isRateLimited(this.#parts.lanes.queueAt(address).config);
-      if (candidate !== undefined && !hasRate && this.next(candidate.executor) === undefined) {
-        const { worker } = candidate.executor;
-        const due = { timer: previousTimer, scheduledAtMs: dueMs, nextAtMs: 0, missedCount: 0 };
-        const record = runDue(due, { start: RunStart.TASK_NOW, worker });
-        this.#balancer.takeTurn(candidate);
-        this.#parts.slots.reserve(record, address, -1, worker, payloadBytesOf(created));
-        this.#deps.logWriter.propose(record);
-        return;
-      }
-    }
-    this.#lastWaitingJob = created;
+    if (this.#state.timers.indexOf(id) !== undefined) return false;
+
+    const address = { route: target.task, tenant: tenantOf(id), group: group || undefined, isNotification: false };
+    const candidate = this.#candidateAt(address);
+    const hasRate = isRateLimited(this.#parts.lanes.queueAt(address).config);
+    if (candidate === undefined || hasRate || this.next(candidate.executor) !== undefined) return false;
+
+    const { worker } = candidate.executor;
+    const due = { timer: previousTimer, scheduledAtMs: dueMs, nextAtMs: 0, missedCount: 0 };
+    const record = runDue(due, { start: RunStart.TASK_NOW, worker });
+
+    this.#balancer.takeTurn(candidate);
+    this.#parts.slots.reserve(record, address, noTimerIndex, worker, payloadBytesOf(created));
+    this.#deps.logWriter.propose(record);
+    return true;
   }
 
   /** Returns the process in which a new run of the timer can start immediately, or undefined if it has to wait or targets a task. */
