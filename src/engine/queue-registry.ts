@@ -281,7 +281,7 @@ function withoutSuperseded(logged: DeclaredQueues | undefined, processes: readon
   for (const [name, tasks, ...limits] of logged?.list() ?? []) {
     const remaining = tasks.filter((task) => !liveTasks.has(task) && logged?.queuesOf(task)?.at(-1) === name);
     if (remaining.length === 0) continue;
-    retained.push(liveQueues.has(name) ? [name, remaining, 0, 0, 0, 0, 0] : [name, remaining, ...limits]);
+    retained.push(liveQueues.has(name) ? [name, remaining, ...noLimits] : [name, remaining, ...limits]);
   }
   return retained.slice(0, maxQueues);
 }

@@ -36,7 +36,7 @@ import type { AdmissionQueue } from "../../primitives/admission-queue.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Engine } from "../engine.ts";
-import type { Receipt } from "../log-writer.ts";
+import { defaultRecordBytes, type Receipt, type Settle } from "../log-writer.ts";
 import type { Growth } from "./back-pressure.ts";
 import { findTimer, isEvicted } from "./find-timer.ts";
 import {
@@ -248,7 +248,7 @@ export class Commands {
     const registration = withCurrentClock(args.registration, this.#engine.clock);
     const { id, intent } = registration;
     const attach = (index: number): void => args.attach?.(index);
-    const { state, taskDefaults, logWriter } = this.#engine;
+    const { state, taskDefaults } = this.#engine;
     const timerIndex = this.#timers.indexOf(id);
     const isNew = timerIndex === undefined || (intent === undefined && state.isIdFree(timerIndex));
     const filled = taskDefaults.fill(this.#markScheduled(registration, timerIndex), tenantOf(id));
@@ -257,11 +257,10 @@ export class Commands {
     let plan: SchedulePlan | undefined;
     try {
       if (intent !== undefined) findTimer(state, id);
-      const takenError =
-        isNew || intent === "edit"
-          ? undefined
-          : checkIdConflict(state.definitionOf(timerIndex), registration, "schedule");
-      if (takenError !== undefined) throw takenError;
+      if (!isNew && intent !== "edit") {
+        const takenError = checkIdConflict(state.definitionOf(timerIndex), registration, "schedule");
+        if (takenError !== undefined) throw takenError;
+      }
       plan = planSchedule(this.#planContext(), registration, definition);
     } catch (error) {
       // This may be a retry from the log's callback, which must not throw.
@@ -269,28 +268,18 @@ export class Commands {
       reject(error);
       return false;
     }
-    const declaredTime = declaredTimeOf(registration);
+
     if (plan === undefined) {
       if (timerIndex !== undefined) {
         attach(timerIndex);
         this.#engine.onCallbackRegistered(timerIndex);
-        const isFirstDeclaration =
-          declaredTime !== undefined && declaredTime !== this.#timers.declaredTime.get(timerIndex);
-        if (isFirstDeclaration)
-          logWriter.propose([Kind.TIMER_DECLARED, this.#timers.reference(timerIndex), declaredTime]);
+        this.#recordDeclaration(registration, timerIndex);
       }
       resolve({ timerId: id, action: "unchanged" });
       return false;
     }
-    const isOutboxUpdate = !isNew && registration.isOutboxRow === true;
-    const carriesPayload =
-      timerIndex !== undefined && wouldRedirectPayload(state, timerIndex, registration.definition, plan.change);
-    const rejection =
-      (isOutboxUpdate
-        ? checkOutboxRowChange(id, state.definitionOf(timerIndex), registration.definition)
-        : undefined) ??
-      (carriesPayload ? payloadInUseError(registration) : undefined) ??
-      (tries < maxConflictRetries ? this.#engine.checkWritable() : tooManyConflictsError(id));
+
+    const rejection = this.#checkSchedule(registration, plan, { timerIndex, isNew, tries });
     // Rejecting a declaration could keep the app from starting, and so from draining its backlog. That doesn't apply to an import.
     const isExempt = registration.isDeclared === true && registration.imported === undefined;
     const growth = rejection ?? this.#tryReserve(isExempt ? [] : [plan.change]);
@@ -298,14 +287,16 @@ export class Commands {
       reject(growth);
       return false;
     }
-    const { correction, missed, change, late } = plan;
+
+    const { change } = plan;
     const result: ScheduleResult = { timerId: id, action: change[0] === Kind.TIMER_CREATED ? "created" : "updated" };
     this.#warnIfExhausted(registration, nextAtMsOf(change));
-    if (!isNew)
-      this.#engine.scheduler.timeline.beginChange(
-        timerIndex,
-        state.isJob(timerIndex) && nextAtMsOf(change) !== keepDueTime,
-      );
+    if (!isNew) {
+      const isMove = state.isJob(timerIndex) && nextAtMsOf(change) !== keepDueTime;
+      this.#engine.scheduler.timeline.beginChange(timerIndex, { holdsRuns: isMove });
+    }
+
+    // This can't be an `await`: the handler has to be attached before the scheduler sees the timer.
     const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
       this.#engine.backPressure.release(growth);
       if (!isNew) this.#engine.scheduler.timeline.endChange(timerIndex);
@@ -326,6 +317,42 @@ export class Commands {
         this.#schedule(args, resolve, reject, tries + 1);
       }
     };
+
+    this.#proposeSchedule(registration, plan, args.call?.receipt(result), settle);
+    return true;
+  }
+
+  /** Logs that an otherwise unchanged timer is now declared. */
+  #recordDeclaration(registration: Registration, timerIndex: number): void {
+    const declaredTime = declaredTimeOf(registration);
+    if (declaredTime === undefined || declaredTime === this.#timers.declaredTime.get(timerIndex)) return;
+
+    this.#engine.logWriter.propose([Kind.TIMER_DECLARED, this.#timers.reference(timerIndex), declaredTime]);
+  }
+
+  /** Returns the reason that a plan can't be proposed, if any. */
+  #checkSchedule(
+    registration: Registration,
+    { change }: SchedulePlan,
+    { timerIndex, isNew, tries }: { timerIndex: number | undefined; isNew: boolean; tries: number },
+  ): KronError | undefined {
+    const { state } = this.#engine;
+    const { id, definition, isOutboxRow } = registration;
+
+    if (timerIndex !== undefined && !isNew && isOutboxRow === true) {
+      const error = checkOutboxRowChange(id, state.definitionOf(timerIndex), definition);
+      if (error !== undefined) return error;
+    }
+
+    if (timerIndex !== undefined && wouldRedirectPayload(state, timerIndex, definition, change))
+      return payloadInUseError(registration);
+    return tries < maxConflictRetries ? this.#engine.checkWritable() : tooManyConflictsError(id);
+  }
+
+  #proposeSchedule(registration: Registration, plan: SchedulePlan, receipt: Receipt | undefined, settle: Settle): void {
+    const { logWriter } = this.#engine;
+    const { correction, missed, change, late } = plan;
+    const declaredTime = declaredTimeOf(registration);
     const startsPaused = change[0] === Kind.TIMER_CREATED && registration.imported?.isPaused === true;
     const importedRunCount = nextAtMsOf(change) === keepDueTime ? 0 : (registration.imported?.runCount ?? 0);
     const propose = (): void => {
@@ -341,9 +368,8 @@ export class Commands {
       if (correction !== undefined) logWriter.propose(correction);
       // Record occurrences that are already due before their schedule changes. If more fall due in the meantime, the change is retried.
       if (missed !== undefined) logWriter.propose(missed);
-      logWriter.inSameEntry(args.call?.receipt(result), propose);
+      logWriter.inSameEntry(receipt, propose);
     });
-    return true;
   }
 
   /** Sets `isScheduled` on a task's job. Updating or importing an enqueued job doesn't turn it into a timer. */
@@ -443,11 +469,8 @@ export class Commands {
       const records = plan(this.#planContext(), timerIndex);
       if (records.length === 0) return { changed: false };
       this.#engine.requireWritable();
-      const settled = this.#propose(
-        records,
-        this.#engine.backPressure.reserve(records),
-        receiptOf(records.at(-1) as LogRecord),
-      );
+      const growth = this.#engine.backPressure.reserve(records);
+      const settled = this.#propose(records, growth, receiptOf(records.at(-1) as LogRecord));
       // Without this, a timer with a backlog would always start its next occurrence first.
       this.#engine.scheduler.timeline.beginChange(timerIndex);
       const outcome = await settled.finally(() => {
@@ -573,7 +596,7 @@ export class Commands {
     const isRemoval = main[0] === Kind.TIMER_CANCELLED && main[2] === CancelMode.UNLESS_RUNNING;
     const settled = logWriter.inSameEntry(undefined, () => {
       for (const record of records.slice(0, -1)) logWriter.propose(record, ignoreOutcome);
-      return logWriter.submit(main, 64 + payloadBytesOf(main), receipt);
+      return logWriter.submit(main, defaultRecordBytes + payloadBytesOf(main), receipt);
     });
     const outcome = await settled.finally(() => backPressure.release(growth));
     if (outcome.kind === "timer" && isRemoval) await this.finishRemoval(timerOf(main));
@@ -599,7 +622,7 @@ export class Commands {
     this.#engine.requireWritable();
     const timerIndexes = [...plans.keys()].flatMap((id) => this.#timers.indexOf(id) ?? []);
     for (const timerIndex of timerIndexes)
-      scheduler.timeline.beginChange(timerIndex, this.#engine.state.isJob(timerIndex));
+      scheduler.timeline.beginChange(timerIndex, { holdsRuns: this.#engine.state.isJob(timerIndex) });
     try {
       // No new occurrence can start now. Wait for the ones in flight, which would otherwise invalidate the plans.
       await Promise.all([this.#shiftProvisional(), logWriter.caughtUp()]);
@@ -685,7 +708,7 @@ export class Commands {
     if (shifted === undefined) return restoreAndChange();
 
     const timerIndex = this.#timers.indexOf(id);
-    if (timerIndex !== undefined) this.#holdBack(id, timerIndex, true);
+    if (timerIndex !== undefined) this.#holdBack(id, timerIndex, { holdsRuns: true });
     return shifted.then(() => {
       this.#release(id);
       return restoreAndChange();
@@ -693,9 +716,9 @@ export class Commands {
   }
 
   /** Keeps the timer's next occurrence, and optionally its runs, from starting ahead of a waiting change. */
-  #holdBack(id: string, timerIndex: number, includesRuns = false): void {
+  #holdBack(id: string, timerIndex: number, { holdsRuns = false } = {}): void {
     this.#heldTimers.set(id, timerIndex);
-    this.#engine.scheduler.timeline.beginChange(timerIndex, includesRuns);
+    this.#engine.scheduler.timeline.beginChange(timerIndex, { holdsRuns });
   }
 
   #release(id: string): void {

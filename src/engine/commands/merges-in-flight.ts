@@ -37,7 +37,7 @@ export class MergesInFlight {
 
     // The job must not start on its old group's slot. Other requests don't hold it back, or a steady stream of them would starve it.
     this.#moves.set(request.id, { request, timerIndex });
-    scheduler.timeline.beginChange(timerIndex, true);
+    scheduler.timeline.beginChange(timerIndex, { holdsRuns: true });
   }
 
   /** Call once the request has been applied or rejected. */

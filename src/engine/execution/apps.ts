@@ -194,9 +194,8 @@ export class Apps implements AppRoster {
   groupOf(timerIndex: number): CallbackGroup<App> | undefined {
     if (!this.isActive) return undefined;
     const group = this.#groups.of(timerIndex);
-    return group?.isServed === true && this.#state.definitionOf(timerIndex).target.kind === "callback"
-      ? group
-      : undefined;
+    if (group?.isServed !== true) return undefined;
+    return this.#state.definitionOf(timerIndex).target.kind === "callback" ? group : undefined;
   }
 
   /** Returns how many timers the app has callbacks for. */
@@ -451,7 +450,7 @@ export class Apps implements AppRoster {
 
     const isPrefetched = slot?.isPrefetched === true;
     if (isPrefetched) this.#syncPools(app, session);
-    const { spec, startedMs } = this.#grant(app, run, 0);
+    const { spec, startedMs } = this.#grant(app, run);
     session.sender.send(startMessage(spec, attemptPoolsOf(slot), isPrefetched));
     if (isPrefetched && startedMs >= session.measuredAtMs + roundTripIntervalMs) this.#measureRoundTrip(app, session);
   }
@@ -841,7 +840,7 @@ export class Apps implements AppRoster {
     return changed;
   }
 
-  #grant(app: App, run: Run, ageMs: number): Lease<App> {
+  #grant(app: App, run: Run, ageMs = 0): Lease<App> {
     const lease = this.#leases.grant(run, app, ageMs);
     const { timeoutMs, graceMs } = lease.spec;
     // The app enforces the timeout itself. This deadline only tells us when it has failed to.

@@ -41,9 +41,8 @@ export class CallbackGroups<App> {
   /** Returns a timer's group, or undefined if no app has its callback. */
   of(timerIndex: number): CallbackGroup<App> | undefined {
     const group = this.#groups.get(this.#numbers.get(timerIndex));
-    return group !== undefined && this.#references.get(timerIndex) === this.#timers.reference(timerIndex)
-      ? group
-      : undefined;
+    if (group === undefined) return undefined;
+    return this.#references.get(timerIndex) === this.#timers.reference(timerIndex) ? group : undefined;
   }
 
   /** Records that `app` has a timer's callback. */

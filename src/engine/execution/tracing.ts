@@ -22,8 +22,10 @@ interface OtelGlobals {
 
 const apiKey = Symbol.for("opentelemetry.js.api.1");
 const spanKey = Symbol.for("OpenTelemetry Context Key SPAN");
-/** `SpanKind.CONSUMER` and `SpanStatusCode.ERROR`. */
-const [consumerKind, errorCode] = [4, 2];
+/** `SpanKind.CONSUMER`. */
+const consumerKind = 4;
+/** `SpanStatusCode.ERROR`. */
+const errorCode = 2;
 const traceparentPattern = /^00-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2}$/;
 
 function otelGlobals(): OtelGlobals | undefined {
@@ -80,11 +82,8 @@ export function startAttemptSpan(spec: TracedSpec): AttemptSpan | undefined {
       attempt === 1 && !spec.snoozeCount ? Math.max(0, spec.startedAtMs - spec.scheduledAtMs) : undefined,
     "kron.attempt": attempt,
   };
-  const [, traceId = "", spanId = "", flags = ""] = from?.split("-") ?? [];
-  const links =
-    from === undefined
-      ? []
-      : [{ context: { traceId, spanId, traceFlags: Number.parseInt(flags, 16), isRemote: true } }];
+  const links = from === undefined ? [] : [{ context: remoteContextOf(from) }];
+
   // Leave job IDs out of the name, because tracing tools group spans by it.
   const spanName = task === undefined ? "kron.run" : `kron.run ${task}`;
   const span = ignoreErrors(() =>
@@ -97,6 +96,11 @@ export function startAttemptSpan(spec: TracedSpec): AttemptSpan | undefined {
     around: (call) => (manager === undefined ? call() : manager.with(active(manager.active()), call)),
     end: (outcome, error) => ignoreErrors(() => endSpan(span, outcome, error)),
   };
+}
+
+function remoteContextOf(traceparent: string): SpanContext {
+  const [, traceId = "", spanId = "", flags = ""] = traceparent.split("-");
+  return { traceId, spanId, traceFlags: Number.parseInt(flags, 16), isRemote: true };
 }
 
 function endSpan(span: Span, outcome: AttemptOutcome, error: LoggedError | undefined): void {

@@ -166,10 +166,9 @@ export class AlertScheduler {
 
   /** A run sends one start ping and one finish ping, regardless of how many attempts it takes. */
   #sendHeartbeat(record: LogRecord, run: Run): void {
-    const url =
-      this.#state.timers.resolve(run.timer) === undefined
-        ? undefined
-        : this.#state.definitionOf(run.timerIndex).heartbeat;
+    if (this.#state.timers.resolve(run.timer) === undefined) return;
+
+    const url = this.#state.definitionOf(run.timerIndex).heartbeat;
     const step = url === undefined ? undefined : stepOf(record, run);
     if (url === undefined || step === undefined) return;
     const timerId = this.#state.timers.idOf(run.timerIndex) ?? "";

@@ -29,13 +29,9 @@ export function* rewindRecords(
     if (!timers.has(timerIndex)) continue;
     const resumePoint = resumePointOf(state, recurrences.of(state, timerIndex), timerIndex, erroneousSpan, nowMs);
     if (resumePoint === undefined) continue;
-    yield [
-      Kind.TIMER_CLOCK_CORRECTED,
-      timers.reference(timerIndex),
-      resumePoint.anchorMs,
-      resumePoint.nextAtMs,
-      resumePoint.aheadFromMs,
-    ];
+
+    const { anchorMs, nextAtMs, aheadFromMs } = resumePoint;
+    yield [Kind.TIMER_CLOCK_CORRECTED, timers.reference(timerIndex), anchorMs, nextAtMs, aheadFromMs];
   }
   for (const run of runs.values()) {
     const delayedAtMs = Math.max(run.startedAtMs, run.failures?.latest().endedAtMs ?? 0);
@@ -88,12 +84,7 @@ function firstSkippedOccurrence(
 ): Pick<ResumePoint, "nextAtMs" | "aheadFromMs"> | undefined {
   let atMs = nextOccurrence(recurrence, handledUntilMs) ?? Number.POSITIVE_INFINITY;
   for (;;) {
-    const ahead = spans
-      .filter(({ toMs }) => toMs >= atMs)
-      .reduce<Span | undefined>(
-        (earliest, span) => (earliest === undefined || span.fromMs < earliest.fromMs ? span : earliest),
-        undefined,
-      );
+    const [ahead] = spans.filter(({ toMs }) => toMs >= atMs).sort((a, b) => a.fromMs - b.fromMs);
     if (ahead === undefined) return undefined;
     // Startup, or the first clock check, has already caught up on the latest missed occurrence.
     const aheadFromMs = ahead.fromMs <= atMs ? atMs : (firstToRunMs(recurrence, atMs, ahead.fromMs) ?? ahead.fromMs);

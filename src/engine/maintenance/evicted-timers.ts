@@ -59,29 +59,37 @@ export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[
   const current = rows.find(({ hasOwnPayload }) => !hasOwnPayload) ?? last;
   const countOf = (outcome: RunOutcome): number => rows.filter((row) => row.outcome === outcome).length;
   const errorRow = rows.find(({ outcome, detail }) => outcome === "SUCCEEDED" || detail?.failures !== undefined);
+
+  const ownTags = last.tags.filter((tag) => target.kind !== "task" || target.tags?.includes(tag) !== true);
+  const lastError = errorRow?.detail?.failures?.at(-1)?.error ?? null;
+  const occurrences = rows.filter((row) => !row.isManual && row.scheduledAtMs <= row.dueAtMs + 1);
+  const lastScheduledAtMs = Math.max(0, ...occurrences.map((row) => row.scheduledAtMs));
+  const lastToken = Math.max(...rows.map(({ detail }) => detail?.token ?? 0));
+
+  // See `cancelJob`.
+  const wasCancelledEarly = current.run === 0 && current.scheduledAtMs > current.dueAtMs;
+  const reopenScheduledAtMs = wasCancelledEarly ? 0 : current.scheduledAtMs;
+  const reopenKeyRun = keyRunOf({ id: current.run, isManual: current.isManual, metadata: current.detail });
+
   const record: TimerRestored = [
     Kind.TIMER_RESTORED,
     timerId,
     encodeDefinition(definition),
     seq,
     current.payload ?? null,
-    last.tags.filter((tag) => target.kind !== "task" || target.tags?.includes(tag) !== true),
-    errorRow?.detail?.failures?.at(-1)?.error ?? null,
+    ownTags,
+    lastError,
     createdAtMs,
     anchorMs,
-    Math.max(
-      0,
-      ...rows.flatMap((row) => (row.isManual || row.scheduledAtMs > row.dueAtMs + 1 ? [] : row.scheduledAtMs)),
-    ),
+    lastScheduledAtMs,
     lastRun?.finishedAtMs ?? 0,
     lastRun?.durationUs ?? 0,
-    Math.max(...rows.map(({ detail }) => detail?.token ?? 0)),
+    lastToken,
     countOf("SUCCEEDED"),
     countOf("DEAD"),
     countOf("MISSED"),
-    // See `cancelJob`.
-    current.run === 0 && current.scheduledAtMs > current.dueAtMs ? 0 : current.scheduledAtMs,
-    keyRunOf({ id: current.run, isManual: current.isManual, metadata: current.detail }),
+    reopenScheduledAtMs,
+    reopenKeyRun,
     last.group ?? "",
     current.detail?.dependencies ?? null,
     current.detail?.cursor ?? null,

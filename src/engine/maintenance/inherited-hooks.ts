@@ -13,7 +13,7 @@ import { Kind, type LogRecord, type NotifyRule } from "../../core/model/record.t
 import { planCancel } from "../../core/plan/change-plans.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Logger } from "../../ports.ts";
-import type { LogWriter } from "../log-writer.ts";
+import type { LogWriter, Settle } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 
 /** Detects whether the data has been copied since its hooks were declared. */
@@ -43,11 +43,12 @@ export function removeInheritedHooks(
   const propose = (record: LogRecord, estimatedBytes?: number): void => {
     pendingCount += 1;
     // If the disk rejects a record, the count never reaches zero and the next start tries again.
-    logWriter.propose(
-      record,
-      (outcome) => outcome !== undefined && --pendingCount === 0 && origin.claim(),
-      estimatedBytes,
-    );
+    const settle: Settle = (outcome) => {
+      if (outcome === undefined) return;
+      pendingCount -= 1;
+      if (pendingCount === 0) origin.claim();
+    };
+    logWriter.propose(record, settle, estimatedBytes);
   };
   // Sharing the entry's timestamp keeps a notification from becoming due between the plan and its records.
   logWriter.writeSeparately(undefined, (nowMs) => {

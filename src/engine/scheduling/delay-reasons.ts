@@ -97,10 +97,9 @@ export function findDeadlocks({ router, lanes, slots }: Gates, { timers, runs }:
   const deadlocked = new Set<QueueState>();
   for (const { group, awaitedId = "" } of slots.awaiting) {
     const timerIndex = timers.indexOf(awaitedId) ?? runs.get(parseRunId(awaitedId) ?? 0)?.timerIndex;
-    const lane =
-      timerIndex === undefined
-        ? undefined
-        : (lanes.laneOf(timerIndex) ?? lanes.laneOf(timerIndex, runs.ofTimer(timerIndex)[0]));
+    if (timerIndex === undefined) continue;
+
+    const lane = lanes.laneOf(timerIndex) ?? lanes.laneOf(timerIndex, runs.ofTimer(timerIndex)[0]);
     if (group === undefined || lane?.groupState.queue !== group.queue) continue;
     const { queue } = group;
     const isFull = (worker: number): boolean =>

@@ -146,7 +146,8 @@ export class Lanes {
       if (index === undefined) continue;
       const count = scope === undefined ? index.byQueue.length : 1;
       for (let at = 0; at < count; at++) {
-        const lane = (scope === undefined ? index.byQueue[at]?.open.first : index.byTenant.get(scope))?.open.first;
+        const tenant = scope === undefined ? index.byQueue[at]?.open.first : index.byTenant.get(scope);
+        const lane = tenant?.open.first;
         if (lane !== undefined && this.isAhead(lane, best) && isOpen(lane, executor)) best = lane;
       }
     }

@@ -56,10 +56,8 @@ export function canPrefetch(definition: TimerDefinition): boolean {
 
 /** Like `canPrefetch`, for one job. It must be below `maxInterruptions`, because a crash while it's buffered counts as one. */
 export function canPrefetchJob(definition: TimerDefinition, run: Run | undefined): boolean {
-  return (
-    canPrefetch(definition) &&
-    (run === undefined ? 0 : chargedInterruptionsOf(run)) < maxInterruptionsOf(definition.retry)
-  );
+  const interruptions = run === undefined ? 0 : chargedInterruptionsOf(run);
+  return canPrefetch(definition) && interruptions < maxInterruptionsOf(definition.retry);
 }
 
 /** The dependencies of `PrefetchBuffer`. */

@@ -206,7 +206,8 @@ export class Scheduler implements SchedulerParts {
 
   /** Returns when the next timed pause ends, or Infinity if there's none. */
   #nextResumeAtMs(): number {
-    return (this.#isResuming ? undefined : this.#state.pauses.firstToEnd?.untilMs) ?? Number.POSITIVE_INFINITY;
+    if (this.#isResuming) return Number.POSITIVE_INFINITY;
+    return this.#state.pauses.firstToEnd?.untilMs ?? Number.POSITIVE_INFINITY;
   }
 
   #resume(): void {
@@ -259,8 +260,9 @@ export class Scheduler implements SchedulerParts {
   dueLaneOf(timerIndex: number): Lane | undefined {
     this.slots.refresh();
     let lane = this.lanes.laneOf(timerIndex);
-    for (const run of lane === undefined ? this.#state.runs.ofTimer(timerIndex) : [])
-      lane ??= this.lanes.laneOf(timerIndex, run);
+    if (lane !== undefined) return lane;
+
+    for (const run of this.#state.runs.ofTimer(timerIndex)) lane ??= this.lanes.laneOf(timerIndex, run);
     return lane;
   }
 

@@ -139,9 +139,9 @@ export class Timeline {
     return this.#state.isJob(timerIndex) && this.#state.definitionOf(timerIndex).notification === undefined;
   }
 
-  /** Stops proposing records for a timer until `endChange`. Changes to the same timer never overlap. With `isMove`, its runs wait too. */
-  beginChange(timerIndex: number, isMove = false): void {
-    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) | InFlight.CHANGE | (isMove ? InFlight.MOVE : 0));
+  /** Stops proposing records for a timer until `endChange`. Changes to the same timer never overlap. With `holdsRuns`, its runs wait too. */
+  beginChange(timerIndex: number, { holdsRuns = false } = {}): void {
+    this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) | InFlight.CHANGE | (holdsRuns ? InFlight.MOVE : 0));
     this.#timers.remove(timerIndex);
     this.#parts.lanes.remove(timerIndex);
   }
@@ -212,7 +212,7 @@ export class Timeline {
 
   /** Returns whether a run that was just taken from its lane may start. If not, it waits for its timer's other runs. */
   admit(run: Run): boolean {
-    const mayStart = this.#mayStart(run, 0);
+    const mayStart = this.#mayStart(run);
     if (!mayStart) this.#blockedRuns.add(run);
     return mayStart;
   }
@@ -299,7 +299,7 @@ export class Timeline {
     const { timerIndex } = run;
     // `onCallbackRegistered` requeues the run.
     if (!this.#deps.canRun(timerIndex)) return;
-    if (this.#blockedRuns.first(timerIndex) === undefined && this.#mayStart(run, 0)) this.#addRunToLane(run);
+    if (this.#blockedRuns.first(timerIndex) === undefined && this.#mayStart(run)) this.#addRunToLane(run);
     else {
       this.#blockedRuns.add(run);
       this.unblockRuns(timerIndex);
@@ -346,7 +346,7 @@ export class Timeline {
   }
 
   /** Whether a run's own timer lets it start after the starts that are already proposed, and `aheadCount` more. */
-  #mayStart(run: Run, aheadCount: number): boolean {
+  #mayStart(run: Run, aheadCount = 0): boolean {
     const { timerIndex } = run;
     if (!this.#deps.canRun(timerIndex)) return false;
     if ((this.#inFlight.get(timerIndex) & InFlight.MOVE) !== 0) return false;

@@ -8,7 +8,9 @@ import { minLateMs } from "../../core/views/views.ts";
 import type { Lane } from "./lanes.ts";
 import { isTaskRoute, type TaskRouter } from "./task-router.ts";
 
-const [slotCode, processCode, pauseCode] = [waitCode("slot"), waitCode("process"), waitCode("pause")];
+const slotCode = waitCode("slot");
+const processCode = waitCode("process");
+const pauseCode = waitCode("pause");
 
 /** Each timer's wait reason, for one leader's term. */
 export class WaitReasons {
@@ -34,7 +36,7 @@ export class WaitReasons {
 
   /** Records why a timer is waiting, or will be once it's due. Pass undefined to reset the reason for a new timer. */
   record(timerIndex: number, reason: Extract<WaitReason, "process" | "pause"> | undefined): void {
-    this.#codes.set(timerIndex, reason === undefined ? 0 : reason === "pause" ? pauseCode : processCode);
+    this.#codes.set(timerIndex, reason === undefined ? 0 : waitCode(reason));
   }
 
   /** Call when a timer's due work is queued. If something has already made it late, that stays the reason. */
@@ -60,7 +62,8 @@ export class WaitReasons {
     const reason = this.#mainReason(timerIndex, dueMs, recorded, lane);
     if (reason !== undefined) return waitCode(reason);
     // A job that starts at the first opportunity didn't wait for a slot, however late that was.
-    return recorded === slotCode && !isPrefetched && lane.parent.parent.deferredAtMs < dueMs ? 0 : recorded;
+    const isFirstOpportunity = !isPrefetched && lane.parent.parent.deferredAtMs < dueMs;
+    return recorded === slotCode && isFirstOpportunity ? 0 : recorded;
   }
 
   /** Infers a reason from timestamps. Downtime or an earlier run only counts if it explains at least half of the wait. */
