@@ -155,6 +155,7 @@ async function runJobs(kron: Kron, clock: VirtualClock, options: unknown): Promi
     if (delayMs === 0) return;
     await clock.advance(delayMs);
   }
+
   throw new KronError("KRON_CONFLICT", `Jobs are still delayed after advancing the clock ${maxDelaySteps} times`, {
     hint: "A job may keep snoozing or enqueuing itself. Use clock.advance() instead",
   });
@@ -296,11 +297,13 @@ export class VirtualClock implements Clock {
    */
   wakeAfter(delayMs: number, wake: () => void): CancelWait {
     assert(delayMs >= 0 && delayMs <= maxWaitMs, "the delay is between 0 and 2^31 - 1 ms");
+
     const wait: Wait = { dueMs: this.#monotonicMs + Math.ceil(delayMs), wake };
     // Insert before any with the same due time, because the array is consumed from the end.
     const index = this.#waits.findIndex((other) => other.dueMs <= wait.dueMs);
     this.#waits.splice(index < 0 ? this.#waits.length : index, 0, wait);
     this.#changes += 1;
+
     return () => {
       const at = this.#waits.indexOf(wait);
       if (at < 0) return;
@@ -363,6 +366,7 @@ export class VirtualClock implements Clock {
       throw new KronError("KRON_CONFLICT", "Cannot advance the clock while another advance() is in progress", {
         hint: "Await each advance(). A handler that runs during one can't advance the clock itself",
       });
+
     this.#isAdvancing = true;
     try {
       await this.#advanceUntil(this.#monotonicMs + ms);
@@ -382,6 +386,7 @@ export class VirtualClock implements Clock {
           hint: "Use set() or stepWallClock() to move the wall clock back",
         },
       );
+
     await this.advance(ms);
   }
 
@@ -429,6 +434,7 @@ export class VirtualClock implements Clock {
       const before = this.#changes;
       if (busyTurns < maxBusyTurns) await yieldToEventLoop();
       else await new Promise<void>((resolve) => void this.#real.wakeAfter(1, resolve));
+
       const isIdle = await this.#isIdle(startedMs);
       busyTurns = isIdle ? 0 : busyTurns + 1;
       quiet = isIdle && before === this.#changes ? quiet + 1 : 0;
@@ -438,6 +444,7 @@ export class VirtualClock implements Clock {
 
   async #advanceUntil(targetMs: number): Promise<void> {
     await this.settle();
+
     let wakes = 0;
     for (let wait = this.#takeDue(targetMs); wait !== undefined; wait = this.#takeDue(targetMs)) {
       wakes = wait.dueMs > this.#monotonicMs ? 1 : wakes + 1;
@@ -445,10 +452,12 @@ export class VirtualClock implements Clock {
         throw new Error(
           `Virtual time is stuck at ${formatInstant(this.nowMs())}: ${wakes} timeouts fired at this instant`,
         );
+
       this.#monotonicMs = Math.max(this.#monotonicMs, wait.dueMs);
       wait.wake();
       await this.settle();
     }
+
     this.#monotonicMs = targetMs;
   }
 
@@ -474,6 +483,7 @@ export class VirtualClock implements Clock {
     const expired = new Promise<never>((_, reject) => {
       cancel = this.#real.wakeAfter(remainingMs, () => reject(this.#stuckError()));
     });
+
     try {
       await Promise.race([work, expired]);
     } finally {
@@ -543,6 +553,7 @@ class RealWorkTracker {
   watch(start: () => void): () => boolean {
     const resources: ResourceTypes = new Map();
     const sentBefore = new Map(connections().map((connection) => [connection, connection.bytesWritten ?? 0]));
+
     const outer = this.#starting;
     this.#hook.enable();
     this.#starting = resources;
@@ -551,6 +562,7 @@ class RealWorkTracker {
     } finally {
       this.#starting = outer;
     }
+
     const isAwaitingResponse = (connection: Resource): boolean =>
       (connection.bytesWritten ?? 0) >
       Math.max(sentBefore.get(connection) ?? 0, this.#bytesWrittenAtLastRead.get(connection) ?? 0);
@@ -573,6 +585,7 @@ class RealWorkTracker {
     if (["Timeout", "Immediate", "PROCESSWRAP"].includes(type)) {
       return resource._destroyed !== true && resource.hasRef?.() === true;
     }
+
     const isRequest = type === "FSREQPROMISE" || typeof (resource.oncomplete ?? resource.ondone) === "function";
     // Native addons use their own resource types.
     return isRequest || !(type in asyncWrapProviders);

@@ -74,6 +74,7 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
   }
   const { logger } = internalsOf(kron);
   const { authorize, hostNames = [], title = "" } = options;
+
   const handler = new Handler<unknown>({
     login: "application",
     hostNames: new Set(hostNames.map((name) => name.toLowerCase())),
@@ -87,6 +88,7 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
       return internalsOf(kron).execute(name, input as never);
     },
   });
+
   const handle = (...[native, reply]: Parameters<Dashboard>): Promise<void> => {
     // Tell Fastify not to send a response of its own.
     (reply as { readonly hijack?: () => unknown }).hijack?.();
@@ -99,6 +101,7 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
       parsed: (native as { readonly body?: unknown }).body,
     });
   };
+
   return Object.assign(handle, { fetch: (request: Request) => handleFetchRequest(handler, request) });
 }
 
@@ -109,6 +112,7 @@ function validateDashboardOptions(options: unknown): void {
     hostNames = [],
     title = "",
   } = validateOptions(options ?? {}, "the dashboard() options", "", names);
+
   if (typeof authorize !== "function") {
     const hint = 'Decide who gets access, for example: authorize: (request) => request.user?.isAdmin && "operator"';
     throw optionError("authorize", `Expected authorize to be a function, got ${describe(authorize)}`, hint);
@@ -125,6 +129,7 @@ function toViewer(access: DashboardAccess): Viewer {
     throw new KronError("KRON_UNAUTHORIZED", "You don't have access to this dashboard", {
       hint: "Log in to the application first",
     });
+
   try {
     const rawUser = isPlainObject(access) ? access : { role: access === true ? "reader" : access };
     const user = validateOptions(rawUser, "the result", "", new Set(["role", "name", "tenant"]));

@@ -165,9 +165,11 @@ export class Engine implements LogWriterListener {
     this.taskDefaults = new TaskDefaults(options.state, options.recurrences);
     this.#removeJumpListener = options.clock.onJump?.(() => this.wakeSoon());
     this.#maxWakeMs = this.#removeJumpListener === undefined ? maxWakeMs : maxJumpAwareWakeMs;
+
     this.logWriter = new LogWriter(options.state, options.clock);
     this.orphanDeadlines = new OrphanDeadlines(options.clock, options.orphanAfterMs);
     this.events = options.events;
+
     this.finishedTimers = new FinishedTimers(this.logWriter, {
       history: options.history,
       requireWritable: () => this.requireWritable(),
@@ -184,6 +186,7 @@ export class Engine implements LogWriterListener {
         this.apps.free(timerIndex, reference);
       },
     });
+
     this.clockMonitor = new ClockMonitor(options.clock, this.logWriter, options.recurrences, options.logger);
     this.backPressure = new BackPressure(options.state, options.backlogLimits, () => this.scheduler.groupRateBytes);
     this.output = new RunOutput(this.logWriter, options.clock, this.backPressure);
@@ -195,6 +198,7 @@ export class Engine implements LogWriterListener {
       options.logger,
       this.#rejections,
     );
+
     this.apps = new Apps({
       ...(options.processProbe ?? {
         realClock: options.clock,
@@ -214,6 +218,7 @@ export class Engine implements LogWriterListener {
       onAwaiting: (run, id) => this.onAwaiting(run, id),
       onCapacityAvailable: () => this.wakeSoon(),
     });
+
     this.queues = new QueueRegistry({
       logWriter: this.logWriter,
       runner: options.runner,
@@ -221,6 +226,7 @@ export class Engine implements LogWriterListener {
       onChanged: () => this.onTasksChanged(),
       onGroupPauseChanged: (group) => this.scheduler.onGroupPauseChanged(group),
     });
+
     this.dispatcher = new Dispatcher({
       ...options,
       apps: this.apps,
@@ -232,6 +238,7 @@ export class Engine implements LogWriterListener {
       onOverdue: (run) => this.#onOverdue(run),
     });
     this.#workerRegistry = this.#createWorkerRegistry();
+
     this.#scheduler = this.#createScheduler();
     this.#stranded = new StrandedAttempts(this, options.runner);
     this.#dependencyFailures = new DependencyFailures(this.logWriter);
@@ -329,10 +336,12 @@ export class Engine implements LogWriterListener {
     const [phase, ...actions] = engineTable[this.#phase][event];
     this.#phase = phase;
     for (const action of actions) this.#perform(action);
+
     if (this.isWindingDown) {
       this.#stranded.watchAll();
       this.#interruptStranded(this.clock.nowMs());
     }
+
     this.#onIdle = whenIdle ?? this.#onIdle;
     this.#checkIdle();
     this.rearm();
@@ -388,15 +397,19 @@ export class Engine implements LogWriterListener {
   #becomeLeader(): void {
     this.#scheduler = this.#createScheduler();
     this.#workerRegistry = this.#createWorkerRegistry();
+
     this.dispatcher.open();
     this.logWriter.propose(this.#startedRecord());
+
     // Declare the notification rules first, so that they apply to the runs that we're about to record as lost.
     this.#alerts = new AlertScheduler(this.logWriter, this.#options);
+
     const { state } = this;
     this.clockMonitor.onBecomeLeader(this.scheduler);
     this.healthSchedule.reset();
     this.workerRegistry.start();
     this.apps.lead();
+
     for (const run of state.runs.values()) {
       this.scheduler.timeline.onRunChanged(run);
       if (run.state === "running" && run.worker === 0 && !outlivesRuntime(state, run)) this.#recordLost(run);
@@ -405,11 +418,13 @@ export class Engine implements LogWriterListener {
       const confirm = run.worker === 0 ? undefined : this.scheduler.slots.inheritUnconfirmed(run);
       if (confirm !== undefined) this.#startRateLimited(run, confirm);
     }
+
     this.scheduler.onQueuesChanged();
     this.orphanDeadlines.startAll();
     // After a failover, other processes' calls are waiting.
     if (this.#phase === "running") this.scheduler.timeline.startArming();
     else this.scheduler.timeline.armAll();
+
     this.#upgradeFormatAtMonotonicMs = this.clock.monotonicMs() + formatUpgradeDelayMs;
     this.wakeSoon();
   }
@@ -417,6 +432,7 @@ export class Engine implements LogWriterListener {
   #startedRecord(): LogRecord {
     const { runtimeId, skipped = 0, isUnsynced } = this.#logInfo;
     const { process } = this.#options;
+
     if (isUnsynced) return [Kind.RUNTIME_STARTED, runtimeId, skipped, process ?? "", 1];
     if (process !== undefined) return [Kind.RUNTIME_STARTED, runtimeId, skipped, process];
     return skipped === 0 ? [Kind.RUNTIME_STARTED, runtimeId] : [Kind.RUNTIME_STARTED, runtimeId, skipped];
@@ -457,6 +473,7 @@ export class Engine implements LogWriterListener {
   /** Aborts a cancelled run's attempt if that was requested. An attempt that's only prefetched is released either way. */
   #stop(run: Run): void {
     if (run.state !== "running") return;
+
     const { cancellation } = run;
     const slot = this.scheduler.slots.of(run);
     if (slot?.isPrefetched === true) {
@@ -616,6 +633,7 @@ export class Engine implements LogWriterListener {
     const slot = this.scheduler.slots.of(run);
     const group = slot?.group;
     const claimedAtMs = run.startedAtMs;
+
     const onStarted = (): void => {
       confirm(this.clock.monotonicMs());
       const isLate = this.clock.nowMs() - claimedAtMs > maxUnloggedDelayMs;
@@ -687,6 +705,7 @@ export class Engine implements LogWriterListener {
   rejected(entry: Entry): void {
     // The proposal predates a failover, so its scheduler no longer exists.
     if (this.#phase === "following") return;
+
     // No wake-up is needed. A log that rejects entries will either settle others or become writable again, and both wake the engine.
     for (let i = 1; i < entry.length; i++) this.scheduler.onSettled(entry[i] as LogRecord, undefined);
     this.#checkIdle();
@@ -695,6 +714,7 @@ export class Engine implements LogWriterListener {
   invalid(error: KronError): void {
     // The scheduler may propose the same record again, so both the retry and the log message are throttled.
     if (this.isInService) this.#wakeIn(invalidRetryMs);
+
     const monotonicMs = this.clock.monotonicMs();
     if (monotonicMs < this.#invalidLoggedAtMs + invalidLogIntervalMs) return;
     this.#invalidLoggedAtMs = monotonicMs;
@@ -755,12 +775,14 @@ export class Engine implements LogWriterListener {
   #wake(): void {
     this.#cancelWake = undefined;
     this.#wakeAtMonotonicMs = Number.POSITIVE_INFINITY;
+
     const monotonicMs = this.clock.monotonicMs();
     this.scheduler.timeline.expireOrphanDeadlines(monotonicMs);
     if (this.state.format < maxFormat && this.isInService) this.#upgradeFormat(monotonicMs);
     if (this.isInService) this.finishedTimers.syncWithHistory();
     this.dispatcher.expire(monotonicMs);
     if (this.#phase !== "following") this.workerRegistry.expire(monotonicMs);
+
     this.#pump();
     if (this.isInService) this.healthSchedule.pump(monotonicMs);
   }
@@ -768,8 +790,10 @@ export class Engine implements LogWriterListener {
   /** Upgrades the log to the newest format that all of its readers support. */
   #upgradeFormat(monotonicMs: number): void {
     if (monotonicMs < this.#upgradeFormatAtMonotonicMs) return;
+
     const format = this.readableFormat();
     if (format <= this.state.format) return;
+
     this.#upgradeFormatAtMonotonicMs = monotonicMs + formatUpgradeDelayMs;
     this.logWriter.propose([Kind.FORMAT_RAISED, format], (outcome) => {
       if (outcome !== undefined)
@@ -779,11 +803,13 @@ export class Engine implements LogWriterListener {
 
   #pump(): void {
     if (this.#phase !== "following" && this.clockMonitor.check(this.scheduler)) this.healthSchedule.reset();
+
     const nowMs = this.clock.nowMs();
     this.#activeAlerts?.pump(nowMs);
     if (this.isInService) this.queues.pump(nowMs);
     if (this.#canTrustDeadlines) this.finishedTimers.expire(nowMs);
     if (this.isInService && !this.#isHistoryBehind) this.#dependencyFailures.pump();
+
     this.scheduler.pump(nowMs);
     this.#interruptStranded(nowMs);
     this.rearm();
@@ -805,11 +831,14 @@ export class Engine implements LogWriterListener {
       if (deadlineInMs !== Number.POSITIVE_INFINITY) this.#wakeIn(Math.max(0, Math.min(deadlineInMs, this.#maxWakeMs)));
       return;
     }
+
     if (!this.isInService && this.#phase !== "draining") return;
+
     const alertMs = this.#activeAlerts?.nextWakeMs() ?? Number.POSITIVE_INFINITY;
     const resumeMs = this.isInService ? this.queues.nextWakeMs() : Number.POSITIVE_INFINITY;
     const jobExpiryMs = this.#canTrustDeadlines ? this.finishedTimers.nextWakeMs() : Number.POSITIVE_INFINITY;
     const dueInMs = Math.min(this.scheduler.nextWakeMs(), alertMs, resumeMs, jobExpiryMs) - this.clock.nowMs();
+
     const expiryMs = Math.min(
       this.workerRegistry.nextDeadlineMs(),
       this.clockMonitor.nextDeadlineMs,
@@ -818,6 +847,7 @@ export class Engine implements LogWriterListener {
     );
     const deadlineMs = Math.min(this.dispatcher.nextDeadlineMs(), expiryMs, this.orphanDeadlines.nextDeadlineMs());
     const deadlineInMs = deadlineMs - this.clock.monotonicMs();
+
     this.#wakeIn(Math.max(0, Math.min(dueInMs, deadlineInMs, this.#maxWakeMs)));
   }
 
@@ -825,6 +855,7 @@ export class Engine implements LogWriterListener {
     const atMs = this.clock.monotonicMs() + delayMs;
     // The existing wake-up is early enough, and it will schedule the next one.
     if (this.#cancelWake !== undefined && this.#wakeAtMonotonicMs <= atMs + 0.5) return;
+
     this.#cancelWake?.();
     this.#wakeAtMonotonicMs = atMs;
     this.#cancelWake = this.clock.wakeAfter(
@@ -836,6 +867,7 @@ export class Engine implements LogWriterListener {
 
   #checkIdle(): void {
     if (this.#onIdle === undefined || !this.#isIdle()) return;
+
     const onIdle = this.#onIdle;
     this.#onIdle = undefined;
     onIdle();

@@ -153,11 +153,14 @@ export class LogWriter implements LogSink {
   propose(record: LogRecord, settle?: Settle, estimatedBytes: number = defaultRecordBytes): void {
     const isFull = this.#batch.length > maxRecordsPerEntry || this.#batchBytes + estimatedBytes > maxEntryBytes;
     if (isFull && this.#group === "none") this.#flush();
+
     if (this.#group !== "joining") this.#groupStarts.push(this.#settles.length);
     if (this.#group === "open") this.#group = "joining";
+
     this.#batch.push(record);
     this.#settles.push(settle);
     this.#batchBytes += estimatedBytes;
+
     if (this.#isFlushQueued) return;
     this.#isFlushQueued = true;
     inMicrotask(() => {
@@ -174,6 +177,7 @@ export class LogWriter implements LogSink {
         if (outcome === undefined) reject(error);
         else resolve(outcome);
       };
+
       if (receipt === undefined) this.propose(record, settle, estimatedBytes);
       else this.inSameEntry(receipt, () => this.propose(record, settle, estimatedBytes));
     });
@@ -189,8 +193,10 @@ export class LogWriter implements LogSink {
       if (this.#batch.length > maxRecordsPerEntry / 2 || this.#batchBytes > maxEntryBytes / 2) this.#flush();
       this.#group = "open";
     }
+
     if (request !== undefined) this.propose(placeholder);
     const startLength = this.#batch.length;
+
     try {
       return propose();
     } finally {
@@ -234,19 +240,23 @@ export class LogWriter implements LogSink {
 
   #flush(atMs?: number): void {
     if (this.#batch.length === 1) return;
+
     const entry = this.#batch;
     const settles = this.#settles;
     let groupStarts = this.#groupStarts;
+
     this.#batch = [0];
     this.#settles = [];
     this.#groupStarts = [];
     this.#batchBytes = 0;
+
     const leading = this.#listener?.leadingRecord();
     if (leading !== undefined) {
       entry.splice(1, 0, leading);
       settles.unshift(undefined);
       groupStarts = [0, ...groupStarts.map((start) => start + 1)];
     }
+
     entry[0] = atMs ?? this.#clock.nowMs();
     const invalid = this.#write(entry, settles);
     if (invalid === undefined) return;
@@ -262,6 +272,7 @@ export class LogWriter implements LogSink {
   #writeGroup(atMs: number, records: readonly LogRecord[], settles: (Settle | undefined)[]): void {
     const error = this.#write([atMs, ...records], settles);
     if (error === undefined) return;
+
     const isRejected = this.#write([atMs, ...records.map(fallbackResult)], settles) !== undefined;
     inMicrotask(() => {
       if (isRejected) {
@@ -293,12 +304,14 @@ export class LogWriter implements LogSink {
         cause,
       });
     }
+
     if (unavailableError !== undefined) {
       const error = unavailableError;
       // Defer, because the callback may propose again and reenter this method.
       inMicrotask(() => this.#reject(entry, settles, error));
       return undefined;
     }
+
     this.#inFlight.set(entry, settles);
     if (this.#sampledEntry === undefined) {
       this.#sampledEntry = entry;
@@ -359,6 +372,7 @@ export class LogWriter implements LogSink {
       this.#isWritable = true;
       this.#listener?.writable(true);
     }
+
     this.#proposeRetries();
     this.whileReadable(() => this.#listener?.settled());
   }
@@ -368,9 +382,11 @@ export class LogWriter implements LogSink {
       for (const entry of entries) this.#reject(entry, this.#takeSettles(entry), error);
       return;
     }
+
     const wasWritable = this.#isWritable;
     this.#isWritable = false;
     for (const entry of entries) this.#reject(entry, this.#takeSettles(entry), error);
+
     if (wasWritable) this.#listener?.writable(false);
     this.#retryLater();
   }
@@ -390,6 +406,7 @@ export class LogWriter implements LogSink {
       else if (this.#failure === undefined && !isLeadershipLost(error) && mustBeLogged(record))
         this.#recordsToRetry.push(record);
     }
+
     this.#listener?.rejected(entry);
   }
 
@@ -405,6 +422,7 @@ export class LogWriter implements LogSink {
     this.#cancelRetry ??= this.#clock.wakeAfter(retryWriteMs, () => {
       this.#cancelRetry = undefined;
       if (this.#isWritable || this.#failure !== undefined) return;
+
       if (this.#recordsToRetry.length === 0) this.propose([Kind.CLOCK_STEPPED, 0]);
       this.#proposeRetries();
       this.#retryLater();
@@ -414,9 +432,11 @@ export class LogWriter implements LogSink {
   failed(error: KronError): void {
     this.#failure = error;
     this.#stopRetrying();
+
     const inFlight = this.#inFlight;
     this.#inFlight = new ChurnMap();
     for (const settles of inFlight.values()) for (const settle of settles) settle?.(undefined, error);
+
     this.#listener?.failed(error);
   }
 

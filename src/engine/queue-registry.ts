@@ -149,6 +149,7 @@ export class QueueRegistry {
     for (const { worker, tasks, declarations } of apps.connected) {
       yield { worker, tenant: null, tasks: [...tasks], queues: withoutVacated(declarations) };
     }
+
     const { workers } = this.#state;
     for (const { number, id, isLost, tasks, queues = [] } of workers.values()) {
       if (!isLost && !workers.isApp(number)) yield { worker: number, tenant: tenantOf(id), tasks, queues };
@@ -214,8 +215,10 @@ export class QueueRegistry {
         if (untilMs !== undefined && untilMs <= nowMs) this.#propose([Kind.QUEUE_RESUMED, key, untilMs, group]);
       }
     }
+
     if (!this.#isLogStale || this.#pendingRecordCount > 0 || !this.#deps.logWriter.isWritable) return;
     this.#isLogStale = false;
+
     for (const [tenant, queues] of this.declared) {
       const declarations = queues.list();
       const json = JSON.stringify(declarations);
@@ -241,6 +244,7 @@ export class QueueRegistry {
       if (!processes.has(tenant)) processes.set(tenant, []);
       processes.get(tenant)?.push(process);
     }
+
     const merged = new Map<Tenant, DeclaredQueues>();
     for (const [tenant, own] of processes) {
       const live = own.flatMap(({ queues }) => queues);
@@ -248,6 +252,7 @@ export class QueueRegistry {
       const retained = withoutSuperseded(this.#state.queues.declaredBy(tenant), own);
       merged.set(tenant, new DeclaredQueues([...retained, ...implicitQueues(own), ...live]));
     }
+
     return merged;
   }
 }
@@ -277,6 +282,7 @@ function implicitQueues(processes: readonly TaskProcess[]): QueueDeclaration[] {
 function withoutSuperseded(logged: DeclaredQueues | undefined, processes: readonly TaskProcess[]): QueueDeclaration[] {
   const liveTasks = new Set(processes.flatMap((process) => [...process.tasks, ...declaredTasksOf(process)]));
   const liveQueues = new Set(processes.flatMap(({ queues }) => queues.map(([name]) => name)));
+
   const retained: QueueDeclaration[] = [];
   for (const [name, tasks, ...limits] of logged?.list() ?? []) {
     const remaining = tasks.filter((task) => !liveTasks.has(task) && logged?.queuesOf(task)?.at(-1) === name);

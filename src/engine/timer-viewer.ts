@@ -24,12 +24,15 @@ export function createTimerViewer(
   const { timers } = state;
   const redacted = new Map<TimerDefinition, TimerDefinition>();
   const optionsOf = createOptionsFormatter();
+
   return (timerIndex, timerState) => {
     const id = timers.idOf(timerIndex) ?? "";
     const { name, tenant } = splitScopedId(id);
+
     const stored = state.definitionOf(timerIndex);
     const definition = redacted.get(stored) ?? redactDefinition(stored);
     redacted.set(stored, definition);
+
     const anchorMs = timers.anchorMs.get(timerIndex);
     const nextAtMs = timers.nextAtMs.get(timerIndex);
     const payloadBytes = timers.payloads.bytesOf(timerIndex);
@@ -38,6 +41,7 @@ export function createTimerViewer(
     const group = timers.groups.get(timerIndex);
     const unfinished = unfinishedRunInfoOf(state, timerIndex);
     const finishedAtMs = timers.lastFinishedAtMs.get(timerIndex);
+
     const timer: TimerView = {
       id: name,
       tenant,
@@ -64,6 +68,7 @@ export function createTimerViewer(
       retriesIn7Days: timers.retriesIn7Days(timerIndex, state.atMs),
       fencingToken: timers.lastToken.get(timerIndex),
     };
+
     const pause = state.pauseOf(timerIndex);
     const isInPause = pause !== undefined && timer.state !== "paused" && !isFinishedState(timerState);
     const row = { id, definition, anchorMs, timer: isInPause ? { ...timer, delayedBy: formatPause(pause) } : timer };
@@ -82,12 +87,14 @@ function unfinishedRunInfoOf(state: State, timerIndex: number): UnfinishedRunInf
   let retryAtMs = Number.POSITIVE_INFINITY;
   let scheduledAtMs: number | undefined;
   let error: ErrorInfo | undefined;
+
   for (const run of state.runs.ofTimer(timerIndex)) {
     if (isBackingOff(run)) retryAtMs = Math.min(retryAtMs, run.retryAtMs);
     else if (run.state === "retrying") scheduledAtMs = Math.min(scheduledAtMs ?? run.retryAtMs, run.retryAtMs);
     const last = run.failures?.latest();
     if (last !== undefined) error = errorInfo(last.error);
   }
+
   return { retryAtMs: Number.isFinite(retryAtMs) ? retryAtMs : undefined, scheduledAtMs, error };
 }
 

@@ -29,6 +29,7 @@ export function viewRun({ state, workerRegistry, clock, output }: Engine, run: R
   const worker = lease === undefined ? undefined : state.workers.get(run.worker);
   const metadata = output.metadataOf(run);
   const remainingMs = lease === undefined ? 0 : lease.renewedMs + (worker?.leaseMs ?? 0) - clock.monotonicMs();
+
   return {
     runId: formatRunId(run.id),
     timerId: name,
@@ -60,6 +61,7 @@ function viewDiagnostics(run: Run | HistoryRow, metadata: RunMetadata | undefine
   const lateMs = lateMsOf(run, metadata);
   const waitedFor = waitReasonOf(run.waitedFor);
   const { startedBy, log } = metadata ?? {};
+
   return {
     ...(process !== undefined && { process }),
     ...(lateMs !== undefined && { lateMs }),

@@ -160,12 +160,15 @@ export class Commands {
       pending.args = args;
       return resultOf(pending, registration);
     }
+
     if ((this.#admission.lastTicketOf(id) ?? this.#shiftProvisional()) !== undefined)
       return this.#enqueueSchedule(args);
+
     let isInFlight = false;
     const result = new Promise<ScheduleResult>((resolve, reject) => {
       isInFlight = this.#schedule(args, resolve, reject);
     });
+
     // At startup, most timers are unchanged, so their calls have already settled and need no ticket.
     return isInFlight ? this.#admit(id, () => result) : result;
   }
@@ -217,6 +220,7 @@ export class Commands {
         this.#schedule(pending.args, resolve, reject);
       });
     });
+
     const pending: PendingSchedule = { args, result, ticket: this.#admission.lastTicketOf(id) };
     // The call gets no ticket if too many are waiting.
     if (pending.ticket !== ticketAhead) this.#pendingSchedules.set(id, pending);
@@ -232,6 +236,7 @@ export class Commands {
   ): boolean {
     const restoring = this.#engine.finishedTimers.restore(args.registration.id);
     if (restoring === undefined) return this.#scheduleNow(args, resolve, reject, tries);
+
     const next = (isRestored: boolean): boolean =>
       isRestored ? this.#schedule(args, resolve, reject, tries) : this.#scheduleNow(args, resolve, reject, tries);
     restoring.then(next).catch(reject);
@@ -249,11 +254,14 @@ export class Commands {
     const { id, intent } = registration;
     const attach = (index: number): void => args.attach?.(index);
     const { state, taskDefaults } = this.#engine;
+
     const timerIndex = this.#timers.indexOf(id);
     const isNew = timerIndex === undefined || (intent === undefined && state.isIdFree(timerIndex));
+
     const filled = taskDefaults.fill(this.#markScheduled(registration, timerIndex), tenantOf(id));
     // Refer to a shared definition by number, which is shorter.
     const definition = state.definitions.numberOf(filled.key) || encodeDefinition(filled.definition);
+
     let plan: SchedulePlan | undefined;
     try {
       if (intent !== undefined) findTimer(state, id);
@@ -300,6 +308,7 @@ export class Commands {
     const settle = (outcome: Outcome | undefined, error: KronError | undefined): void => {
       this.#engine.backPressure.release(growth);
       if (!isNew) this.#engine.scheduler.timeline.endChange(timerIndex);
+
       if (outcome === undefined) {
         // The change failed, so any occurrence that was due still is.
         if (!isNew) this.#engine.onCallbackRegistered(timerIndex);
@@ -355,6 +364,7 @@ export class Commands {
     const declaredTime = declaredTimeOf(registration);
     const startsPaused = change[0] === Kind.TIMER_CREATED && registration.imported?.isPaused === true;
     const importedRunCount = nextAtMsOf(change) === keepDueTime ? 0 : (registration.imported?.runCount ?? 0);
+
     const propose = (): void => {
       logWriter.propose(change, settle, estimateRecordBytes(registration));
       if (declaredTime !== undefined)
@@ -364,6 +374,7 @@ export class Commands {
       if (late !== undefined) logWriter.propose(late, ignoreOutcome);
       if (startsPaused) logWriter.propose([Kind.TIMER_PAUSED, previousTimer], ignoreOutcome);
     };
+
     logWriter.inSameEntry(undefined, () => {
       if (correction !== undefined) logWriter.propose(correction);
       // Record occurrences that are already due before their schedule changes. If more fall due in the meantime, the change is retried.
@@ -468,16 +479,20 @@ export class Commands {
       const timerIndex = findTimer(state, id);
       const records = plan(this.#planContext(), timerIndex);
       if (records.length === 0) return { changed: false };
+
       this.#engine.requireWritable();
       const growth = this.#engine.backPressure.reserve(records);
       const settled = this.#propose(records, growth, receiptOf(records.at(-1) as LogRecord));
+
       // Without this, a timer with a backlog would always start its next occurrence first.
       this.#engine.scheduler.timeline.beginChange(timerIndex);
       const outcome = await settled.finally(() => {
         this.#engine.scheduler.timeline.endChange(timerIndex);
         this.#engine.rearm();
       });
+
       if (outcome.kind !== "rejected") return { changed: true, run: outcome.kind === "run" ? outcome.id : undefined };
+
       // We lost a race with an occurrence, an attempt, or an eviction.
       if (tries === maxConflictRetries) throw rejectionError(id, outcome);
       await finishedTimers.restore(id);
@@ -524,17 +539,21 @@ export class Commands {
     for (let tries = 0; ; tries++) {
       const timerIndex = this.#findTimerToTrigger(args);
       this.#checkCanTrigger(id, timerIndex);
+
       const worker = this.#engine.scheduler.starter.pickExecutorForNewRun(timerIndex)?.worker;
       const startsNow = worker !== undefined;
       const timer = this.#timers.reference(timerIndex);
       const record = runTriggered({ timer, payload, worker, by, traceparent });
+
       const growth = this.#engine.backPressure.reserve([record]);
       if (startsNow) this.#engine.scheduler.starter.reserveSlot(record, timerIndex, worker);
       else if (this.#engine.state.definitionOf(timerIndex).overlap === "replace")
         this.#engine.scheduler.occurrences.replaceRuns(timerIndex);
+
       const result: TriggerResult = { timerId: id, runId: "", state: startsNow ? "running" : "waiting" };
       const outcome = await this.#propose([record], growth, call?.receipt(result));
       if (outcome.kind === "run") return { ...result, runId: formatRunId(outcome.id) };
+
       // Another run started in the meantime, but this one can still be queued.
       const canRetry = outcome.kind === "rejected" && outcome.code === "KRON_CONFLICT" && tries < maxConflictRetries;
       if (!canRetry) throw rejectionError(id, outcome);
@@ -547,6 +566,7 @@ export class Commands {
     const { state: engineState } = this.#engine;
     this.#findTimerToTrigger(args);
     const plan = this.planTrigger(payload, by, traceparent);
+
     let liveRun: number | undefined;
     let wasFinished = false;
     const describe = (changed: boolean, run = liveRun ?? 0): TriggerResult => {
@@ -569,9 +589,11 @@ export class Commands {
 
   #checkCanTrigger(id: string, timerIndex: number): void {
     const { state } = this.#engine;
+
     if (state.definitionOf(timerIndex).overlap === "skip" && this.#timers.liveRuns.get(timerIndex) > 0) {
       throw new KronError("KRON_TIMER_STATE", `Timer "${id}" has an unfinished run, and its overlap policy is skip`);
     }
+
     if (this.#timers.liveRuns.get(timerIndex) - this.#timers.runningRuns.get(timerIndex) >= this.#maxWaiting) {
       throw new KronError("KRON_QUEUE_FULL", `Timer "${id}" has too many waiting runs (limit: ${this.#maxWaiting})`, {
         hint: "Raise maxWaiting or concurrency, or trigger fewer runs",
@@ -594,10 +616,12 @@ export class Commands {
     const { logWriter, backPressure } = this.#engine;
     const main = records.at(-1) as LogRecord;
     const isRemoval = main[0] === Kind.TIMER_CANCELLED && main[2] === CancelMode.UNLESS_RUNNING;
+
     const settled = logWriter.inSameEntry(undefined, () => {
       for (const record of records.slice(0, -1)) logWriter.propose(record, ignoreOutcome);
       return logWriter.submit(main, defaultRecordBytes + payloadBytesOf(main), receipt);
     });
+
     const outcome = await settled.finally(() => backPressure.release(growth));
     if (outcome.kind === "timer" && isRemoval) await this.finishRemoval(timerOf(main));
     return outcome;
@@ -620,13 +644,16 @@ export class Commands {
   ): Promise<(Outcome | undefined)[]> {
     const { logWriter, scheduler } = this.#engine;
     this.#engine.requireWritable();
+
     const timerIndexes = [...plans.keys()].flatMap((id) => this.#timers.indexOf(id) ?? []);
     for (const timerIndex of timerIndexes)
       scheduler.timeline.beginChange(timerIndex, { holdsRuns: this.#engine.state.isJob(timerIndex) });
+
     try {
       // No new occurrence can start now. Wait for the ones in flight, which would otherwise invalidate the plans.
       await Promise.all([this.#shiftProvisional(), logWriter.caughtUp()]);
       this.#engine.requireWritable();
+
       const outcomes: (Promise<Outcome> | Outcome | undefined)[] = [];
       const proposed: ProposedPlan[] = [];
       logWriter.writeSeparately(receiptOf?.(proposed), (nowMs) => {
@@ -637,6 +664,7 @@ export class Commands {
           proposed.push(outcome instanceof Promise ? logWriter.batchSize - 1 - start : (outcome ?? null));
         }
       });
+
       return await Promise.all(outcomes);
     } finally {
       for (const timerIndex of timerIndexes) scheduler.timeline.endChange(timerIndex);
@@ -648,12 +676,15 @@ export class Commands {
     const { state, scheduler } = this.#engine;
     const records = this.tryPlan(plan, nowMs);
     if ("kind" in records) return records;
+
     const growth = this.#tryReserve(records);
     if (isKronError(growth)) return rejected(growth.code, growth.message);
+
     const [first] = records;
     const timerIndex = first?.[0] === Kind.RUN_TRIGGERED ? this.#timers.resolve(timerOf(first)) : undefined;
     if (timerIndex !== undefined && state.definitionOf(timerIndex).overlap === "replace")
       scheduler.occurrences.replaceRuns(timerIndex);
+
     return first === undefined ? undefined : this.#propose(records, growth);
   }
 
@@ -673,15 +704,18 @@ export class Commands {
       const { state } = context;
       const record = runTriggered({ timer: this.#timers.reference(timerIndex), payload, by, traceparent });
       if (state.isJob(timerIndex)) return planJobTrigger(context, timerIndex, record);
+
       const id = this.#timers.idOf(timerIndex) ?? "";
       const { overlap } = state.definitionOf(timerIndex);
       this.#checkCanTrigger(id, timerIndex);
+
       if (this.#timers.status.get(timerIndex) === Status.CANCELLED) {
         throw new KronError("KRON_TIMER_STATE", `Timer "${id}" is cancelled`);
       }
       if (overlap !== "allow" && overlap !== "replace" && this.#timers.waitingRuns.get(timerIndex) > 0) {
         throw new KronError("KRON_QUEUE_FULL", `Timer "${id}" already has a waiting run`);
       }
+
       return [record];
     };
   }

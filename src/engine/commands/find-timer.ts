@@ -11,6 +11,7 @@ const maxTimersForSuggestions = 1_000;
 export function findTimer(state: State, id: string): number {
   const timerIndex = state.timers.indexOf(id);
   if (timerIndex !== undefined) return timerIndex;
+
   if (state.tombstones.get(id) !== undefined) {
     throw new KronError(
       "KRON_TIMER_NOT_FOUND",
@@ -20,6 +21,7 @@ export function findTimer(state: State, id: string): number {
       },
     );
   }
+
   const ids = state.timers.size <= maxTimersForSuggestions ? [...idsOf(state, tenantOf(id))] : [];
   // Crontab timers have IDs like `cron:backup.sh`, but people type `backup.sh`.
   const prefixed = ids.find((known) => known.endsWith(`:${id}`));

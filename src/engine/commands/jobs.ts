@@ -47,9 +47,11 @@ export function parseJobRegistration(
   const dependsOn = dependencies === undefined ? undefined : parseDependsOn(dependencies);
   const intent = unique === "waiting" ? "coalesce" : undefined;
   const omitsMisfire = misfire === undefined;
+
   const otherOptionsKey = at === undefined ? optionsKey(options) : undefined;
   const cacheKey = otherOptionsKey === undefined ? undefined : `${task}${otherOptionsKey}`;
   const cached = cacheKey === undefined ? undefined : definitionCache.get(cacheKey);
+
   if (cached === undefined) {
     const registration = parseRegistration(id, toTimerOptions(options as RawOptions), recurrences, nowMs);
     if (definitionCache.size >= maxCachedDefinitions) definitionCache.clear();
@@ -57,6 +59,7 @@ export function parseJobRegistration(
     if (cacheKey !== undefined) definitionCache.set(cacheKey, { definition, key });
     return { ...registration, intent, omitsMisfire, dependsOn };
   }
+
   const { definition, key } = cached;
   const timerId = parseNewTimerId(id);
   return {
@@ -95,6 +98,7 @@ function optionsKey(options: object, isNested = false): string | undefined {
     const value = (options as RawOptions)[name];
     const nested = isNested || !isPlainObject(value) ? undefined : optionsKey(value, true);
     if (nested === undefined && !primitiveTypes.has(typeof value)) return undefined;
+
     // Unlike JSON, this distinguishes NaN from Infinity.
     const primitive = typeof value === "string" ? JSON.stringify(value) : String(value);
     key += `\n${JSON.stringify(name)}: ${nested === undefined ? primitive : `{${nested}}`}`;
@@ -183,6 +187,7 @@ export class Jobs {
   /** Returns each job's result, and a record for each ID that changes. */
   #planBatch(jobs: readonly Registration[], areIdsNew: boolean): { batch: PlannedJob[]; results: ScheduleResult[] } {
     rejectTakenIds(jobs, (id) => this.#definitionOf(id));
+
     const planned = new Map<string, PlannedJob>();
     const results = jobs.map((job): ScheduleResult => {
       const { id } = job;
@@ -191,6 +196,7 @@ export class Jobs {
       planned.set(id, this.#plan(exists ? this.#coalesce(job, planned.get(id)?.request) : job));
       return { timerId: id, action: exists ? "updated" : "created" };
     });
+
     return { batch: [...planned.values()], results };
   }
 
@@ -247,8 +253,10 @@ export class Jobs {
     const timerIndex = state.timers.indexOf(job.id);
     // An eviction that's in flight will commit before this job's record does.
     if (timerIndex !== undefined && !finishedTimers.isEvicting(timerIndex)) return false;
+
     const previous = timerIndex === undefined ? state.tombstones.get(job.id) : tombstoneOf(state, timerIndex);
     if (previous === undefined || this.#restoreTried.has(job)) return false;
+
     const { status, isDeclared } = previous;
     if (!isDeclared && this.#hasOwnAge(job)) return true;
 
@@ -259,9 +267,11 @@ export class Jobs {
   #plan(job: Registration): PlannedJob {
     const { state, recurrences, clock, taskDefaults } = this.#engine;
     const { definition, key } = taskDefaults.fill(job, tenantOf(job.id));
+
     // A number is shorter, but a change in flight may release it, and later requests count on a merge to succeed.
     const mayMerge = job.intent === "coalesce" && state.timers.indexOf(job.id) !== undefined;
     const definitionField = (!mayMerge && state.definitions.numberOf(key)) || encodeDefinition(definition);
+
     const nowMs = clock.nowMs();
     const record = planSchedule({ state, recurrences, nowMs }, job, definitionField)?.change;
     assert(record !== undefined, "a request for a run always has a record");
@@ -346,6 +356,7 @@ export class Jobs {
 function validateBatchSize(jobs: readonly Registration[]): void {
   const bytes = jobs.reduce((sum, job) => sum + dataBytesOf(job), 0);
   if (bytes <= maxBatchBytes) return;
+
   throw new KronError(
     "KRON_PAYLOAD_INVALID",
     `Expected at most ${maxBatchBytes} bytes of payloads, IDs, and tags in one call, got ${bytes}`,

@@ -34,6 +34,7 @@ export interface Registration extends TimerRequest {
 export function withCurrentClock(registration: Registration, clock: Clock): Registration {
   const { requestedAtMs, requestedMonotonicMs, definition } = registration;
   if (requestedMonotonicMs === undefined || definition.schedule.kind !== "after") return registration;
+
   const currentMs = Math.max(0, Math.round(clock.nowMs() - (clock.monotonicMs() - requestedMonotonicMs)));
   return Math.abs(currentMs - requestedAtMs) > clockToleranceMs
     ? { ...registration, requestedAtMs: currentMs }
@@ -53,6 +54,7 @@ export function checkOutboxRowChange(
   const isSameTask =
     target.kind === "task" && requested.target.kind === "task" && target.task === requested.target.task;
   if (isSameTask && isOneShot(existing)) return undefined;
+
   const message = `Timer "${splitScopedId(id).name}" already exists and isn't a one-time job for this task, so a transaction can't change it`;
   return new KronError("KRON_FORBIDDEN", message, {
     hint: "Use a different ID, or call kron.schedule() after the commit",
@@ -73,6 +75,7 @@ export function parseRegistration(
     // The ID has been validated by now.
     recurrences.compile(id as string, schedule),
   );
+
   const { definition, atMs, payload, tags, group } = request;
   rejectRedacted(
     definition.target,
@@ -80,6 +83,7 @@ export function parseRegistration(
   );
   if (atMs !== undefined) rejectUnixSeconds("at", atMs, requestedAtMs);
   if (definition.startsMs !== undefined) rejectUnixSeconds("starts", definition.startsMs, requestedAtMs);
+
   // A single literal, because spreading would double the time it takes to schedule 100,000 timers.
   return {
     id: request.id,
@@ -105,6 +109,7 @@ function splitDeclare(options: unknown): { readonly declare: boolean; readonly r
 /** Catches Unix seconds passed as milliseconds. That's a time before 1974, so the timer would run immediately instead of when intended. */
 function rejectUnixSeconds(option: string, atMs: number, nowMs: number): void {
   if (atMs < 1e9 || atMs >= 1e11 || nowMs < 1e12) return;
+
   const hint = `If ${atMs} is a Unix time in seconds, multiply it by 1000`;
   throw optionError(option, `Expected ${option} to be a recent or future time, got ${formatInstant(atMs)}`, hint);
 }
@@ -130,9 +135,11 @@ export function checkIdConflict(
   const existingTask = taskOf(existing);
   const task = taskOf(definition);
   if (task === undefined || (existingTask === task && (call === "schedule" || isOneShot(existing)))) return undefined;
+
   const mayChange =
     isDeclared === true || existingTask === undefined || !(isOneShot(existing) || isOneShot(definition));
   if (call === "schedule" && mayChange) return undefined;
+
   const kind = isOneShot(existing) ? "a one-time timer" : "a recurring timer";
   const taskPhrase = existingTask === undefined ? "without a task" : `for task "${existingTask}"`;
   return idTakenError(id, `${kind} ${taskPhrase}`, task);

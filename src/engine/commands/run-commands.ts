@@ -63,6 +63,7 @@ export class RunCommands {
     const id = parseRunId(runId);
     const run = id === undefined ? undefined : this.#engine.state.runs.get(id);
     if (run !== undefined) return run;
+
     throw new KronError("KRON_RUN_NOT_FOUND", `Run "${runId}" doesn't exist or has already finished`, {
       hint:
         didYouMeanRun(runId, this.#unfinishedRunIds()) ??
@@ -85,11 +86,13 @@ export class RunCommands {
     const run = this.find(runId);
     const timerId = this.#engine.state.timers.idOf(run.timerIndex) ?? "";
     this.#engine.requireWritable();
+
     const receipt = call?.receipt({ timerId, runId, state: run.state === "running" ? "stopping" : "cancelled" });
     const record = runCancelRequested({ run: run.id, reason: "requested", abort: true });
     const outcome = await this.#engine.logWriter.submit(record, undefined, receipt);
     if (outcome.kind === "rejected")
       throw new KronError(outcome.code, `Cannot cancel run "${runId}": ${outcome.reason}`);
+
     return { timerId, runId, state: run.finishedBy?.[0] === Kind.RUN_CANCEL_REQUESTED ? "cancelled" : "stopping" };
   }
 
@@ -109,6 +112,7 @@ export class RunCommands {
       },
       call,
     );
+
     return this.#retryResult(timerId, run, isNewRun);
   }
 
@@ -117,21 +121,25 @@ export class RunCommands {
     const { timers } = this.#engine.state;
     const lastRow = timers.lastRow.get(timerIndex);
     const own = await this.#readOwnPayload(timerIndex);
+
     return ({ state }, index) => {
       const retrying = state.runs.ofTimer(index).filter(isBackingOff).slice(0, maxAdvancedRuns);
       // The result comes from the last record, so reverse them to report the oldest run.
       if (retrying.length > 0) return retrying.reverse().map(({ id }): LogRecord => [Kind.RUN_RETRY_ADVANCED, id]);
+
       if (!canReopen(state, index)) {
         throw stateError(state, index, "retry", "it has no failed run", "Use trigger to run it again");
       }
       if (timers.lastRow.get(index) !== lastRow && this.#mayHaveOwnPayload(index)) {
         throw stateError(state, index, "retry", "another run has just died", "Try again");
       }
+
       const { kind } = state.definitionOf(index).target;
       if (own?.task !== undefined && own.payload !== noPayload && isPrivilegeChange("task", kind)) {
         const reason = `its dead run has a payload for task "${own.task}", but the target is now ${kind}`;
         throw stateError(state, index, "retry", reason, "Use trigger to start a new run");
       }
+
       const record = [Kind.RUN_REOPENED, timers.reference(index), own?.payload ?? null] as const;
       return [by === undefined ? record : [...record, wellFormed(by)]];
     };
@@ -149,13 +157,16 @@ export class RunCommands {
    */
   async #readOwnPayload(timerIndex: number): Promise<OwnPayload | undefined> {
     if (!this.#mayHaveOwnPayload(timerIndex)) return undefined;
+
     const { timers } = this.#engine.state;
     const timerId = timers.idOf(timerIndex) as string;
     const seq = timers.lastRow.get(timerIndex);
     const newest = await newestRun(this.#history, { timerId, below: seq + 1, outcomes: ["DEAD"] });
+
     // If the run's own row is unreadable, this is an older run's.
     const keyRun = newest && keyRunOf({ id: newest.run, isManual: newest.isManual, metadata: newest.detail });
     const row = keyRun === timers.reopenKeyRun.get(timerIndex) ? newest : undefined;
+
     if (row === undefined && (await this.#history.gaps()).isDamaged) {
       throw new KronError(
         "KRON_SNAPSHOT_CORRUPT",
@@ -163,6 +174,7 @@ export class RunCommands {
         { hint: "Run it with `kron timer trigger --payload …` or `kron.trigger(id, { payload })`" },
       );
     }
+
     return row?.hasOwnPayload === true ? { payload: row.payload ?? noPayload, task: row.task } : undefined;
   }
 
@@ -171,6 +183,7 @@ export class RunCommands {
     const { state, logWriter } = this.#engine;
     const run = this.find(runId);
     const timerId = state.timers.idOf(run.timerIndex) ?? "";
+
     const notRetrying = new KronError("KRON_TIMER_STATE", `Run "${runId}" isn't waiting for a retry`);
     if (!isBackingOff(run)) throw notRetrying;
     this.#engine.requireWritable();

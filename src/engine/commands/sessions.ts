@@ -171,6 +171,7 @@ class Execution {
   reject(error: unknown): void {
     // A request ID that the caller chose stays usable after an error.
     if (!isStateError(error) || this.id.sequence === onlyCall) return;
+
     const { code, message, hint, details } = error;
     this.#record(CallStage.REJECTED, { code, message, hint, details });
   }

@@ -71,6 +71,7 @@ export class TaskDefaults {
     const { timers, definitions, workers } = this.#state;
     const number = timers.definition.get(timerIndex);
     if (workers.size === 0 && this.#lastLookup?.number === number) return this.#lastLookup.filled;
+
     const original = { definition: definitions.get(number), key: definitions.keyOf(number) };
     const filled = this.fill(original, timers.tenantOf(timerIndex));
     if (workers.size === 0) this.#lastLookup = { number, filled: filled.key === original.key ? original : filled };
@@ -83,6 +84,7 @@ export class TaskDefaults {
     const before = timers.definition.get(timerIndex);
     const { definition, key } = this.of(timerIndex);
     if (key === definitions.keyOf(before)) return undefined;
+
     const field = definitions.numberOf(key) || encodeDefinition(definition);
     return [Kind.TIMER_OPTIONS_INHERITED, timers.reference(timerIndex), field, before];
   }
@@ -92,9 +94,11 @@ export class TaskDefaults {
     const { target, notification } = original.definition;
     // A notification follows its rule's options rather than its task's.
     if (target.kind !== "task" || notification !== undefined) return original;
+
     const defaults = this.#byTask.get(target.task);
     const filled = defaults === undefined ? original : this.#withOptions(original, target.task, defaults);
     if (this.#state.workers.size === 0 || defaults?.options.tags !== undefined) return filled;
+
     const key = tenant === null ? filled.key : `${tenant} ${filled.key}`;
     return (
       this.#tagged.get(key) ?? addToCache(this.#tagged, key, this.#withTags(filled.definition, target.task, tenant))
@@ -104,6 +108,7 @@ export class TaskDefaults {
   #withOptions({ definition, key }: KeyedDefinition, task: string, { options, cache }: Defaults): KeyedDefinition {
     const cached = cache.get(key);
     if (cached !== undefined) return cached;
+
     const compile = (schedule: CronSpec) => this.#recurrences.compile(task, schedule);
     return addToCache(cache, key, withTaskOptions(definition, options, compile));
   }
@@ -119,6 +124,7 @@ export class TaskDefaults {
       if (isEligible && (!worker.isLost || newest?.isLost !== false)) newest = worker;
     }
     if (newest === undefined) return definition;
+
     const [, ...tags] = newest.tags?.find(([name]) => name === task) ?? [task];
     return { ...definition, target: { kind: "task", task, ...(tags.length > 0 && { tags: Object.freeze(tags) }) } };
   }

@@ -31,6 +31,7 @@ export class EventHub implements EventSink {
   has(name: EventName, isRoutine?: boolean): boolean {
     if (this.primary.has(name, isRoutine)) return true;
     if (this.#subscriptions.size === 0) return false;
+
     for (const { names, wantsRoutine } of this.#subscriptions) {
       if (names.has(name) && (wantsRoutine || isRoutine === false)) return true;
     }

@@ -81,6 +81,7 @@ const builtinNames: ReadonlySet<string> = new Set(["newListener", "removeListene
 export function validateEventName(name: string | symbol): void {
   // Symbols are private to the code that emits them.
   if (typeof name === "symbol" || names.includes(name) || builtinNames.has(name)) return;
+
   const group = Object.entries(eventTypes).find(([type]) => type === name.toUpperCase())?.[1];
   throw new KronError("KRON_OPTION_INVALID", `Expected one of the events ${names.join(", ")}, got ${describe(name)}`, {
     hint:

@@ -285,11 +285,13 @@ export function emitEntry(sink: EventSink, state: State, entry: Entry, { outcome
 export function emitRecord(sink: EventSink, state: State, atMs: number, record: LogRecord, outcome: Outcome): void {
   sink.tap?.(atMs, record, outcome);
   if (outcome.kind === "rejected") return;
+
   if (outcome.kind === "run") {
     if (sink.has("run", routineKinds.has(record[0]))) emitRun(sink, state, atMs, record, outcome);
     if (outcome.cancellation !== undefined) emitIfCancelled(sink, state, atMs, record, outcome);
     return;
   }
+
   if (outcome.kind === "timer") {
     for (const run of outcome.cancelledRuns ?? []) emitIfCancelled(sink, state, atMs, record, run);
   }
@@ -315,6 +317,7 @@ export function emitProgress(sink: EventSink, subject: RunSubject, progress: unk
 
 function emitIfCancelled(sink: EventSink, state: State, atMs: number, record: LogRecord, run: Run): void {
   if (outcomeFrom(record, run) !== "CANCELLED" || !sink.has("run", false)) return;
+
   const { 4: termination } = record[0] === Kind.RUN_CANCELLED ? record : [];
   const extra = { reason: run.cancellation?.reason ?? "requested", ...terminationOf(termination) };
   sink.emit("run", Object.assign(runEvent(state, atMs, run, "RUN_CANCELLED", run.attempt), extra));
@@ -412,11 +415,13 @@ function queueEvent({ queues }: State, atMs: number, record: RecordsOf<"QUEUE_">
     ...(group && { group }),
     atMs,
   };
+
   if (record[0] === Kind.QUEUE_RESUMED) return event;
   if (record[0] === Kind.QUEUE_PAUSED) {
     const [, , untilMs, reason, by] = record;
     return { ...event, ...(untilMs !== 0 && { untilMs }), ...(reason !== "" && { reason }), ...(by !== "" && { by }) };
   }
+
   const [, , by] = record;
   return { ...event, limits: formatQueueLimits(queues.overrideOf(key)?.limits ?? noLimits), ...(by !== "" && { by }) };
 }
@@ -513,6 +518,7 @@ function emitNonRoutine(sink: EventSink, state: State, atMs: number, record: Non
   const emit = (type: RunEventType, attempt: number, extra: Partial<RunEvent>): void => {
     sink.emit("run", Object.assign(runEvent(state, atMs, run, type, attempt), extra));
   };
+
   switch (record[0]) {
     case Kind.RUN_REOPENED:
       emit("RUN_DUE", 0, {});
@@ -536,6 +542,7 @@ function emitNonRoutine(sink: EventSink, state: State, atMs: number, record: Non
       const outcome = outcomeFrom(record, run);
       const error = errorInfo(logged);
       const { maxAttempts } = state.definitionOf(run.timerIndex).retry;
+
       emit(kindName(record[0]), run.attempt, {
         durationMs: durationUsOf(record) / 1_000,
         error,
@@ -543,6 +550,7 @@ function emitNonRoutine(sink: EventSink, state: State, atMs: number, record: Non
         ...terminationOf(termination),
         ...(outcome === undefined && { retryAtMs }),
       });
+
       if (outcome === undefined) emit("RUN_RETRYING", run.attempt + 1, { retryAtMs });
       else if (outcome === "DEAD") emit("RUN_DEAD", run.attempt, { error });
       break;

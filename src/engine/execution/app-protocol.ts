@@ -276,12 +276,14 @@ export function parseAbortReason(value: unknown): AbortReason {
 export function parseErrorField(value: unknown): LoggedError {
   if (!Array.isArray(value)) throw malformedMessageError("an error");
   const [name, message, stack, code, details] = value as Message;
+
   const error = [
     parseStringField(name),
     parseStringField(message),
     parseOptionalStringField(stack) ?? null,
     parseOptionalStringField(code) ?? null,
   ] as const;
+
   if (details === undefined) return error;
   if (!isLoggedDetails(details)) throw malformedMessageError("error details that are plain data");
   return [...error, details];
@@ -323,6 +325,7 @@ export class MessageSender {
       this.#link.send(message);
       return;
     }
+
     this.#waiting.push(message);
     this.#cancelWait ??= this.#clock.wakeAfter(retryIntervalMs, () => this.#sendWaiting());
   }
@@ -332,6 +335,7 @@ export class MessageSender {
     for (; count < this.#waiting.length && this.#link.queuedBytes <= maxQueuedBytes; count++) {
       this.#link.send(this.#waiting[count] as Message);
     }
+
     this.#waiting.splice(0, count);
     this.#cancelWait =
       this.#waiting.length === 0 ? undefined : this.#clock.wakeAfter(retryIntervalMs, () => this.#sendWaiting());

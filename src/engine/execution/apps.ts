@@ -122,6 +122,7 @@ export class Apps implements AppRoster {
     this.#deps = deps;
     this.#state = deps.logWriter.state;
     this.#groups = new CallbackGroups(this.#state.timers, () => this.#rebuildRoutes());
+
     this.#leases = new LeaseTable({
       logWriter: deps.logWriter,
       results: deps.results,
@@ -249,6 +250,7 @@ export class Apps implements AppRoster {
     // Apps that connected earlier have to reconnect and report their attempts again.
     this.close();
     this.#isLeading = true;
+
     const { runs, workers } = this.#state;
     for (const run of runs.values()) {
       if (run.state !== "running") continue;
@@ -256,11 +258,13 @@ export class Apps implements AppRoster {
       if (id === undefined || !isAppId(id)) continue;
       this.#grant(this.#getOrCreateApp(id), run, attemptAgeMs(this.#state, run, this.#deps.clock.nowMs()));
     }
+
     for (const { id, number, isLost } of workers.values()) {
       if (isLost || !isAppId(id)) continue;
       this.expectReconnects();
       if (!this.#byId.has(id)) this.#deps.logWriter.propose([Kind.WORKER_LOST, number]);
     }
+
     for (const app of [...this.#byId.values()]) this.#probeExit(app);
   }
 
@@ -268,9 +272,11 @@ export class Apps implements AppRoster {
   close(): void {
     this.#isLeading = false;
     for (const app of [...this.#byId.values()]) this.#disconnect(app)?.close(undefined, false);
+
     this.#byId.clear();
     this.#byWorker.clear();
     this.#leases.clear();
+
     this.#cancelCheck?.();
     this.#cancelCheck = undefined;
     this.#checkIdle();
@@ -281,6 +287,7 @@ export class Apps implements AppRoster {
     const app = this.#getOrCreateApp(id);
     // Its previous connection is dead, even if this side hasn't noticed yet.
     this.#disconnect(app)?.close(undefined, false);
+
     const { link } = connection;
     const sender = new MessageSender(link, this.#deps.realClock);
     const session: Session = {
@@ -292,27 +299,33 @@ export class Apps implements AppRoster {
       abandoned: new Set(),
       measuredAtMs: Number.NEGATIVE_INFINITY,
     };
+
     app.session = session;
     app.state = "starting";
     app.missedChecks = 0;
     app.isCpuBound = false;
     app.isOwn = connection.isOwn;
+
     this.#deps.onTasksChanged();
     if (this.#isLeading) this.#reconcileAttempts(app, session, new Set(tokens));
     for (const listener of app.startListeners.splice(0)) listener();
+
     link.onMessages((messages) => {
       if (app.session !== session) return;
       if (app.missedChecks >= unresponsiveAfterChecks) this.#deps.onCapacityAvailable();
       app.missedChecks = 0;
       app.isCpuBound = false;
+
       for (const message of messages) if (app.session === session) this.#receive(app, session, message);
       this.#checkIdle();
     });
+
     link.onClose(() => {
       if (app.session !== session) return;
       this.#disconnect(app);
       this.#probeExit(app);
     });
+
     return app;
   }
 
@@ -328,6 +341,7 @@ export class Apps implements AppRoster {
       this.#slotOf(lease)?.setPrefetched(false);
       if (lease.stopReason !== undefined) session.sender.send([ToApp.STOP, fencingToken, lease.stopReason]);
     }
+
     if (tokens.size > 0) session.sender.send([ToApp.ACK, ...tokens]);
     this.#watch(app);
   }
@@ -336,6 +350,7 @@ export class Apps implements AppRoster {
   addCallback(app: App, timerIndex: number): void {
     if (app.session === undefined) return;
     this.#groups.add(timerIndex, app);
+
     // `FREE` names timers by ID, so one that's still pending for a reused ID would release the new callback.
     const { freedIds } = app.session;
     const at = freedIds.indexOf(this.#state.timers.idOf(timerIndex) ?? "");
@@ -345,6 +360,7 @@ export class Apps implements AppRoster {
   /** Releases a finished timer's callbacks. */
   free(timerIndex: number, reference: number): void {
     if (this.#byId.size === 0) return;
+
     const { timers } = this.#state;
     for (const { session } of this.#groups.free(timerIndex, reference)) {
       const id = timers.reference(timerIndex) === reference ? timers.idOf(timerIndex) : undefined;
@@ -384,8 +400,10 @@ export class Apps implements AppRoster {
   /** Starts sending runs to the app. Resolves once its registration has committed, or has been rejected and will be retried. */
   async markReady(app: App, concurrency: number, isCeiling = false): Promise<void> {
     if (app.state !== "starting") return;
+
     app.concurrency = app.isOwn ? 0 : concurrency;
     app.isConcurrencyCeiling = isCeiling;
+
     await this.#register(app);
     if (app.state === "starting") this.#setState(app, "ready");
     this.#watch(app);
@@ -439,6 +457,7 @@ export class Apps implements AppRoster {
   reconcile(run: Run): void {
     if (!this.#leases.reconcile(run) || run.worker === 0 || !this.#isLeading || !this.#state.workers.isApp(run.worker))
       return;
+
     const app = this.#byWorker.get(run.worker);
     const session = app?.state === "ready" ? app.session : undefined;
     const slot = this.#deps.slots().of(run);
@@ -540,6 +559,7 @@ export class Apps implements AppRoster {
   abort(run: Run, reason: AbortReason): void {
     const lease = this.#leases.get(run.id);
     if (lease === undefined || lease.phase === "finishing") return;
+
     this.#leases.stop(lease, reason, lease.spec.graceMs);
     lease.holder.session?.sender.send([ToApp.STOP, run.token, reason]);
   }
@@ -563,11 +583,14 @@ export class Apps implements AppRoster {
   /** Records an app's attempts as lost, and closes its connection. `cause` completes the sentence "The app …". */
   markLost(app: App, cause: string, isBlocked = false): void {
     if (this.#byId.get(app.id) !== app) return;
+
     const pid = app.session?.connection.pid;
     const subject = pid === undefined ? "The app" : `The app (pid ${pid})`;
     const error = new KronError("KRON_RUNNER_LOST", `${subject} ${cause}`);
+
     this.#disconnect(app)?.close(error, isBlocked);
     this.#drainSpool(app);
+
     for (const lease of this.#leases.heldBy(app)) {
       const hasTimedOut = isBlocked && this.#isPastDeadline(lease) && this.#slotOf(lease)?.isPrefetched !== true;
       if (!hasTimedOut) this.#leases.revoke(lease, error);
@@ -577,10 +600,12 @@ export class Apps implements AppRoster {
         this.#leases.revoke(lease, abortError(lease.spec, reason), "process-killed");
       }
     }
+
     for (const listener of app.startListeners.splice(0)) listener();
     app.busyCount = 0;
     this.#byId.delete(app.id);
     this.#byWorker.delete(app.worker);
+
     const worker = this.#state.workers.withId(app.id);
     if (worker !== undefined && this.#isLeading) this.#deps.logWriter.propose([Kind.WORKER_LOST, worker.number]);
   }
@@ -696,6 +721,7 @@ export class Apps implements AppRoster {
   #drainSpool(app: App): boolean | undefined {
     const messages = app.runCount === 0 ? [] : this.#deps.spooledMessagesOf(app.id);
     if (messages === undefined) return undefined;
+
     for (const message of messages) if (message[0] !== FromApp.LEAVE) this.#receiveResult(app, message);
     return messages.at(-1)?.[0] === FromApp.LEAVE;
   }
@@ -703,8 +729,10 @@ export class Apps implements AppRoster {
   /** Polls briefly to find out whether a disconnected app's process has exited. */
   #probeExit(app: App, tries = 0): void {
     if (app.session !== undefined || this.#byId.get(app.id) !== app) return;
+
     const condition = this.#deps.conditionOf(app.id);
     if (this.#markLostIfExited(app, condition)) return;
+
     this.#watch(app);
     const waitMs = condition === "unknown" ? undefined : exitProbeDelaysMs[tries];
     if (waitMs !== undefined) this.#deps.realClock.wakeAfter(waitMs, () => this.#probeExit(app, tries + 1), false);
@@ -714,6 +742,7 @@ export class Apps implements AppRoster {
     const hasLeft = this.#drainSpool(app);
     // The spool may hold results, so keep trying to read it until the lease expires.
     if (hasLeft === undefined) return false;
+
     if (hasLeft) this.#onLeave(app);
     else if (condition === "gone" || app.runCount === 0) this.markLost(app, "exited before the attempt finished");
     return this.#byId.get(app.id) !== app;
@@ -722,6 +751,7 @@ export class Apps implements AppRoster {
   #watch(app: App): void {
     app.isWatched = true;
     if (!this.#isLeading || this.#cancelCheck !== undefined) return;
+
     const { realClock } = this.#deps;
     const dueMs = realClock.monotonicMs() + checkIntervalMs;
     const check = (): void => {
@@ -730,6 +760,7 @@ export class Apps implements AppRoster {
       if (waitMs === 0) this.#checkAll();
       else this.#cancelCheck = realClock.wakeAfter(waitMs, () => this.#checkAll(), false);
     };
+
     this.#cancelCheck = realClock.wakeAfter(checkIntervalMs, check, false);
   }
 
@@ -742,11 +773,13 @@ export class Apps implements AppRoster {
     const { session } = app;
     const condition = this.#deps.conditionOf(app.id);
     if (session === undefined && this.#markLostIfExited(app, condition)) return;
+
     if (app.state === "ready" && app.worker === 0) void this.#register(app);
     else if (app.runCount + app.startingCount + app.missedChecks === 0 && condition !== "unknown") {
       app.isWatched = false;
       return;
     }
+
     app.missedChecks += 1;
     if (this.#isBlocked(app, condition)) this.markLost(app, "stopped responding", true);
     else if (isLeaseExpired(app, condition)) this.markLost(app, `was unresponsive for ${app.missedChecks - 1} s`);
@@ -766,6 +799,7 @@ export class Apps implements AppRoster {
     const isWorking = condition === "unknown" ? app.isCpuBound : condition !== "stopped" && !app.wasSuspended;
     // An app that shares this event loop isn't blocked now, but its responses take several iterations, which may be slow.
     const shouldRespond = app.session !== undefined && isWorking && condition !== "same-thread";
+
     const minChecks = shouldRespond ? unresponsiveAfterChecks : leaseChecks + 1;
     return app.missedChecks >= minChecks && [...this.#leases.heldBy(app)].some((lease) => this.#isPastDeadline(lease));
   }
@@ -777,6 +811,7 @@ export class Apps implements AppRoster {
   async #register(app: App): Promise<void> {
     if (!this.#isLeading || app.isRegistering) return;
     app.isRegistering = true;
+
     // Register even if the state already has the worker, because a `WORKER_LOST` may be in flight.
     const record = [Kind.WORKER_REGISTERED, app.id, [], appLeaseMs] as const;
     const process = app.session?.connection.process;
@@ -785,9 +820,11 @@ export class Apps implements AppRoster {
       .catch(() => {
         // The disk is full. The next check retries.
       });
+
     app.isRegistering = false;
     const worker = this.#state.workers.withId(app.id);
     if (outcome?.kind !== "accepted" || worker === undefined || this.#byId.get(app.id) !== app) return;
+
     app.worker = worker.number;
     this.#byWorker.set(worker.number, app);
     if (app.state === "ready") this.#rebuildRoutes();
@@ -804,11 +841,13 @@ export class Apps implements AppRoster {
   #disconnect(app: App): AppLink | undefined {
     const { session } = app;
     if (session === undefined) return undefined;
+
     app.session = undefined;
     app.tasks.clear();
     app.declarations.clear();
     this.#setState(app, "absent");
     this.#groups.drop(app);
+
     for (const listener of session.pings) listener();
     this.#checkIdle();
     return session.connection;
@@ -825,17 +864,21 @@ export class Apps implements AppRoster {
   #rebuildRoutes(): Set<number> {
     const groups = [...this.#groups.values()];
     const changed = new Set<number>();
+
     for (const group of groups) {
       const isServed = group.apps.some(({ state }) => state === "ready");
       if (isServed !== group.isServed) changed.add(group.number);
       group.isServed = isServed;
     }
+
     this.#ready = [...this.#byId.values()].filter(({ state }) => state === "ready");
     this.#sharedRoutes = groups.filter(({ isServed }) => isServed).map(({ sharedRoute }) => sharedRoute);
+
     for (const app of this.#ready) {
       const appGroups = groups.filter(({ apps }) => apps.includes(app));
       app.routes = [...app.tasks.keys(), ...appGroups.flatMap(({ route, sharedRoute }) => [route, sharedRoute])];
     }
+
     this.#isActive = this.#ready.some(({ routes }) => routes.length > 0);
     return changed;
   }
@@ -845,6 +888,7 @@ export class Apps implements AppRoster {
     const { timeoutMs, graceMs } = lease.spec;
     // The app enforces the timeout itself. This deadline only tells us when it has failed to.
     if (timeoutMs > 0) lease.stopByMs = lease.startedMs + Math.max(timeoutMs, ageMs) + graceMs;
+
     app.runCount += 1;
     app.busyCount += 1;
     return lease;
@@ -852,6 +896,7 @@ export class Apps implements AppRoster {
 
   #checkIdle(): void {
     if (this.#idleWaiters.length === 0) return;
+
     const waiting = this.#idleWaiters;
     this.#idleWaiters = waiting.filter(({ isAwaited }) => this.isBusy(isAwaited));
     for (const waiter of waiting) if (!this.#idleWaiters.includes(waiter)) waiter.resolve();
@@ -860,6 +905,7 @@ export class Apps implements AppRoster {
 
 function isLeaseExpired({ missedChecks, session }: App, condition: ProcessCondition): boolean {
   if (missedChecks <= leaseChecks || condition === "cpu-bound") return false;
+
   // A handler that's synchronously waiting on a child process or a lock also blocks its process.
   const isAlive = condition === "sleeping" || condition === "same-thread";
   return !isAlive || (session === undefined && missedChecks > maxAbsentChecks);

@@ -145,6 +145,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
       phase: "executing",
       report: undefined,
     };
+
     if (spec.timeoutMs > 0) this.#setDeadline(attempt, startedMonotonicMs + spec.timeoutMs);
     return attempt;
   }
@@ -168,8 +169,10 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
     const { spec, phase, abortReason, startedMonotonicMs } = attempt;
     attempt.owner = this;
     this.#adjustCounts(attempt, 1);
+
     if (phase === "terminating") this.#setDeadline(attempt, this.#clock.monotonicMs() + killTimeoutMs);
     if (phase !== "executing") return;
+
     if (abortReason !== undefined) this.#setDeadline(attempt, this.#clock.monotonicMs() + spec.graceMs);
     else if (spec.timeoutMs > 0) this.#setDeadline(attempt, startedMonotonicMs + spec.timeoutMs);
   }
@@ -179,12 +182,14 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
     // An overdue attempt has already had its signal and grace period, so cancelling or replacing its run abandons it.
     const shouldAbandon = attempt.phase === "overdue" && isCancellation(reason);
     if (hasFinished(attempt) || (attempt.abortReason !== undefined && !shouldAbandon)) return;
+
     attempt.abortReason = reason;
     attempt.abortError = abortError(attempt.spec, reason, attempt.waitedMs);
     if (shouldAbandon) {
       this.abandon(attempt);
       return;
     }
+
     this.#setDeadline(attempt, this.#clock.monotonicMs() + attempt.spec.graceMs);
     attempt.handle?.abort(attempt.abortError);
   }
@@ -192,6 +197,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
   /** Forcibly terminates the target. Returns false if that's impossible or has already been tried. */
   terminate(attempt: Attempt<Spec>): boolean {
     if (attempt.phase !== "executing" || attempt.handle?.terminate === undefined) return false;
+
     attempt.phase = "terminating";
     // Set this first, because the attempt may finish during the call.
     this.#setDeadline(attempt, this.#clock.monotonicMs() + killTimeoutMs);
@@ -207,6 +213,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
       { timerId, runId, reason },
       "Abandoned an attempt that ignored its abort signal; it may still be running",
     );
+
     const error = attempt.abortError ?? abortError(spec, "shutdown");
     attempt.abortReason ??= "shutdown";
     this.#report(attempt, this.#failure(attempt, "lost", error, "abandoned"), "abandoned");
@@ -218,6 +225,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
     const { phase, handle, spec } = attempt;
     if (!hasFinished(attempt)) spec.span?.end(abortRules[reason].outcome);
     this.#setPhase(attempt, "finished");
+
     if (handle?.terminate !== undefined && phase === "executing") {
       this.#setDeadline(attempt, this.#clock.monotonicMs() + spec.graceMs);
     }
@@ -242,6 +250,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
       this.#report(attempt, this.#toReport(attempt, result), "finished");
       return;
     }
+
     this.#setPhase(attempt, "finished");
     this.#deps.onLateResult?.(attempt);
   }
@@ -251,6 +260,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
     const { handle, startedMonotonicMs } = attempt;
     const { timeoutMs } = attempt.spec;
     const executingMs = handle?.executingMs === undefined ? Number.POSITIVE_INFINITY : handle.executingMs();
+
     // Read the clock last, so that we never overestimate how long the attempt has been executing.
     const nowMs = this.#clock.monotonicMs();
     const remainingMs = executingMs === undefined ? timeoutMs / 2 : timeoutMs - executingMs;
@@ -258,6 +268,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
       this.#setDeadline(attempt, nowMs + Math.max(remainingMs, minExtensionMs));
       return;
     }
+
     attempt.waitedMs = Math.max(0, Math.round(nowMs - (executingMs ?? 0) - startedMonotonicMs));
     this.abort(attempt, "timeout");
   }
@@ -269,6 +280,7 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
       this.abandon(attempt);
       return;
     }
+
     this.#setPhase(attempt, "overdue");
     this.#deps.logger.warn(
       { timerId, runId, timeoutMs },

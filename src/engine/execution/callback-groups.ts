@@ -49,12 +49,15 @@ export class CallbackGroups<App> {
   add(timerIndex: number, app: App): void {
     const currentApps = this.of(timerIndex)?.apps ?? [];
     if (currentApps.includes(app)) return;
+
     const existing = this.#find(currentApps, app);
     const group = existing ?? this.#create([...currentApps, app]);
+
     group.timerCount += 1;
     this.#remove(timerIndex);
     this.#numbers.set(timerIndex, group.number);
     this.#references.set(timerIndex, this.#timers.reference(timerIndex));
+
     if (existing === undefined) this.#onChange();
   }
 
@@ -97,6 +100,7 @@ export class CallbackGroups<App> {
   #remove(timerIndex: number): readonly App[] {
     const group = this.#groups.get(this.#numbers.get(timerIndex));
     if (group === undefined) return [];
+
     this.#numbers.set(timerIndex, 0);
     group.timerCount -= 1;
     if (group.timerCount === 0) {

@@ -55,6 +55,7 @@ export class Dispatcher {
       onResult: (attempt, report) => this.#finish(attempt, report),
       onOverdue: ({ spec }) => deps.onOverdue(spec.run),
     });
+
     this.prefetch = new PrefetchBuffer({
       ...deps,
       canBuffer: deps.mayPrefetch,
@@ -109,6 +110,7 @@ export class Dispatcher {
     const attempt = this.#attempts.get(run.id);
     const isCurrent = run.state === "running" && attempt?.spec.fencingToken === run.token;
     if (isCurrent) return;
+
     if (attempt !== undefined) this.#remove(attempt);
     if (run.state !== "running") this.prefetch.remove(run);
     else if (this.#isOpen && !this.prefetch.has(run)) this.#start(run);

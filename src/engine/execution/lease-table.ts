@@ -112,6 +112,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     const lease = this.#byRun.get(run.id);
     const isRunning = run.state === "running";
     if (isRunning && lease?.spec.fencingToken === run.token) return false;
+
     if (lease !== undefined) this.#remove(lease);
     return isRunning;
   }
@@ -130,6 +131,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
       stopByMs: Number.POSITIVE_INFINITY,
       deadline: -1,
     };
+
     this.#byRun.set(run.id, lease);
     const held = this.#byHolder.get(holder) ?? new ChurnSet();
     held.add(lease);
@@ -156,6 +158,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
   /** Proposes the attempt's result. Like `revoke` and `release`, it does nothing if the lease is already finishing. */
   complete(lease: Lease<Holder, Reason>, report: ResultReport): void {
     if (!this.#markFinishing(lease)) return;
+
     const { results, logWriter, lostKind } = this.#deps;
     const { record, estimatedBytes } = results.recordFor(lease.spec.run, lease.spec.fencingToken, report, lostKind);
     logWriter.propose(record, undefined, estimatedBytes);
@@ -214,6 +217,7 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
 
   #markFinishing(lease: Lease<Holder, Reason>): boolean {
     if (lease.phase === "finishing") return false;
+
     this.#deps.onFinishing?.(lease);
     this.#clearDeadline(lease);
     lease.phase = "finishing";
@@ -225,9 +229,11 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     this.#markFinishing(lease);
     this.#finishingCount -= 1;
     this.#byRun.delete(lease.spec.runNumber);
+
     const held = this.#byHolder.get(lease.holder);
     held?.delete(lease);
     if (held?.size === 0) this.#byHolder.delete(lease.holder);
+
     this.#deps.onRemoved?.(lease);
   }
 

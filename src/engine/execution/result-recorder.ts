@@ -93,6 +93,7 @@ export class ResultRecorder {
     lostKind: LostKind = Kind.RUN_LOST,
   ): { record: LogRecord; estimatedBytes: number } {
     if (report.kind === "succeeded") return this.#success(run, token, report.durationUs, report);
+
     const { durationUs, error, termination, abortReason, isFinal } = report;
     if (isCancellation(abortReason)) {
       return { record: this.#cancellation(run, abortReason, termination), estimatedBytes: defaultRecordBytes };
@@ -108,6 +109,7 @@ export class ResultRecorder {
         estimatedBytes: defaultRecordBytes,
       };
     }
+
     const record = this.failure(run, {
       kind,
       token,
@@ -128,6 +130,7 @@ export class ResultRecorder {
     { result, note }: StoredResult,
   ): { record: RunSucceeded; estimatedBytes: number } {
     this.#output.write(run);
+
     if (note !== undefined) {
       const timerId = this.#state.timers.idOf(run.timerIndex);
       this.#logger.warn(
@@ -147,8 +150,10 @@ export class ResultRecorder {
   failure(run: Run, failure: Failure): RunFailed {
     const { kind, token, durationUs, termination, isFinal, wasStopped = false } = failure;
     this.#output.write(run);
+
     const isInterrupted = kind === Kind.RUN_LOST || kind === Kind.RUN_LEASE_EXPIRED;
     const waitMs = isInterrupted ? this.#interruptionBackoffMs(run, failure) : this.#backoffMs(run, failure.error);
+
     const isLast = isFinal === true || waitMs === undefined;
     const retryAtMs = isLast ? 0 : this.#clock.nowMs() + waitMs;
     const nextAtMs = isLast ? this.#nextFixedDelayAtMs(run) : 0;
@@ -172,6 +177,7 @@ export class ResultRecorder {
   #backoffMs(run: Run, error: LoggedError): number | undefined {
     const { retry } = this.#state.definitionOf(run.timerIndex);
     if (run.attempt >= attemptLimitOf(run, retry) || isNonRetriable(error)) return undefined;
+
     return retryDelayMs(error, delayMs(retry, run.attempt - run.interruptions + 1, run.id), this.#clock.nowMs());
   }
 
@@ -195,11 +201,13 @@ export class ResultRecorder {
     const definition = this.#state.definitionOf(run.timerIndex);
     const { schedule } = definition;
     if (schedule.kind !== "every" || !isFixedDelay(definition)) return 0;
+
     // Due times must increase, even if the wall clock was set back during the run.
     const { untrustedClock, timers } = this.#state;
     // Only a provisional due time follows the clock when it's corrected, so any other counts from the last trusted time.
     const earliestMs =
       untrustedClock === undefined || untrustedClock.timers.has(run.timerIndex) ? 0 : untrustedClock.untilMs;
+
     const finishedAtMs = Math.max(earliestMs, this.#clock.nowMs());
     return Math.max(finishedAtMs + schedule.everyMs, timers.lastScheduledAtMs.get(run.timerIndex) + 1);
   }

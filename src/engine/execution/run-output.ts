@@ -84,14 +84,17 @@ export class RunOutput {
   write(run: Run): void {
     const buffered = this.#buffered.size === 0 ? undefined : this.#buffered.get(run);
     if (buffered === undefined) return;
+
     const { log = { lines: [], droppedCount: 0 }, progress } = buffered;
     // A run that's retried keeps its lines in memory.
     const lines = this.#backPressure.runPressure > 1 ? [] : log.lines;
     const droppedCount = log.droppedCount + log.lines.length - lines.length;
+
     const logged = [Kind.RUN_LOGGED, run.id, lines, droppedCount] as const;
     const record: RunLogged = progress === undefined ? logged : [...logged, progress];
     const estimatedBytes =
       64 + 32 * lines.length + 3 * charsOf(lines) + (progress === undefined ? 0 : maxProgressRecordBytes);
+
     this.#logWriter.propose(record, ignoreOutcome, estimatedBytes);
     this.discard(run);
   }
@@ -101,6 +104,7 @@ export class RunOutput {
     if (this.#buffered.size === 0) return;
     this.#buffered.delete(run);
     if (this.#buffered.size > 0) return;
+
     this.#cancelWait?.();
     this.#cancelWait = undefined;
   }

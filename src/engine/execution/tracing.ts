@@ -67,10 +67,12 @@ type TracedSpec = Pick<
 export function startAttemptSpan(spec: TracedSpec): AttemptSpan | undefined {
   const api = otelGlobals();
   if (api?.trace === undefined) return undefined;
+
   const { trace, context: manager } = api;
   const { target, attempt, traceparent: from } = spec;
   const { name, tenant } = splitScopedId(spec.timerId);
   const task = target.kind === "task" ? target.task : undefined;
+
   const attributes = {
     "kron.timer.id": name,
     "kron.tenant": tenant ?? undefined,
@@ -90,6 +92,7 @@ export function startAttemptSpan(spec: TracedSpec): AttemptSpan | undefined {
     trace.getTracer("kron-scheduler").startSpan(spanName, { kind: consumerKind, root: true, attributes, links }),
   );
   if (span === undefined) return undefined;
+
   const active = (context: Context): Context => context.setValue(spanKey, span);
   return {
     traceparent: traceparentOf(span.spanContext()),
@@ -106,12 +109,14 @@ function remoteContextOf(traceparent: string): SpanContext {
 function endSpan(span: Span, outcome: AttemptOutcome, error: LoggedError | undefined): void {
   const isSnoozed = outcome === "FAILED" && error !== undefined && snoozeMsOf(error) !== undefined;
   span.setAttribute("kron.outcome", isSnoozed ? "SNOOZED" : outcome);
+
   if (error !== undefined && outcome !== "CANCELLED" && !isSnoozed) {
     const [name, rawMessage, stack, code] = error;
     const message = redactErrorText(rawMessage);
     span.recordException({ name, message, ...(stack !== null && { stack: redactErrorText(stack) }) });
     span.setAttribute("error.type", code ?? name).setStatus({ code: errorCode, message });
   }
+
   span.end();
 }
 

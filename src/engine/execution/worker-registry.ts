@@ -66,10 +66,13 @@ export class WorkerRegistry {
   /** Call with each accepted record. */
   applied(record: LogRecord): void {
     if (record[0] !== Kind.WORKER_REGISTERED) return;
+
     const [, id] = record;
     const worker = isAppId(id) ? undefined : this.#state.workers.withId(id);
     if (worker === undefined) return;
+
     this.monitor.track(worker);
+
     // The new registration may have changed the lease duration.
     this.leases.renew(worker.number);
     for (const lease of this.leases.heldBy(worker.number)) this.#arm(lease);
@@ -98,6 +101,7 @@ export class WorkerRegistry {
     }
 
     if (lease === undefined || lease.stopReason !== undefined) return;
+
     this.leases.stop(lease, reason, this.#leaseMs(lease) + lease.spec.graceMs);
     this.#arm(lease);
   }
@@ -130,6 +134,7 @@ export class WorkerRegistry {
       } else if (lease.stopReason !== undefined) this.#onGraceExpired(lease);
       else this.stop(lease.spec.run, "timeout");
     }
+
     this.monitor.expire(untilMs);
   }
 
@@ -166,6 +171,7 @@ export class WorkerRegistry {
     const expiresMs = lease.renewedMs + this.#leaseMs(lease);
     if (lease.phase === "overdue") return expiresMs;
     if (lease.stopReason !== undefined) return Math.min(expiresMs, lease.stopByMs);
+
     const { timeoutMs } = lease.spec;
     return timeoutMs === 0 ? expiresMs : Math.min(expiresMs, lease.startedMs + timeoutMs);
   }
@@ -207,6 +213,7 @@ class WorkerMonitor {
     const nowMs = this.#clock.monotonicMs();
     const existing = this.#byNumber.get(worker.number);
     if (existing !== undefined) this.#deadlines.remove(existing.deadline);
+
     const monitored = existing ?? {
       number: worker.number,
       lastSeenMs: nowMs,
@@ -214,6 +221,7 @@ class WorkerMonitor {
       loggedMs: nowMs,
       deadline: -1,
     };
+
     monitored.lastSeenMs = nowMs;
     monitored.loggedMs = nowMs;
     monitored.deadline = this.#deadlines.add(monitored, nowMs + worker.leaseMs);
@@ -225,8 +233,10 @@ class WorkerMonitor {
     const monitored = this.#byNumber.get(number);
     const leaseMs = this.#state.workers.get(number)?.leaseMs;
     if (monitored === undefined || leaseMs === undefined) return;
+
     monitored.lastSeenMs = this.#clock.monotonicMs();
     if (monitored.lastSeenMs - monitored.loggedMs < Math.max(minHeartbeatLogIntervalMs, leaseMs / 2)) return;
+
     monitored.loggedMs = monitored.lastSeenMs;
     this.#logWriter.propose([Kind.WORKER_HEARTBEAT, number]);
   }
@@ -271,13 +281,16 @@ class WorkerMonitor {
   #checkDeadline(monitored: MonitoredWorker, monotonicMs: number): void {
     const worker = this.#state.workers.get(monitored.number);
     if (monitored.openPolls > 0) this.heartbeat(monitored.number);
+
     const dueMs = monitored.lastSeenMs + (worker?.leaseMs ?? 0);
     if (worker !== undefined && dueMs > monotonicMs) {
       monitored.deadline = this.#deadlines.add(monitored, dueMs);
       return;
     }
+
     this.#byNumber.delete(monitored.number);
     if (worker === undefined) return;
+
     this.#logWriter.propose([Kind.WORKER_LOST, monitored.number], (outcome) => {
       if (outcome === undefined) this.#retrack(monitored);
     });

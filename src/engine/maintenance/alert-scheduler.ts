@@ -65,10 +65,12 @@ export class AlertScheduler {
     this.#state = logWriter.state;
     this.#deps = deps;
     this.#startupGraceEndsAtMs = deps.clock.nowMs() + startupGraceMs;
+
     // Replace the rules first: as long as its rule exists, a cancelled notification is followed by a new one.
     if (deps.notify !== undefined) this.#declare(deps.notify);
     if (deps.origin?.isCopy() === true) removeInheritedHooks(logWriter, deps.origin, deps);
     if (hasAlerts(this.#state)) this.#armAll();
+
     // Rules that this process is about to replace are checked once their record is applied.
     const { notify } = deps;
     const isCurrent =
@@ -81,6 +83,7 @@ export class AlertScheduler {
     for (const [index, [, [definition]]] of this.#state.alerts.rules.entries()) {
       const { target } = decodeDefinition(definition);
       if (target.kind !== "http") continue;
+
       for (const variable of this.#deps.missingVariables?.([target.url, ...target.headers.flat()].join(" ")) ?? []) {
         if (this.#warnedVariables.has(variable)) continue;
         this.#warnedVariables.add(variable);
@@ -107,8 +110,10 @@ export class AlertScheduler {
   applied(entry: Entry, applied: Applied): void {
     const state = this.#state;
     if (!hasAlerts(state)) return;
+
     const { origin } = this.#deps;
     if (origin?.isCopy() === false) origin.claim();
+
     for (const [index, outcome] of applied.outcomes.entries()) {
       const record = entry[index + 1] as LogRecord;
       for (const run of (outcome.kind === "timer" && outcome.cancelledRuns) || []) this.#sendHeartbeat(record, run);
@@ -116,6 +121,7 @@ export class AlertScheduler {
       else if (record[0] === Kind.RULES_DECLARED || record[0] === Kind.ALL_RESUMED) this.#armAll();
       if (record[0] === Kind.RULES_DECLARED) this.#checkVariables();
     }
+
     for (const timerIndex of applied.timerIndexes) this.#armTimer(timerIndex);
     for (const run of applied.runs) this.#armRun(run);
   }
@@ -134,6 +140,7 @@ export class AlertScheduler {
       const runs: Run[] = [];
       while (timerIndexes.length < maxPerRecord && this.#late.peekDueMs() <= nowMs) timerIndexes.push(this.#late.pop());
       while (runs.length < maxPerRecord && this.#slow.peekDueMs() <= nowMs) runs.push(this.#slow.takeDue(nowMs) as Run);
+
       const references = timerIndexes.map((timerIndex) => this.#state.timers.reference(timerIndex));
       const settle = (): void => {
         this.#proposedCount -= 1;
@@ -141,6 +148,7 @@ export class AlertScheduler {
         for (const timerIndex of timerIndexes) this.#armTimer(timerIndex);
         for (const run of runs) this.#armRun(run);
       };
+
       this.#proposedCount += 1;
       const estimatedBytes = 64 + 9 * (timerIndexes.length + runs.length);
       this.#logWriter.propose([Kind.DEADLINES_PASSED, references, runs.map(({ id }) => id)], settle, estimatedBytes);
@@ -171,6 +179,7 @@ export class AlertScheduler {
     const url = this.#state.definitionOf(run.timerIndex).heartbeat;
     const step = url === undefined ? undefined : stepOf(record, run);
     if (url === undefined || step === undefined) return;
+
     const timerId = this.#state.timers.idOf(run.timerIndex) ?? "";
     this.#deps.sendHeartbeat?.({ url, step, timerId, runKey: `${timerId} ${run.id} ${run.dueAtMs}` });
   }

@@ -33,6 +33,7 @@ export function* rewindRecords(
     const { anchorMs, nextAtMs, aheadFromMs } = resumePoint;
     yield [Kind.TIMER_CLOCK_CORRECTED, timers.reference(timerIndex), anchorMs, nextAtMs, aheadFromMs];
   }
+
   for (const run of runs.values()) {
     const delayedAtMs = Math.max(run.startedAtMs, run.failures?.latest().endedAtMs ?? 0);
     if (run.state !== "retrying" || delayedAtMs <= nowMs + clockToleranceMs) continue;
@@ -52,26 +53,33 @@ function resumePointOf(
   const nextMs = timers.nextAtMs.get(timerIndex);
   const anchorMs = timers.anchorMs.get(timerIndex);
   const lastMs = timers.lastScheduledAtMs.get(timerIndex);
+
   // The remaining delay doesn't depend on the clock.
   const remainingMs = Math.max(0, nextMs - erroneousSpan.toMs);
+
   if (schedule.kind === "after") {
     if (nextMs === 0 || anchorMs <= nowMs + clockToleranceMs) return undefined;
     const nextAtMs = nowMs + Math.min(remainingMs, schedule.afterMs);
     return { anchorMs: Math.max(0, nextAtMs - schedule.afterMs), nextAtMs, aheadFromMs: 0 };
   }
+
   if (schedule.kind === "every" && isFixedDelay(recurrence.definition)) {
     const isAhead = Math.max(nextMs - schedule.everyMs, lastMs) > nowMs + clockToleranceMs;
     if (!isAhead || (nextMs !== 0 && nextMs === startsMs)) return undefined;
+
     // Offset by 1 ms from the earlier sequence, so that no run reuses a due time.
     const nextAtMs = nextMs === 0 ? 0 : Math.max(startsMs, nowMs + 1 + Math.min(remainingMs, schedule.everyMs - 1));
     return { anchorMs: Math.min(anchorMs, nowMs), nextAtMs, aheadFromMs: 0 };
   }
+
   // For timers that predate the correction, every occurrence up to this point has an outcome, or the timer resumes from here.
   const { spans } = state.clockHistory;
   const handledUntilMs = Math.max(...[spans.at(-1)?.fromMs ?? 0, anchorMs, lastMs].filter((ms) => ms <= nowMs));
+
   const periodMs = schedule.kind === "every" ? schedule.everyMs : 1;
   const periodsAhead = Math.max(0, Math.ceil((anchorMs - nowMs) / periodMs));
   const rule = { ...recurrence, anchorMs: Math.max(0, anchorMs - periodsAhead * periodMs) };
+
   const first = firstSkippedOccurrence(rule, spans, handledUntilMs);
   return first !== undefined && first.nextAtMs < nextMs ? { anchorMs: rule.anchorMs, ...first } : undefined;
 }
@@ -86,6 +94,7 @@ function firstSkippedOccurrence(
   for (;;) {
     const [ahead] = spans.filter(({ toMs }) => toMs >= atMs).sort((a, b) => a.fromMs - b.fromMs);
     if (ahead === undefined) return undefined;
+
     // Startup, or the first clock check, has already caught up on the latest missed occurrence.
     const aheadFromMs = ahead.fromMs <= atMs ? atMs : (firstToRunMs(recurrence, atMs, ahead.fromMs) ?? ahead.fromMs);
     if (aheadFromMs > atMs) return { nextAtMs: atMs, aheadFromMs };

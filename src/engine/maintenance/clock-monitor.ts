@@ -104,9 +104,11 @@ export class ClockMonitor {
       this.#rewindAtMonotonicMs = Number.POSITIVE_INFINITY;
       if (this.#untilMs === undefined) this.#rewind();
     }
+
     const stepMs = this.#pendingStepMs;
     this.#pendingStepMs = 0;
     const logWriter = this.#logWriter;
+
     // `leadingRecord` is only written along with an entry, so propose one if none is on its way.
     const needsEntry =
       !this.#isTrustLogged && !this.#isWriteQueued && logWriter.isWritable && logWriter.pending.entries === 0;
@@ -114,8 +116,10 @@ export class ClockMonitor {
       this.#isWriteQueued = true;
       logWriter.propose([Kind.CLOCK_STEPPED, stepMs]);
     }
+
     void this.#writeCorrection();
     if (stepMs === 0) return false;
+
     const nowMs = this.#clock.nowMs();
     scheduler.timeline.onClockStep(nowMs - stepMs, nowMs);
     return true;
@@ -125,6 +129,7 @@ export class ClockMonitor {
   leadingRecord(): LogRecord | undefined {
     this.#isWriteQueued = false;
     this.#refresh();
+
     if (this.#isTrustLogged) return undefined;
     if (this.#untilMs === undefined) return [Kind.CLOCK_TRUSTED, this.#shiftMs];
     return [Kind.CLOCK_DISTRUSTED, this.#shiftMs, this.#untilMs];
@@ -139,6 +144,7 @@ export class ClockMonitor {
     if (untrustedClock !== undefined || this.#hasAssessed) this.#refresh();
     if (untrustedClock === undefined) return this.#writeCorrection();
     if (untrustedClock.shiftMs === this.#shiftMs) return this.#pendingShift;
+
     this.#pendingShift ??= new Promise((resolve) => {
       this.#logWriter.propose([Kind.CLOCK_STEPPED, 0], () => {
         this.#pendingShift = undefined;
@@ -168,6 +174,7 @@ export class ClockMonitor {
       this.#needsRewind = true;
       if (this.#untilMs !== undefined && this.#hasClockEvidence && clockHistory.isStepUndone) this.#setUntil(undefined);
     }
+
     if (!this.#needsRewind || this.#untilMs !== undefined || !this.isInSync) return;
     this.#needsRewind = false;
     // A second pass picks up timers whose records were still in flight.
@@ -178,6 +185,7 @@ export class ClockMonitor {
   async trust(receipt?: Receipt): Promise<boolean> {
     this.#observe();
     if (this.#untilMs === undefined && this.isInSync) return false;
+
     this.#setUntil(undefined);
     await this.#logWriter.submit([Kind.CLOCK_STEPPED, 0], undefined, receipt);
     await this.#logWriter.caughtUp();
@@ -196,6 +204,7 @@ export class ClockMonitor {
     const { correctionMs } = this.#readStep();
     this.#pendingStepMs = 0;
     this.#hasAssessed = true;
+
     const nowMs = this.#clock.nowMs();
     this.#shiftMs = state.untrustedClock === undefined ? 0 : state.untrustedClock.shiftMs + nowMs - state.atMs;
     this.#setUntil(distrustedUntilMs(state, nowMs));
@@ -219,6 +228,7 @@ export class ClockMonitor {
   #observe(): void {
     const { stepMs, correctionMs } = this.#readStep();
     this.#pendingStepMs += stepMs;
+
     if (this.#untilMs !== undefined) {
       this.#shiftMs += stepMs;
       if (this.#clock.nowMs() >= this.#untilMs) this.#setUntil(undefined);
@@ -241,6 +251,7 @@ export class ClockMonitor {
     const nowMs = this.#clock.nowMs();
     const ahead = state.clockHistory.latestAheadOf(nowMs);
     if (ahead === undefined) return false;
+
     // The log rejects a record if its timer has changed in the meantime.
     for (const record of rewindRecords(state, this.#recurrences, ahead, nowMs)) {
       this.#logWriter.propose(record, () => undefined);
@@ -260,6 +271,7 @@ export class ClockMonitor {
     const toMs = this.#clock.nowMs();
     const fromMs = Math.max(0, toMs - correctionMs);
     const bootedAtMs = Math.max(0, Math.floor(fromMs - uptimeMs));
+
     this.#lastCorrection = [Kind.CLOCK_CORRECTED, bootedAtMs, fromMs, toMs];
     this.#corrections.push(this.#lastCorrection);
   }

@@ -35,12 +35,14 @@ export async function readEvictedTimer(
 ): Promise<EvictedTimer | undefined> {
   const tombstone = state.tombstones.get(id);
   if (tombstone === undefined) return undefined;
+
   const { lastRow, rowCount } = tombstone;
   const rows: FinishedRun[] = [];
   for await (const batch of history.read({ timerId: id, below: lastRow + 1, above: rowCount > 1 ? 0 : lastRow - 1 })) {
     rows.push(...batch.rows.slice(0, rowCount - rows.length));
     if (rows.length === rowCount) break;
   }
+
   if (rows[0]?.seq === lastRow) return evictedTimerOf(tombstone, rows);
   if (!(await history.gaps()).isDamaged) return undefined;
   throw new KronError("KRON_SNAPSHOT_CORRUPT", `The history of finished timer ${quote(id)} may be damaged`, {
@@ -52,8 +54,10 @@ export async function readEvictedTimer(
 export function evictedTimerOf(tombstone: Tombstone, rows: readonly FinishedRun[]): EvictedTimer | undefined {
   const [last] = rows;
   if (last?.definition === undefined) return undefined;
+
   const { timerId, definition, seq, createdAtMs, anchorMs } = last;
   const { target } = definition;
+
   const lastRun = rows.find(({ run }) => run !== 0);
   // A superseded run may finish after the run that replaced it.
   const current = rows.find(({ hasOwnPayload }) => !hasOwnPayload) ?? last;
@@ -144,6 +148,7 @@ export async function* lastRowsOf(
   filter: Pick<HistoryFilter, "tenant" | "task" | "tags" | "sinceMs">,
 ): AsyncGenerator<readonly LastRow[], void> {
   if (states.every((state) => tombstones.counts[state] === 0)) return;
+
   // Most rows are successes, and the history can skip those quickly.
   const outcomes = states.includes("completed") ? undefined : (["DEAD", "CANCELLED", "MISSED"] as const);
   for await (const { rows } of history.read({ ...filter, outcomes })) {

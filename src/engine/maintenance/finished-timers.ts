@@ -99,16 +99,19 @@ export class FinishedTimers {
       this.#nextExpiryAtMs = Math.min(this.#nextExpiryAtMs, this.#ownExpiryOf(timerIndex));
     }
     if (!isLeading) return;
+
     this.#newCount += applied.evictable.length;
     const { size } = this.#state.evictable;
     const isTooLarge = this.#finishedBytes >= this.#nextCheckAtBytes;
     this.#nextCheckAtBytes = Math.min(this.#nextCheckAtBytes, this.#finishedBytes + maxPayloadBytesPerBudget);
+
     if ((isTooLarge || size >= this.#nextCheckAtCount) && this.#evicting === undefined) {
       // Evict more than have just finished, so that any surplus shrinks. Evicting all of it at once would block the event loop.
       if (isTooLarge || !this.#canDefer(applied))
         this.#evict(Math.max(timersPerCheck, this.#newCount) + timersPerCheck);
       this.#newCount = 0;
     }
+
     this.syncWithHistory();
   }
 
@@ -138,6 +141,7 @@ export class FinishedTimers {
    */
   syncWithHistory(): void {
     if (!this.#logWriter.isWritable) return;
+
     const { prunedAtMs, retention, droppedThrough } = this.#deps.history();
     const { jobs, dead } = droppedThrough;
     if (prunedAtMs !== this.#expiredAtMs && this.#evicting === undefined && !this.#deps.isStarting()) {
@@ -145,8 +149,10 @@ export class FinishedTimers {
       if (expired.length < maxExpiredPerEntry) this.#expiredAtMs = prunedAtMs;
       this.#proposeEviction(expired);
     }
+
     const { tombstones } = this.#state;
     if (tombstones.size === 0 || this.#dropping !== undefined || !tombstones.isBehind(jobs, dead)) return;
+
     this.#dropping = new Promise((resolve) => {
       this.#logWriter.propose([Kind.IDS_DROPPED, jobs, dead], () => {
         this.#dropping = undefined;
@@ -228,9 +234,11 @@ export class FinishedTimers {
       const definition = this.#state.definitionOf(timerIndex);
       // `expire` handles these.
       if (this.#ownExpiryOf(timerIndex) !== Number.POSITIVE_INFINITY) continue;
+
       // This is too early for a job that never ran, which is harmless: it can be restored for as long as the history has its row.
       const finishedAtMs = this.#finishedAtMs(timerIndex);
       if (finishedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
+
       if (!isOneShot(definition) || this.#isDeclaredJob(timerIndex) || this.#isPinned(timerIndex)) continue;
       if (this.#mustRetain(timerIndex) && timers.lastRow.get(timerIndex) > prunedThroughRow) continue;
       if (expired.push(timerIndex) === maxExpiredPerEntry) break;
@@ -295,11 +303,14 @@ export class FinishedTimers {
   async #restore(id: string, viewed: TimerRow | undefined): Promise<boolean> {
     const record = ((viewed && sourceOfView(viewed)) ?? (await this.#read(id)))?.record;
     if (record === undefined) return this.#state.timers.indexOf(id) !== undefined;
+
     this.#deps.requireWritable();
     const { 19: dependent } = record;
     const dependencyBytes = dependent ? 3 * JSON.stringify(dependent).length : 0;
+
     const outcome = await this.#logWriter.submit(record, restoreRecordBytes + dependencyBytes + payloadBytesOf(record));
     if (outcome.kind !== "rejected") return true;
+
     // A concurrent call restored it first.
     if (outcome.code === "KRON_CONFLICT") return this.restore(id) ?? true;
     throw new KronError(outcome.code, `Timer "${id}" was not changed: ${outcome.reason}`);
@@ -307,11 +318,14 @@ export class FinishedTimers {
 
   #evict(maxEvictions: number): void {
     const timerIndexes = this.#takeSurplus(maxEvictions);
+
     const retainedCount = this.#state.evictable.size - timerIndexes.length;
     const interval = Math.max(timersPerCheck, retainedCount / maxScannedPerTimer);
     this.#nextCheckAtCount = retainedCount + (timerIndexes.length < maxEvictions ? interval : 0);
+
     const evictedBytes = timerIndexes.reduce((sum, timerIndex) => sum + this.#bytesOf(timerIndex), 0);
     this.#nextCheckAtBytes = this.#finishedBytes - evictedBytes + maxPayloadBytesPerBudget;
+
     this.#remainingCount = this.#state.timers.size - timerIndexes.length;
     this.#proposeEviction(timerIndexes);
   }
@@ -322,6 +336,7 @@ export class FinishedTimers {
       (timerIndex) => !(this.#deps.isChanging(timerIndex) && this.#state.isJob(timerIndex)),
     );
     if (timerIndexes.length === 0) return;
+
     const timers = timerIndexes.map((timerIndex) => this.#state.timers.reference(timerIndex));
     const settled = new Promise<void>((resolve) => {
       const settle = (): void => {
@@ -337,6 +352,7 @@ export class FinishedTimers {
   #takeSurplus(count: number): number[] {
     const { evictable, recordCount } = this.#state;
     const { timerIndexes, untilRecord } = this.#lastScan;
+
     // A timer that has finished again since the scan has a later record number.
     const taken = timerIndexes
       .splice(-count)
@@ -345,6 +361,7 @@ export class FinishedTimers {
           (evictable.get(timerIndex) ?? Number.POSITIVE_INFINITY) <= untilRecord && !this.#mustRetain(timerIndex),
       );
     if (taken.length === count && this.#pinned.size === 0) return taken.reverse();
+
     this.#lastScan = { timerIndexes: this.#findSurplus(), untilRecord: recordCount };
     return this.#lastScan.timerIndexes.splice(-count).reverse();
   }
@@ -362,10 +379,12 @@ export class FinishedTimers {
     const others = createBudget();
     const failedDependents = createBudget(failedDependentFactor);
     const budgets = { dead: createBudget(), missed: createBudget(), cancelled: createBudget() };
+
     const surplus: number[] = [];
     for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
       // Pinned timers don't count against the limits, or they could push out others that the same change needs next.
       if (this.#isPinned(timerIndex) || this.#mustRetain(timerIndex)) continue;
+
       const finalState = finishedStateOf(timers.status.get(timerIndex));
       const stateBudget = finalState === "completed" || finalState === "dismissed" ? others : budgets[finalState];
       const budget = this.#state.dependencies.hasFailed(timerIndex) ? failedDependents : stateBudget;
@@ -381,11 +400,13 @@ export class FinishedTimers {
     const record = evictable.get(timerIndex);
     // The same entry rescheduled it.
     if (record === undefined) return;
+
     const reference = timers.reference(timerIndex);
     if (this.#state.definitionOf(timerIndex).target.kind !== "callback") {
       this.#deps.free(timerIndex, reference);
       return;
     }
+
     const oldest = this.#recentlyFinished[this.#next];
     this.#recentlyFinished[this.#next] = { timerIndex, reference, record };
     this.#next = (this.#next + 1) % maxRetainedCallbacks;

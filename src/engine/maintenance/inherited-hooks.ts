@@ -50,6 +50,7 @@ export function removeInheritedHooks(
     };
     logWriter.propose(record, settle, estimatedBytes);
   };
+
   // Sharing the entry's timestamp keeps a notification from becoming due between the plan and its records.
   logWriter.writeSeparately(undefined, (nowMs) => {
     for (const source of ["application", "configuration"] as const) {
@@ -60,12 +61,15 @@ export function removeInheritedHooks(
       for (const record of planCancel(false)({ state, recurrences, nowMs }, timerIndex)) propose(record);
     }
   });
+
   const heartbeats = [...timersWithHeartbeats(state)];
   for (const timerIndex of heartbeats) propose(...heartbeatRemoval(state, timerIndex));
+
   if (pendingCount === 0) {
     origin.claim();
     return;
   }
+
   const timerIds = heartbeats.slice(0, maxLoggedTimers).map((timerIndex) => state.timers.idOf(timerIndex));
   logger.warn(
     { heartbeatCount: heartbeats.length, timerIds, hint: "Declare them again if this copy replaces the original" },

@@ -43,6 +43,7 @@ function queueDelays(gates: Gates, queue: QueueState, address: LaneAddress): str
   const { globalConcurrency, rate } = queue.config;
   const { name, pause } = router.queueOf(address.route, address.tenant);
   const workers = router.workersFor(address);
+
   const reasons: string[] = [];
   if (pause !== undefined) reasons.push(describePause(`queue ${quote(name)}`, pause));
   if (workers.length === 0 && isTaskRoute(address.route))
@@ -51,6 +52,7 @@ function queueDelays(gates: Gates, queue: QueueState, address: LaneAddress): str
     reasons.push(`globalConcurrency: ${queue.runningCount} of ${globalConcurrency}`);
   if (rate !== undefined && slots.isClosed("rate", queue, 0))
     reasons.push(`rate ${formatRate(rate.count, rate.withinMs)}`);
+
   const closed = closedProcessGates(gates, queue, address);
   return [...reasons, ...closed.map((gate) => gateTexts[gate] ?? gate)];
 }
@@ -94,6 +96,7 @@ export function findDeadlocks({ router, lanes, slots }: Gates, { timers, runs }:
     waitingCounts.set(holder, (waitingCounts.get(holder) ?? 0) + 1);
     return waitingCounts.get(holder) === holder.runningCount;
   };
+
   const deadlocked = new Set<QueueState>();
   for (const { group, awaitedId = "" } of slots.awaiting) {
     const timerIndex = timers.indexOf(awaitedId) ?? runs.get(parseRunId(awaitedId) ?? 0)?.timerIndex;
@@ -101,12 +104,15 @@ export function findDeadlocks({ router, lanes, slots }: Gates, { timers, runs }:
 
     const lane = lanes.laneOf(timerIndex) ?? lanes.laneOf(timerIndex, runs.ofTimer(timerIndex)[0]);
     if (group === undefined || lane?.groupState.queue !== group.queue) continue;
+
     const { queue } = group;
     const isFull = (worker: number): boolean =>
       slots.isClosed("globalConcurrency", queue, worker) || slots.isClosed("concurrency", queue, worker);
+
     const isGroupStuck = lane.groupState === group && isUsedUp(group) && isGroupFull(group);
     const workers = isUsedUp(queue) ? router.workersFor(lane) : [];
     if (isGroupStuck || (workers.length > 0 && workers.every(isFull))) deadlocked.add(queue);
   }
+
   return deadlocked;
 }

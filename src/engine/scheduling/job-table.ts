@@ -74,6 +74,7 @@ export class JobTable<Lane> {
     this.#lanes[row] = lane;
     this.#timerIndex.set(row, timerIndex);
     this.#priority.set(row, priority);
+
     if (run === undefined) this.#rowByTimer.set(timerIndex, row);
     else {
       this.#rowByRunId.set(run.id, row);
@@ -90,6 +91,7 @@ export class JobTable<Lane> {
       this.#rowByRunId.delete(run.id);
       this.#runByRow.delete(row);
     }
+
     this.#lanes[row] = undefined;
     this.#freeRows.push(row);
   }

@@ -139,6 +139,7 @@ export class Lanes {
    */
   next(executor: Executor, isOpen: (lane: Lane, executor: Executor) => boolean): Lane | undefined {
     if (this.#jobs.size === 0) return undefined;
+
     const { routes, scope } = executor;
     let best: Lane | undefined;
     for (const route of routes) {
@@ -151,6 +152,7 @@ export class Lanes {
         if (lane !== undefined && this.isAhead(lane, best) && isOpen(lane, executor)) best = lane;
       }
     }
+
     return best;
   }
 
@@ -184,15 +186,18 @@ export class Lanes {
   add(timerIndex: number, run: Run | undefined, dueMs: number, rank: number): Lane {
     const lane = this.#laneFor(this.#router.addressOf(timerIndex));
     const { parent: tenant } = lane;
+
     // Count it first, so that its group isn't dropped and keeps its turn.
     lane.count += 1;
     this.remove(timerIndex, run);
+
     const jobs = this.#jobs;
     const row = jobs.insert(timerIndex, run, lane, this.#router.priorityOf(timerIndex));
     jobs.dueMs.set(row, dueMs);
     jobs.rank.set(row, rank);
     jobs.byPriority.insert(lane, row);
     jobs.byAge.insert(tenant.parent.byAge, row);
+
     tenant.count += 1;
     tenant.parent.count += 1;
     if (lane.root === row) this.#reposition(lane);
@@ -206,15 +211,18 @@ export class Lanes {
     const row = jobs.rowOf(timerIndex, run);
     const lane = jobs.laneAt(row);
     if (lane === undefined) return;
+
     const { parent: tenant, groupState: group } = lane;
     const wasFirst = lane.root === row;
     jobs.byPriority.remove(lane, row);
     jobs.byAge.remove(tenant.parent.byAge, row);
     jobs.delete(row);
+
     lane.count -= 1;
     tenant.count -= 1;
     tenant.parent.count -= 1;
     if (wasFirst) this.#reposition(lane);
+
     if (lane.count > 0) return;
     group.lanes = group.lanes.length === 1 ? noLanes : group.lanes.filter((other) => other !== lane);
     dropIfIdle(group);
@@ -237,10 +245,12 @@ export class Lanes {
     const group = this.#groupFor(this.queueAt(address), address);
     group.runningCount += 1;
     group.queue.runningCount += 1;
+
     if (isNew) {
       group.turn = ++this.#lastTurn;
       group.queue.turn = group.turn;
     }
+
     for (const lane of group.lanes) this.#reposition(lane);
     return group;
   }
@@ -282,8 +292,10 @@ export class Lanes {
     const moved = new Set<TenantLanes>();
     const changed = new Set<QueueState>();
     const inUse = new Set<QueueState>();
+
     this.#sweepCountdown = minSweepCount;
     if (this.#isOversized) this.#jobs = new JobTable();
+
     for (const [route, { byTenant, byQueue }] of this.#routes) {
       const defaultPriority = this.#router.defaultPriorityOf(route);
       const kept = new Set<RouteLanes>();
@@ -295,6 +307,7 @@ export class Lanes {
           if (lanes.count > 0) moved.add(lanes);
           continue;
         }
+
         const isPaused = this.#router.isPaused(config, tenant);
         if (this.#configure(queue, config) || isPaused !== lanes.isPaused) changed.add(queue);
         lanes.isPaused = isPaused;
@@ -302,19 +315,23 @@ export class Lanes {
         inUse.add(queue);
         this.#sweepCountdown += 1;
       }
+
       byQueue.splice(0, byQueue.length, ...kept);
       if (kept.size === 0) this.#routes.delete(route);
     }
+
     for (const queue of inUse) {
       // A task that has moved may have brought along its groups' starts and pauses.
       const hasGroupGates = queue.config.groupRate !== undefined || this.#router.hasGroupPauses;
       if (hasGroupGates || changed.has(queue)) this.#recheckGates(queue);
     }
+
     for (const [key, queue] of this.#queues) {
       if (!inUse.has(queue) && queue.groups.size === 0) this.#queues.delete(key);
       // Recounting the running attempts brings their tenants back, which must not trigger another sweep.
       this.#sweepCountdown += queue.runningCount;
     }
+
     if (moved.size > 0) this.#move(moved);
   }
 
@@ -368,6 +385,7 @@ export class Lanes {
       if (lanes.queue.config.name !== queueName) continue;
       const tenant = scope === undefined ? undefined : this.#routes.get(lanes.route)?.byTenant.get(scope);
       if (scope !== undefined && tenant?.parent !== lanes) continue;
+
       const isWhole = tenant === undefined || tenant.count === lanes.count;
       count += (tenant ?? lanes).count;
       oldestDueMs = Math.min(oldestDueMs, isWhole ? this.oldestDueMsOf(lanes) : this.#scanForOldest(tenant));
@@ -393,6 +411,7 @@ export class Lanes {
       lane.priority = this.#jobs.priorityAt(lane.root);
       tenant.open.set(lane);
     } else tenant.open.delete(lane);
+
     if (tenant.open.first === undefined) tenant.parent.open.delete(tenant);
     else tenant.parent.open.set(tenant);
   }
@@ -409,6 +428,7 @@ export class Lanes {
     const parent = this.#tenantLanesFor(address);
     const groupState = this.#groupFor(parent.parent.queue, address);
     for (const lane of groupState.lanes) if (lane.parent === parent) return lane;
+
     const { route, tenant, group, isNotification } = address;
     // biome-ignore format: one line for the address, and one for the lane's own fields
     const lane: Lane = {
@@ -445,8 +465,10 @@ export class Lanes {
     };
     this.#queues.set(config.key, queue);
     if (this.#configure(queue, config)) this.#recheckGates(queue);
+
     const index: RouteIndex = this.#routes.get(route) ?? { byQueue: [], byTenant: new Map() };
     this.#routes.set(route, index);
+
     let parent = index.byQueue.find((lanes) => lanes.queue === queue);
     if (parent === undefined) {
       const defaultPriority = this.#router.defaultPriorityOf(route);
@@ -454,6 +476,7 @@ export class Lanes {
       parent = { route, queue, defaultPriority, open, byAge: { root: 0, newest: 0 }, count: 0, deferredAtMs: 0 };
       index.byQueue.push(parent);
     }
+
     const isPaused = this.#router.isPaused(config, tenant);
     const lanes = { parent, open: new Heap(this.#isBefore), count: 0, isPaused, position: -1 };
     index.byTenant.set(tenant, lanes);

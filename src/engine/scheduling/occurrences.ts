@@ -52,11 +52,13 @@ export class Occurrences {
       this.#deps.logWriter.propose(correction);
       return "proposed";
     }
+
     const recurrence = this.#deps.recurrences.of(this.#state, timerIndex);
     const firstMs = this.#state.timers.nextAtMs.get(timerIndex);
     const delayMs = jitterOf(this.#state, timerIndex, firstMs);
     // After the clock is set back, a due occurrence may appear to be in the future. Treat it as if its time had come.
     const nowMs = Math.max(atMs, firstMs + delayMs);
+
     const isRunnable = this.#deps.canRun(timerIndex);
     const untilMs = isRunnable
       ? overlapsUntilMs(this.#state, timerIndex, recurrence.definition, firstMs + delayMs, nowMs) - delayMs
@@ -67,6 +69,7 @@ export class Occurrences {
       this.#deps.logWriter.propose(missedOrSkippedRecord(timer, recurrence, { firstMs, untilMs, nowMs }, reason));
       return "proposed";
     }
+
     // No runner can execute it, and it isn't old enough to record as missed.
     if (!isRunnable) return "nothing";
     return this.#applyMisfirePolicy(timerIndex, recurrence, { firstMs, untilMs: nowMs - delayMs, nowMs });
@@ -87,16 +90,19 @@ export class Occurrences {
     const { definition } = recurrence;
     const { logWriter } = this.#deps;
     const timer = this.#state.timers.reference(timerIndex);
+
     const plan = planMisfires(recurrence, span.firstMs, span.untilMs);
     const { missed, runAtMs } = plan;
     const nextAtMs =
       plan.nextAtMs === 0 && runAtMs === undefined ? fixedDelayDueMs(definition, span.nowMs) : plan.nextAtMs;
+
     const reason = this.#wasPaused.get(timerIndex) === 0 ? "late" : "paused";
     if (reason === "paused") this.#wasPaused.set(timerIndex, 0);
     if (missed !== undefined) {
       const { firstAtMs, lastAtMs, count } = missed;
       logWriter.propose(runMissed({ timer, firstAtMs, lastAtMs, count, nextAtMs: runAtMs ?? nextAtMs, reason }));
     }
+
     if (runAtMs === undefined) return "proposed";
     return { timer, scheduledAtMs: runAtMs, nextAtMs, missedCount: missed?.count ?? 0 };
   }
@@ -150,6 +156,7 @@ export function overlapAllowsStart(state: State, run: Run, startingCount: number
   const { timers } = state;
   const { timerIndex } = run;
   const definition = state.definitionOf(timerIndex);
+
   if (state.isJobHeld(timerIndex)) return false;
   if (definition.overlap === "allow") return hasTimerCapacity(state, timerIndex, definition, startingCount);
   if (startingCount > 0) return false;

@@ -177,6 +177,7 @@ export class PrefetchBuffer {
       this.#proposeRelease(run, slot);
       return;
     }
+
     this.#entryAppliedAtMs ??= this.#deps.clock.monotonicMs();
     const buffer = this.#buffers.get(pool) ?? new ChurnMap();
     if (buffer.size === 0) this.#buffers.set(pool, buffer);
@@ -206,6 +207,7 @@ export class PrefetchBuffer {
     // A synchronous handler finishes during the call that starts it, which reenters this method. Hundreds of nested calls would overflow
     // the stack.
     if (this.#isDispatching || this.#isPaused || this.#buffers.size === 0) return;
+
     this.#isDispatching = true;
     const { clock, dispatch } = this.#deps;
     for (let job = this.#nextRunnable(); job !== undefined; job = this.#nextRunnable()) {
@@ -221,6 +223,7 @@ export class PrefetchBuffer {
         dispatch(run, monotonicMs);
       }
     }
+
     this.#isDispatching = false;
   }
 
@@ -240,6 +243,7 @@ export class PrefetchBuffer {
     const first = buffer.firstValue();
     if (first === undefined || !first.pool.hasIdleSlot || first.slot.shared?.hasIdleSlot === false) return undefined;
     if (hasTimerSlot(first.run)) return first;
+
     for (const job of buffer.values())
       if (job.run.timerIndex !== first.run.timerIndex && hasTimerSlot(job.run)) return job;
     return undefined;
@@ -257,6 +261,7 @@ export class PrefetchBuffer {
     for (const buffer of this.#buffers.values()) {
       const first = buffer.firstValue();
       if (first === undefined || deadlineOf(buffer) > monotonicMs) continue;
+
       for (const { run } of [...buffer.values()]) this.#release(run);
       this.onExpired(first.slot);
     }
@@ -271,6 +276,7 @@ export class PrefetchBuffer {
       each.averageJobMs = Number.POSITIVE_INFINITY;
       each.maxDepth /= 2;
     }
+
     this.recall([...this.#deps.slots().values()].filter((slot) => slot.pool === pool));
   }
 
@@ -319,6 +325,7 @@ export class PrefetchBuffer {
       if (slot.worker === 0) this.#release(slot.run);
       else inApps.push(slot.run);
     }
+
     this.#deps.apps.recall(inApps);
   }
 

@@ -53,8 +53,10 @@ export class RateWindow {
 
     const startsMs = this.#startsMs;
     while (startsMs.length > 0 && (startsMs[0] as number) <= nowMs - withinMs) startsMs.shift();
+
     const provisionalMs = nowMs + unconfirmedMs;
     startsMs.push(provisionalMs);
+
     return (atMs) => {
       const at = startsMs.lastIndexOf(provisionalMs);
       if (

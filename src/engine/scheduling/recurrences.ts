@@ -27,6 +27,7 @@ export class Recurrences {
     const definition = state.definitionOf(timerIndex);
     const anchorMs = timers.anchorMs.get(timerIndex);
     const ahead = timers.aheadOf(timerIndex);
+
     // Only expressions that use `H` need the ID, and looking it up allocates a string.
     const cron = definition.schedule.kind === "cron" ? this.#byDefinition.get(definition) : undefined;
     if (cron !== undefined || definition.schedule.kind !== "cron") {
@@ -71,6 +72,7 @@ export class Recurrences {
   #shared(id: string, definition: TimerDefinition, schedule: CronSpec): Cron {
     const cached = this.#byDefinition.get(definition);
     if (cached !== undefined) return cached;
+
     const cron = this.#compile(id, schedule);
     if (!usesHash(schedule.expression)) this.#byDefinition.set(definition, cron);
     return cron;

@@ -55,13 +55,16 @@ export class Scheduler implements SchedulerParts {
   constructor(deps: SchedulerDeps) {
     this.#deps = deps;
     this.#state = deps.state;
+
     this.router = new TaskRouter(deps);
     this.#groupRates = new GroupRates(deps.state.queues.groupStarts, deps.clock, (queueKey, groupKey) =>
       this.lanes.onRateChanged(queueKey, groupKey, deps.clock.nowMs()),
     );
+
     this.lanes = new Lanes(this.router, this.#groupRates);
     this.slots = new Slots({ ...deps, router: this.router, groupRates: this.#groupRates }, this.lanes);
     this.waitReasons = new WaitReasons(this.#state, this.router);
+
     this.occurrences = new Occurrences(deps);
     this.timeline = new Timeline(deps, this);
     this.starter = new Starter(deps, this, this.timeline, () => this.#canStart());
@@ -85,18 +88,22 @@ export class Scheduler implements SchedulerParts {
    */
   pump(nowMs: number): void {
     if (!this.#canStart()) return;
+
     this.slots.refresh();
     this.timeline.checkMemory();
     this.waitReasons.setTime(nowMs);
     if (this.#nextResumeAtMs() <= nowMs) this.#resume();
+
     const monotonicMs = this.#deps.clock.monotonicMs();
     this.slots.suspects.expire(monotonicMs);
     this.#groupRates.advance(monotonicMs);
+
     for (let steps = 0; this.timeline.nextDueMs <= nowMs; steps++) {
       // Nothing starts until the timeline has caught up, because the most urgent job may be the last one on it.
       if (steps === maxStepsPerPump) return;
       this.timeline.advance(nowMs);
     }
+
     this.timeline.hasNewWork = !this.starter.startAll(nowMs);
     if (!this.timeline.hasNewWork) this.#deferRemaining(nowMs, monotonicMs);
   }
@@ -190,6 +197,7 @@ export class Scheduler implements SchedulerParts {
   #onPauseChanged(tenant: Tenant): void {
     const { timers } = this.#state;
     const isAffected = (timerIndex: number): boolean => tenant === null || timers.tenantOf(timerIndex) === tenant;
+
     this.onQueuesChanged();
     for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
       if (!timers.has(timerIndex) || !isAffected(timerIndex)) continue;
@@ -271,10 +279,12 @@ export class Scheduler implements SchedulerParts {
     const isOrphaned = !this.#deps.canRun(timerIndex) || this.router.isOrphaned(timerIndex);
     if (isOrphaned && !this.#deps.orphanDeadlines.has(timerIndex)) return "orphaned";
     if (this.lanes.laneOf(timerIndex) !== undefined) return "unclaimed";
+
     const delayed = this.#delayedRunsOf(timerIndex);
     // A due occurrence has to wait for these runs, so check their retry times instead.
     if (delayed.length > 0)
       return delayed.some((run) => run.retryAtMs <= this.#deps.clock.nowMs()) ? "unclaimed" : undefined;
+
     return this.isInPause(timerIndex) && this.#isDue(timerIndex) ? "unclaimed" : undefined;
   }
 

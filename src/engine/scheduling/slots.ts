@@ -105,6 +105,7 @@ export class Slots {
   #firstClosedGate(queue: QueueState, worker: number): Gate | undefined {
     if (this.isClosed("globalConcurrency", queue, worker)) return "globalConcurrency";
     if (this.isClosed("rate", queue, worker)) return "rate";
+
     const { own, shared } = this.poolsOf(queue, worker);
     if (own.payloadBytes >= this.#deps.backPressure.maxRunningPayloadBytes) return "payloads";
     if (own.freeCount <= 0) return "concurrency";
@@ -116,6 +117,7 @@ export class Slots {
     const { globalConcurrency, rate } = queue.config;
     if (gate === "globalConcurrency") return globalConcurrency !== 0 && queue.runningCount >= globalConcurrency;
     if (gate === "rate") return rate !== undefined && this.rateOpensAtMs(queue) > this.#deps.clock.monotonicMs();
+
     const { own, shared } = this.poolsOf(queue, worker);
     if (gate === "payloads") return own.payloadBytes >= this.#deps.backPressure.maxRunningPayloadBytes;
     if (gate === "concurrency") return own.freeCount <= 0;
@@ -162,8 +164,10 @@ export class Slots {
   settle(record: LogRecord, run: Run | undefined): Slot | undefined {
     const slot = this.#proposed.get(record);
     if (slot === undefined) return undefined;
+
     this.#proposed.delete(record);
     this.#countProposed(slot, -1);
+
     if (run?.state === "running") {
       this.free(this.of(run));
       slot.run = run;
@@ -222,9 +226,11 @@ export class Slots {
   setAwaiting(run: Run, id: string | undefined): void {
     const slot = this.of(run);
     if (slot === undefined) return;
+
     slot.count(-1);
     slot.awaitedId = id;
     slot.count(1);
+
     if (id === undefined) this.#awaiting.delete(slot);
     else this.#awaiting.add(slot);
   }
@@ -232,6 +238,7 @@ export class Slots {
   /** Frees a slot. This may precede the commit of its attempt's result, so that the next start can share an entry with it. */
   free(slot: Slot | undefined): void {
     if (slot?.group === undefined) return;
+
     slot.count(-1);
     if (isGroupFull(slot.group)) slot.group.queue.limitedAtMs = this.#deps.state.atMs;
     this.#lanes.leave(slot.group);
@@ -255,13 +262,16 @@ export class Slots {
   /** Brings the lanes and limits up to date if necessary, and recounts every slot, since a task may have moved to another queue. */
   refresh(): void {
     if (!this.#isStale && !this.#lanes.needsSweep) return;
+
     this.#isStale = false;
     this.#lanes.refresh();
     this.#reloadRateWindows();
+
     const previous = this.#pools;
     this.#pools = new Map();
     this.poolsVersion += 1;
     this.#sharedByApp.clear();
+
     for (const [queue, byWorker] of previous) {
       // This process's pools carry over, because they hold the prefetch statistics.
       const own = byWorker.get(0)?.own;
@@ -274,6 +284,7 @@ export class Slots {
   #place(slot: Slot, { isNew }: { isNew: boolean }): GroupState {
     const group = this.#lanes.enter(slot.address, isNew);
     this.free(slot);
+
     const { own, shared } = this.poolsOf(group.queue, slot.worker);
     slot.group = group;
     slot.own = own;
@@ -288,6 +299,7 @@ export class Slots {
     // The attempts that this process started under an earlier leader belong to an in-process app that takes no new work, so they count
     // toward this process's pools.
     if (app?.isOwn === true && app.state !== "ready") return this.poolsOf(queue, 0);
+
     own.limit = router.concurrencyOf(queue.config, worker) || Number.POSITIVE_INFINITY;
     const isLocal = worker === 0 || app?.isOwn === true;
     const isCeiling = isLocal ? isConcurrencyCeiling : app?.isConcurrencyCeiling;

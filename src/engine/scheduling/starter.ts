@@ -84,14 +84,17 @@ export class Starter {
   /** Starts and returns a worker's next job, or returns undefined if it has none. Call it inside `LogWriter.inSameEntry`. */
   claim(worker: Executor, nowMs: number): Job | undefined {
     if (!this.#canStart() || this.#timeline.isArming) return undefined;
+
     this.#parts.waitReasons.setTime(nowMs);
     this.#remainingSteps = maxStepsPerPump;
+
     while (this.#remainingSteps > 0) {
       const lane = this.next(worker);
       if (lane === undefined) return undefined;
       const job = this.#parts.lanes.peek(lane);
       if (this.#start(lane, worker, nowMs, { isPrefetched: false })) return job;
     }
+
     // None of these jobs started. Once their records commit, `Scheduler.pump` notifies workers of any that remain.
     return undefined;
   }
@@ -150,6 +153,7 @@ export class Starter {
     hasSharedRoom: (candidate: Candidate) => boolean,
   ): boolean {
     if (this.#closedLanes.size > 0 && this.#closedLanes.has(lane)) return false;
+
     const { slots } = this.#parts;
     const { candidates, sharedKey } = this.#balancer.fleetOf(lane.route, lane.groupState.queue);
 
@@ -236,12 +240,14 @@ export class Starter {
   #start(lane: Lane, executor: Executor, nowMs: number, { isPrefetched }: { isPrefetched: boolean }): boolean {
     const { timerIndex, run } = this.#parts.lanes.peek(lane);
     this.#parts.lanes.remove(timerIndex, run);
+
     const isStarting = this.#deps.logWriter.inSameEntry(undefined, () => {
       this.#applyTaskDefaults(timerIndex);
       return run === undefined
         ? this.#startOccurrence(timerIndex, lane, executor, nowMs, isPrefetched)
         : this.#startRun(run, lane, executor, isPrefetched);
     });
+
     if (!isStarting) this.#remainingSteps -= 1;
     this.#remainingSteps -= Math.floor(this.#state.payloadBytesOf(timerIndex, run) / bytesPerStep);
     return isStarting;
@@ -272,6 +278,7 @@ export class Starter {
   #startRun(run: Run, lane: Lane, executor: Executor, hasNoSlot: boolean): boolean {
     const { timerIndex } = run;
     if (!this.#timeline.admit(run)) return false;
+
     const isPrefetched =
       hasNoSlot || !overlapAllowsStart(this.#state, run, this.#parts.slots.proposedCountOf(timerIndex));
     const attempt = run.attempt + 1;
@@ -292,6 +299,7 @@ export class Starter {
     const slot = this.#parts.slots.reserve(record, lane, timerIndex, executor.worker, payloadBytes);
     this.#parts.slots.suspects.onStart(run, slot);
     if (isPrefetched) slot.prefetch(this.#parts.router.priorityOf(timerIndex));
+
     this.#deps.logWriter.propose(record, executor.settle);
   }
 
@@ -321,6 +329,7 @@ export class Starter {
   #tryStartNewJob(definition: TimerDefinition, created: TimerCreated, nowMs: number): boolean {
     const { target, jitterMs } = definition;
     const { 1: id, 4: dueMs, 7: group } = created;
+
     const isOnTime = jitterMs === 0 && dueMs <= nowMs && dueMs >= oldestToRunMs(definition, nowMs);
     const areOthersWaiting =
       this.#lastWaitingJob !== undefined || this.#timeline.isMemoryFull || !this.#parts.slots.suspects.isEmpty;
@@ -349,6 +358,7 @@ export class Starter {
   pickExecutorForNewRun(timerIndex: number): Executor | undefined {
     if (!this.#canStart() || !this.#deps.canRun(timerIndex) || this.#parts.router.taskOf(timerIndex) !== undefined)
       return undefined;
+
     const definition = this.#state.definitionOf(timerIndex);
     const mayStart =
       definition.overlap === "allow"

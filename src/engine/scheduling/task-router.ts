@@ -104,6 +104,7 @@ export class TaskRouter {
   routeOf(timerIndex: number): string {
     const definition = this.#state.definitionOf(timerIndex);
     if (definition.target.kind === "task") return definition.target.task;
+
     const callbacks = this.#deps.apps.groupOf(timerIndex);
     if (callbacks === undefined) return bypassesConcurrencyLimit(definition) ? slotlessRoute : localRoute;
     return this.#deps.runner.canRun(timerIndex) ? callbacks.sharedRoute : callbacks.route;

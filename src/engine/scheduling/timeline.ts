@@ -99,10 +99,12 @@ export class Timeline {
     this.#moveRunOf(timerIndex);
     this.unblockRuns(timerIndex);
     if (this.#inFlight.get(timerIndex) !== 0) return;
+
     const dueMs = this.#dueMs(timerIndex);
     const isReady = dueMs !== undefined && this.#hasPassed(dueMs) && this.#needsSlot(timerIndex);
     if (isReady) this.#addToLane(timerIndex, undefined, dueMs);
     else this.#parts.lanes.remove(timerIndex);
+
     if (isReady || dueMs === undefined) this.#timers.remove(timerIndex);
     else this.#timers.set(timerIndex, dueMs, this.#rankOf(timerIndex));
   }
@@ -154,9 +156,11 @@ export class Timeline {
   /** Updates a run's place and its slot. Call it after every change to the run, and for every run at startup. */
   onRunChanged(run: Run): void {
     this.#parts.slots.reconcile(run);
+
     this.#parts.lanes.remove(run.timerIndex, run);
     this.#retries.drop(run);
     this.#blockedRuns.drop(run);
+
     if (run.state === "running" || run.state === "finished") return;
     if (run.state === "retrying" && !this.#hasPassed(run.retryAtMs)) this.#retries.add(run);
     else this.#onRunDue(run);
@@ -175,6 +179,7 @@ export class Timeline {
       this.#onRunDue(run);
       return;
     }
+
     const timerIndex = this.#timers.pop();
     if (this.#needsSlot(timerIndex)) this.#addToLane(timerIndex, undefined, dueMs);
     // A timer under `pauseAll` is rearmed when the pause ends.
@@ -185,6 +190,7 @@ export class Timeline {
   #queueOccurrence(timerIndex: number, nowMs: number): void {
     const due = this.takeOccurrences(timerIndex, nowMs);
     if (due === undefined) return;
+
     if (this.#state.definitionOf(timerIndex).overlap === "replace") this.#parts.occurrences.replaceRuns(timerIndex);
     this.#deps.logWriter.propose(runDue(due, { start: RunStart.LATER }));
   }
@@ -252,8 +258,10 @@ export class Timeline {
     const stepMs = nowMs - beforeMs;
     const step = stepMs >= minSuspectStepMs ? { fromMs: beforeMs, toMs: beforeMs } : this.#suspectStep;
     if (step === undefined) return;
+
     const toMs = step.toMs + stepMs;
     this.#suspectStep = toMs - step.fromMs >= minSuspectStepMs ? { fromMs: step.fromMs, toMs } : undefined;
+
     for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) {
       if (this.#state.timers.has(timerIndex) && isOneShot(this.#state.definitionOf(timerIndex))) this.arm(timerIndex);
     }
@@ -312,6 +320,7 @@ export class Timeline {
   #moveRunOf(timerIndex: number): void {
     const { liveRuns, runningRuns } = this.#state.timers;
     if (liveRuns.get(timerIndex) !== 1 || runningRuns.get(timerIndex) !== 0) return;
+
     const [run] = this.#state.runs.ofTimer(timerIndex);
     if (run === undefined || this.#parts.lanes.laneOf(timerIndex, run) === undefined) return;
     if (this.#state.isJobHeld(timerIndex)) this.onRunChanged(run);
@@ -327,9 +336,11 @@ export class Timeline {
   #addToLane(timerIndex: number, run: Run | undefined, dueMs: number): void {
     const rank = run === undefined ? this.#rankOf(timerIndex) : run.id + runRankOffset;
     const lane = this.#parts.lanes.add(timerIndex, run, dueMs, rank);
+
     this.hasNewWork = true;
     if (run?.state !== "retrying") this.#parts.waitReasons.onQueued(timerIndex, dueMs, lane);
     if (lane.position !== -1) this.#parts.slots.recallLessUrgent(lane, this.#deps.prefetch);
+
     const reason = this.#isDebugging ? describeDelay(this.#parts, this.#state.pauseOf(timerIndex), lane) : undefined;
     if (reason !== undefined) this.#logWait(timerIndex, reason);
   }
@@ -350,10 +361,13 @@ export class Timeline {
     const { timerIndex } = run;
     if (!this.#deps.canRun(timerIndex)) return false;
     if ((this.#inFlight.get(timerIndex) & InFlight.MOVE) !== 0) return false;
+
     const startingCount = this.#parts.slots.proposedCountOf(timerIndex) + aheadCount;
     if (overlapAllowsStart(this.#state, run, startingCount)) return true;
+
     const { concurrency, overlap } = this.#state.definitionOf(timerIndex);
     if (overlap !== "allow" || this.#parts.router.routeOf(timerIndex) !== localRoute) return false;
+
     // Double the depth, because the log counts attempts as running until their result is durable.
     const depth = Math.min(concurrency, this.#deps.prefetch.targetDepth(this.#parts.slots.shared, 2 * concurrency));
     return (
@@ -369,11 +383,13 @@ export class Timeline {
     if (nextAtMs === 0 || timers.status.get(timerIndex) !== Status.ACTIVE) return undefined;
     if (this.#state.dependencies.isBlocked(timerIndex)) return undefined;
     if (awaitsTrustedClock(this.#state, timerIndex) || this.isHeldForMemory(timerIndex)) return undefined;
+
     const canRun = this.#deps.canRun(timerIndex);
     const isDue = nextAtMs <= this.#state.atMs;
     if (!canRun) this.#parts.waitReasons.record(timerIndex, "process");
     if (!canRun && isDue) this.#logWait(timerIndex, "no process has registered its callback");
     if (!canRun && this.#deps.orphanDeadlines.has(timerIndex)) return undefined;
+
     const definition = this.#state.definitionOf(timerIndex);
     const dueMs = nextAtMs + jitterOf(this.#state, timerIndex, nextAtMs);
     if (!canRun) return isOneShot(definition) ? undefined : dueMs + orphanSweepMs;
@@ -381,11 +397,13 @@ export class Timeline {
       if (isDue) this.#logWait(timerIndex, "waiting for its other runs");
       return undefined;
     }
+
     const step = isOneShot(definition) ? this.#suspectStep : undefined;
     if (step !== undefined && dueMs > step.fromMs && dueMs <= step.toMs) {
       this.#logWait(timerIndex, "the clock jumped forward, possibly by mistake");
       return step.toMs + stepConfirmMs;
     }
+
     // An `@reboot` timer is due as soon as Kron starts, even if the clock was set back and its nominal time is later.
     return isReboot(definition) ? Math.min(dueMs, this.#state.atMs + dueMs - nextAtMs) : dueMs;
   }

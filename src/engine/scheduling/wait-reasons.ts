@@ -42,6 +42,7 @@ export class WaitReasons {
   /** Call when a timer's due work is queued. If something has already made it late, that stays the reason. */
   onQueued(timerIndex: number, dueMs: number, { route, tenant }: Lane): void {
     if (this.#codes.get(timerIndex) !== 0 && Math.max(this.#nowMs, this.#state.atMs) - dueMs >= minLateMs) return;
+
     const hasProcess = !isTaskRoute(route) || this.#router.hasProcessFor(route, tenant);
     this.#codes.set(timerIndex, hasProcess ? slotCode : processCode);
   }
@@ -55,9 +56,11 @@ export class WaitReasons {
   ): number {
     const recorded = this.#codes.get(timerIndex);
     if (recorded !== 0 && this.#state.timers.waitingRuns.get(timerIndex) <= 1) this.#codes.set(timerIndex, 0);
+
     if (this.#nowMs - scheduledAtMs < minLateMs) return 0;
     const dueMs = scheduledAtMs + (isManual ? 0 : jitterOf(this.#state, timerIndex, scheduledAtMs));
     if (this.#nowMs - dueMs < minLateMs) return 0;
+
     if (recorded === pauseCode) return recorded;
     const reason = this.#mainReason(timerIndex, dueMs, recorded, lane);
     if (reason !== undefined) return waitCode(reason);
@@ -70,9 +73,11 @@ export class WaitReasons {
   #mainReason(timerIndex: number, dueMs: number, recorded: number, { groupState }: Lane): WaitReason | undefined {
     const halfMs = (this.#nowMs - dueMs) / 2;
     if ((this.#downUntilMs ?? 0) - Math.max(dueMs, this.#downFromMs) >= halfMs) return "runtime";
+
     const { overlap, concurrency } = this.#state.definitionOf(timerIndex);
     const waitsForEarlierRuns = overlap !== "allow" || concurrency > 0;
     if (waitsForEarlierRuns && this.#state.timers.lastFinishedAtMs.get(timerIndex) - dueMs >= halfMs) return "run";
+
     const isLimited = groupState.queue.limitedAtMs >= dueMs;
     return isLimited && recorded !== processCode ? "limit" : undefined;
   }
