@@ -69,7 +69,7 @@ async function main(): Promise<number> {
   const queue = [...files];
   const work = async (): Promise<void> => {
     for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
-      const result = await runTestFile(values.root, file, idleTimeoutMs);
+      const result = await runTestFile(values.root, file, selectedTiers, idleTimeoutMs);
       results.push(result);
       print(result);
     }

@@ -151,7 +151,7 @@ test("advance() times out on work that never finishes", async () => {
   }
 });
 
-test("advance() detects that virtual time is stuck", async () => {
+test.slow("advance() detects that virtual time is stuck", async () => {
   const clock = new VirtualClock(undefined, { idleTurns: 1 });
   const again = (): void => {
     clock.wakeAfter(0, again);

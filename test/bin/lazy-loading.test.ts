@@ -44,15 +44,15 @@ function packagesLoadedByApp(schedule: object): string[] {
   return packagesLoadedBy("--input-type=module", "--eval", app);
 }
 
-test("an app without cron expressions loads only msgpackr", () => {
+test.slow("an app without cron expressions loads only msgpackr", () => {
   assert.equal(packagesLoadedByApp({ every: "1h" }), ["msgpackr"]);
 });
 
-test("the first cron expression loads cron-parser", () => {
+test.slow("the first cron expression loads cron-parser", () => {
   assert.equal(packagesLoadedByApp({ cron: "0 9 * * MON-FRI" }), ["cron-parser", "luxon", "msgpackr"]);
 });
 
-test("kron --help loads only commander, and the codec that the option parsers import", () => {
+test.slow("kron --help loads only commander, and the codec that the option parsers import", () => {
   assert.equal(packagesLoadedBy(cliPath, "--help"), ["commander", "msgpackr"]);
 });
 

@@ -77,14 +77,17 @@ test("loads TypeScript if Node can strip types, and otherwise suggests .mjs", as
   else assert.match((await loadError()).hint ?? "", /kron\.config\.mjs/);
 });
 
-test("resolves kron-scheduler relative to the config, and explains how to install it if it's missing", async () => {
-  const content = 'import { defineConfig } from "kron-scheduler";\nexport default defineConfig({ concurrency: 1 });';
-  write("kron.config.mjs", content);
-  assert.match((await loadError()).hint ?? "", /Run `npm install \/.*` in .*without defineConfig/);
-  mkdirSync(join(directory, "node_modules"));
-  symlinkSync(repositoryPath("."), join(directory, "node_modules", "kron-scheduler"));
-  assert.equal(await load(), { concurrency: 1 });
-});
+test.slow(
+  "resolves kron-scheduler relative to the config, and explains how to install it if it's missing",
+  async () => {
+    const content = 'import { defineConfig } from "kron-scheduler";\nexport default defineConfig({ concurrency: 1 });';
+    write("kron.config.mjs", content);
+    assert.match((await loadError()).hint ?? "", /Run `npm install \/.*` in .*without defineConfig/);
+    mkdirSync(join(directory, "node_modules"));
+    symlinkSync(repositoryPath("."), join(directory, "node_modules", "kron-scheduler"));
+    assert.equal(await load(), { concurrency: 1 });
+  },
+);
 
 test("rejects a missing file, an unsupported format or multiple configs", async () => {
   assert.match((await loadError("absent.json")).message, /Config file not found/);

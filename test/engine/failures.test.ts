@@ -41,7 +41,7 @@ test("disk full: rejects changes, lets running attempts finish, and recovers whe
   assert.is((await rig.settle(rig.commands.trigger("u", undefined))).state, "running");
 });
 
-test("disk full: the engine backs off instead of spinning", async () => {
+test.slow("disk full: the engine backs off instead of spinning", async () => {
   const rig = new EngineRig();
   await rig.add("t", { every: "10ms", overlap: "skip" });
   await rig.clock.advance("1s");

@@ -351,15 +351,21 @@ class Simulation implements WorkersHost {
   }
 }
 
-test(`random histories account for every occurrence (${rounds} rounds from seed ${firstSeed})`, async () => {
+test("a short random history accounts for every occurrence", () => simulate({ roundCount: 1, stepCount: 15 }));
+
+test.slow(`random histories account for every occurrence (${rounds} rounds from seed ${firstSeed})`, () =>
+  simulate({ roundCount: rounds, stepCount: 60 }),
+);
+
+async function simulate({ roundCount, stepCount }: Record<"roundCount" | "stepCount", number>): Promise<void> {
   const terminations: Record<string, number> = {};
   const totals = { succeeded: 0, dead: 0, cancelled: 0, lost: 0, released: 0, missed: 0, skipped: 0 };
-  for (let round = 0; round < rounds; round++) {
+  for (let round = 0; round < roundCount; round++) {
     const seed = firstSeed + round;
     const simulation = new Simulation(new Seeded(seed));
     const { rig } = simulation;
     try {
-      await simulation.run(60);
+      await simulation.run(stepCount);
       assert.equal(simulation.violations, [], simulation.violations.join("; "));
       const tally = verifyAgainstReference(rig.store.entries());
       for (const name of Object.keys(totals) as (keyof typeof totals)[]) totals[name] += tally[name];
@@ -377,7 +383,7 @@ test(`random histories account for every occurrence (${rounds} rounds from seed 
     rig.crash();
   }
   console.log(`simulation from seed ${firstSeed}: ${JSON.stringify({ ...totals, ...terminations })}`);
-});
+}
 
 /** Tallies the forced terminations in the log, by method. */
 function countTerminations(rig: EngineRig, terminations: Record<string, number>): void {

@@ -82,7 +82,7 @@ test("journal compact marks missing rows as lost if it can't restore them", asyn
   assert.equal({ missing, lost }, { missing: 0, lost: 5 });
 });
 
-test("rows recreated by a replay after pruning are counted once, and don't mask real loss", async () => {
+test.slow("rows recreated by a replay after pruning are counted once, and don't mask real loss", async () => {
   const [dataDir, crashed, damaged] = [scratchDirectory(), scratchDirectory(), scratchDirectory()];
   const options = { history: { size: "8KiB" }, ipc: false };
   const { kron } = await start(dataDir, options);
@@ -108,28 +108,31 @@ test("rows recreated by a replay after pruning are counted once, and don't mask 
   assert.ok(doctor(damaged, 6).history.missing > 0);
 });
 
-test("dead jobs stay within history.size without a checkpoint, and queries say that they were pruned", async () => {
-  const dataDir = scratchDirectory();
-  const size = 256 << 10;
-  const { kron, notices } = await start(dataDir, { history: { size } });
-  await (await kron.enqueue("fail", null, { id: "first" })).finished();
-  for (let round = 0; round < 10; round++) await runJobs(kron, "fail", 10, 8_000);
-  const sizeOf = (path: string): number => statSync(path, { throwIfNoEntry: false })?.size ?? 0;
-  const storedBytes = (): number => segmentsOf(dataDir).reduce((sum, path) => sum + sizeOf(path), 0);
-  await until(() => notices.includes("dead-runs-pruned") && storedBytes() <= size, "dead jobs are pruned");
-  await kron.checkpoint();
-  const { items, prunedUntilMs = 0, isDamaged } = await kron.search({ outcome: "DEAD", limit: 1_000 });
-  assert.ok(items.length > 10 && items.length < 40 && prunedUntilMs > 0 && isDamaged === undefined);
-  assert.is((await kron.search({ outcome: "DEAD", since: prunedUntilMs + 1 })).prunedUntilMs, undefined);
-  assert.is((await kron.search({ outcome: "SUCCEEDED" })).prunedUntilMs, undefined);
-  await kron.shutdown();
-  for (const query of [["search", "dead"], ["history"], ["history", "first"]]) {
-    assert.is(kronJson([...query, "--data-dir", dataDir]).prunedUntilMs, prunedUntilMs, query.join(" "));
-    assert.match(command([...query, "--data-dir", dataDir]).stderr, /pruned/);
-  }
-});
+test.slow(
+  "dead jobs stay within history.size without a checkpoint, and queries say that they were pruned",
+  async () => {
+    const dataDir = scratchDirectory();
+    const size = 256 << 10;
+    const { kron, notices } = await start(dataDir, { history: { size } });
+    await (await kron.enqueue("fail", null, { id: "first" })).finished();
+    for (let round = 0; round < 10; round++) await runJobs(kron, "fail", 10, 8_000);
+    const sizeOf = (path: string): number => statSync(path, { throwIfNoEntry: false })?.size ?? 0;
+    const storedBytes = (): number => segmentsOf(dataDir).reduce((sum, path) => sum + sizeOf(path), 0);
+    await until(() => notices.includes("dead-runs-pruned") && storedBytes() <= size, "dead jobs are pruned");
+    await kron.checkpoint();
+    const { items, prunedUntilMs = 0, isDamaged } = await kron.search({ outcome: "DEAD", limit: 1_000 });
+    assert.ok(items.length > 10 && items.length < 40 && prunedUntilMs > 0 && isDamaged === undefined);
+    assert.is((await kron.search({ outcome: "DEAD", since: prunedUntilMs + 1 })).prunedUntilMs, undefined);
+    assert.is((await kron.search({ outcome: "SUCCEEDED" })).prunedUntilMs, undefined);
+    await kron.shutdown();
+    for (const query of [["search", "dead"], ["history"], ["history", "first"]]) {
+      assert.is(kronJson([...query, "--data-dir", dataDir]).prunedUntilMs, prunedUntilMs, query.join(" "));
+      assert.match(command([...query, "--data-dir", dataDir]).stderr, /pruned/);
+    }
+  },
+);
 
-test("a finished job expires after history.age, but a declared one-time timer doesn't run again", async () => {
+test.slow("a finished job expires after history.age, but a declared one-time timer doesn't run again", async () => {
   const clock = new VirtualClock("2026-01-05T00:00:00Z");
   const { kron } = await start(scratchDirectory(), { clock });
   await kron.schedule("nightly", { cron: "0 3 * * *" }, () => undefined);

@@ -13,7 +13,7 @@ function start(): readonly [HistoryLab, History] {
   return [lab, new History({ state: lab.state, retention: unlimitedRetention, clock: lab.clock })];
 }
 
-test("read() merges the series in sequence order across many blocks", async () => {
+test.slow("read() merges the series in sequence order across many blocks", async () => {
   const [lab, history] = start();
   for (let i = 0; i < 1_500; i++) {
     lab.job(`job-${i}`, { task: "mail", tags: [`customer:${i % 7}`], payload: { i }, isDead: i % 50 === 0 });

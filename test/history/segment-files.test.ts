@@ -137,7 +137,7 @@ async function readInPages(history: History, filter: HistoryFilter): Promise<Exp
   return toExpectedRows(all);
 }
 
-test("queries match a brute-force filter, paged or not, across memory and open and sealed segments", async () => {
+test.slow("queries match a brute-force filter, paged or not, across memory and open and sealed segments", async () => {
   const lab = new FilesLab();
   await lab.fill(30);
   assert.ok(lab.pathsOf("jobs").length > 2);
@@ -164,7 +164,7 @@ test("queries match a brute-force filter, paged or not, across memory and open a
   }
 });
 
-test("a query by ID reads only a fraction of the stored bytes", async () => {
+test.slow("a query by ID reads only a fraction of the stored bytes", async () => {
   const lab = new FilesLab();
   await lab.fill(30);
   let readBytes = 0;
@@ -192,7 +192,7 @@ test("startup truncates rows newer than the snapshot, even in sealed segments, b
   );
 });
 
-test("a corrupt byte loses at most one block, and any loss is reported", async () => {
+test.slow("a corrupt byte loses at most one block, and any loss is reported", async () => {
   const lab = new FilesLab();
   await lab.fill(10);
   const outcomes = new Set<string>();
@@ -318,23 +318,26 @@ test("hides and prunes expired rows, unless their timer has a longer retention",
   assert.equal([retained.length, missingRows, lab.history.droppedThrough], [1, 0, { jobs: 2, dead: 1 }]);
 });
 
-test("prunes the oldest jobs when over the size limit, but keeps dead runs and a nightly timer's rows", async () => {
-  const lab = new FilesLab({ ...unlimitedRetention, bytes: 32 << 10 });
-  lab.job("refund", { isDead: true });
-  lab.tick("nightly", dayMs);
-  for (let round = 0; round < 40; round++) {
-    for (let i = 0; i < 100; i++) lab.job(`mail-${round}-${i}`);
-    await lab.checkpoint();
-  }
-  const { retained, dropped, missingRows } = await lab.inspect();
-  assert.ok(retained.reduce((sum, { bytes }) => sum + bytes, 0) <= 32 << 10);
-  assert.equal([dropped.map(({ series, reason }) => `${series} ${reason}`), missingRows], [["jobs size"], 0]);
-  const { jobs } = lab.history.droppedThrough;
-  assert.equal(
-    toExpectedRows(await readAll(lab.history)),
-    lab.rows.filter(({ seq }) => seq <= 2 || seq > jobs),
-  );
-});
+test.slow(
+  "prunes the oldest jobs when over the size limit, but keeps dead runs and a nightly timer's rows",
+  async () => {
+    const lab = new FilesLab({ ...unlimitedRetention, bytes: 32 << 10 });
+    lab.job("refund", { isDead: true });
+    lab.tick("nightly", dayMs);
+    for (let round = 0; round < 40; round++) {
+      for (let i = 0; i < 100; i++) lab.job(`mail-${round}-${i}`);
+      await lab.checkpoint();
+    }
+    const { retained, dropped, missingRows } = await lab.inspect();
+    assert.ok(retained.reduce((sum, { bytes }) => sum + bytes, 0) <= 32 << 10);
+    assert.equal([dropped.map(({ series, reason }) => `${series} ${reason}`), missingRows], [["jobs size"], 0]);
+    const { jobs } = lab.history.droppedThrough;
+    assert.equal(
+      toExpectedRows(await readAll(lab.history)),
+      lab.rows.filter(({ seq }) => seq <= 2 || seq > jobs),
+    );
+  },
+);
 
 test("a busy timer displaces only its own rows", async () => {
   const lab = new FilesLab({ ...unlimitedRetention, bytes: 16 << 10 });

@@ -41,7 +41,7 @@ test("finished jobs disappear and free their IDs, unless they have a longer age 
   await kron.shutdown();
 });
 
-test("a job that was evicted from memory keeps its ID until it expires", async () => {
+test.slow("a job that was evicted from memory keeps its ID until it expires", async () => {
   const clock = new VirtualClock();
   const kron = await start(clock, "1m");
   // Payloads this large push each other out.
@@ -70,7 +70,7 @@ test("existing jobs and timers pick up the option without changing, and jobs exp
   assert.deepEqual(actions, ["created", "created", "unchanged", "unchanged", "unchanged", "created"]);
 });
 
-test("evicted dead jobs leave their queue's count when they expire", async () => {
+test.slow("evicted dead jobs leave their queue's count when they expire", async () => {
   const clock = new VirtualClock();
   const kron = createKron({ clock, dataDir: freshDirectory() });
   const task = kron.task("bounce", { retry: false }, () => Promise.reject(new Error("Bounced")));

@@ -114,7 +114,7 @@ test("saves a torn tail to a file, reports it, and continues after the last good
   equal(numbersOf(open(after.copy()).replayed), [1, 2, 3, 4, 5, 6]);
 });
 
-test("recovers all acknowledged entries after a crash at any point during segment rotation", async () => {
+test.slow("recovers all acknowledged entries after a crash at any point during segment rotation", async () => {
   for (const failingCall of casesOf(range(1, 59))) {
     const disk = new SimDisk();
     const opened = open(disk);
@@ -153,7 +153,7 @@ test("recovers all acknowledged entries after a crash at any point during segmen
   }
 });
 
-test("survives a crash at any disk call during recovery", async () => {
+test.slow("survives a crash at any disk call during recovery", async () => {
   const disk = await createUnsyncedDisk();
   const sectors = disk.dirtySectors(active);
   for (const torn of [0, 1, 3, sectors.length - 1]) {

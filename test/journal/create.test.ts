@@ -74,7 +74,7 @@ test("createJournal() rejects existing journal files, an invalid UUID, and an in
   createJournal(directory, disk, { uuid, firstIndex: 42, acquireLock });
 });
 
-test("createJournal() either completes or can be retried after any disk error or power loss", () => {
+test.slow("createJournal() either completes or can be retried after any disk error or power loss", () => {
   const baseline = new SimDisk();
   createJournal(directory, baseline, { uuid, firstIndex: 42, acquireLock });
   for (const code of ["EIO", "ENOSPC"]) {

@@ -147,7 +147,7 @@ for (const lost of ["old", "new", "garbage"] as const) {
   }
 }
 
-test("power loss at any point during a drop loses only entries covered by the snapshot", async () => {
+test.slow("power loss at any point during a drop loses only entries covered by the snapshot", async () => {
   for (const isBusy of [false, true]) {
     const disk = new SimDisk();
     const opened = await openLong(disk, count);

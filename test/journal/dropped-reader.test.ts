@@ -86,44 +86,47 @@ test("readJournal() reports whether the journal continues from the given snapsho
   is(after.openCount, 0);
 });
 
-test("readJournal() stays consistent when a writer appends and drops segments between any two disk calls", async () => {
-  // The verdicts seen. "dropped" tells the reader to start over.
-  const kinds = new Set<string>();
-  for (const options of [{}, { base: baseAt(5) }, { from: 5 }, { base: baseAt(count) }] as const) {
-    for (const dropsMost of [true, false]) {
-      for (const call of casesOf(range(1, 59))) {
-        const start = await longDisk(count);
-        const later = start.copy();
-        const opened = await openLong(later, count + 12);
-        await opened.journal.dropBefore(dropsMost ? count + 8 : 9);
-        const live = start.copy();
-        let callCount = 0;
-        live.failIf = () => {
-          callCount += 1;
-          if (callCount !== call) return undefined;
-          for (const path of live.paths()) if (!later.exists(path)) live.drop(path);
-          for (const path of later.paths()) live.put(path, later.contents(path));
-          return undefined;
-        };
-        const { indexes, journalResult } = read(live, options);
-        const { verdict } = journalResult;
-        const where = `call ${call}: ${JSON.stringify(verdict)}`;
-        kinds.add(verdict.kind);
-        ok(["clean", "torn", "dropped"].includes(verdict.kind), where);
-        const first = indexes[0] ?? 0;
-        equal(indexes, range(first, first + indexes.length - 1), where);
-        if (verdict.kind === "dropped") {
-          is(verdict.firstIndex, opened.journal.firstIndex, where);
-          ok(verdict.firstIndex > journalResult.lastIndex + 1, where);
-        } else {
-          ok(journalResult.lastIndex >= count, where);
-          if ("base" in options) ok(indexes.length === 0 || first === options.base.index + 1, where);
+test.slow(
+  "readJournal() stays consistent when a writer appends and drops segments between any two disk calls",
+  async () => {
+    // The verdicts seen. "dropped" tells the reader to start over.
+    const kinds = new Set<string>();
+    for (const options of [{}, { base: baseAt(5) }, { from: 5 }, { base: baseAt(count) }] as const) {
+      for (const dropsMost of [true, false]) {
+        for (const call of casesOf(range(1, 59))) {
+          const start = await longDisk(count);
+          const later = start.copy();
+          const opened = await openLong(later, count + 12);
+          await opened.journal.dropBefore(dropsMost ? count + 8 : 9);
+          const live = start.copy();
+          let callCount = 0;
+          live.failIf = () => {
+            callCount += 1;
+            if (callCount !== call) return undefined;
+            for (const path of live.paths()) if (!later.exists(path)) live.drop(path);
+            for (const path of later.paths()) live.put(path, later.contents(path));
+            return undefined;
+          };
+          const { indexes, journalResult } = read(live, options);
+          const { verdict } = journalResult;
+          const where = `call ${call}: ${JSON.stringify(verdict)}`;
+          kinds.add(verdict.kind);
+          ok(["clean", "torn", "dropped"].includes(verdict.kind), where);
+          const first = indexes[0] ?? 0;
+          equal(indexes, range(first, first + indexes.length - 1), where);
+          if (verdict.kind === "dropped") {
+            is(verdict.firstIndex, opened.journal.firstIndex, where);
+            ok(verdict.firstIndex > journalResult.lastIndex + 1, where);
+          } else {
+            ok(journalResult.lastIndex >= count, where);
+            if ("base" in options) ok(indexes.length === 0 || first === options.base.index + 1, where);
+          }
         }
       }
     }
-  }
-  equal([...kinds].sort(), ["clean", "dropped"]);
-});
+    equal([...kinds].sort(), ["clean", "dropped"]);
+  },
+);
 
 test("readJournal() reports corruption when a segment disappears without being dropped", async () => {
   const disk = await longDisk(count);
@@ -206,7 +209,7 @@ test("repairJournal() restarts the journal after the snapshot if it ends too ear
   }
 });
 
-test("repairJournal() with a snapshot can be retried after a crash at any disk call", async () => {
+test.slow("repairJournal() with a snapshot can be retried after a crash at any disk call", async () => {
   const first = sealedFirstIndexes(await longDisk(count))[2] ?? 0;
   const disk = await droppedDisk(first);
   const path = sealedPaths(disk)[1] ?? "";

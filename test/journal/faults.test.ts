@@ -92,26 +92,29 @@ for (const [kind, maxTransferBytes] of [
   ["everysec", Number.POSITIVE_INFINITY],
 ] as const) {
   for (const code of ["EIO", "ENOSPC"]) {
-    test(`recovers when any disk call fails with ${code} (durability ${kind}, ${maxTransferBytes} bytes per call)`, async () => {
-      const baseline = new SimDisk();
-      baseline.maxTransferBytes = maxTransferBytes;
-      const good = await runWorkload(baseline, { kind });
-      ok(good !== undefined && good.acknowledged.length === good.proposed.length && !good.failed);
-      is(baseline.openCount, 0);
-      for (let call = 1; call <= baseline.calls; call += 1) {
-        const disk = new SimDisk();
-        disk.maxTransferBytes = maxTransferBytes;
-        disk.failAt = { call, code };
-        const result = await runWorkload(disk, { kind });
-        const name = disk.trace[call - 1];
-        const what = `call ${call} (${name}) with ${code}`;
-        if (name !== "close") is(disk.openCount, 0, `${what}: files left open`);
-        if (name === "syncData" && result?.failed !== true && !isPreparedSegmentSync(disk, call)) {
-          ok(false, `${what}: the journal kept going after a failed sync`);
+    test.slow(
+      `recovers when any disk call fails with ${code} (durability ${kind}, ${maxTransferBytes} bytes per call)`,
+      async () => {
+        const baseline = new SimDisk();
+        baseline.maxTransferBytes = maxTransferBytes;
+        const good = await runWorkload(baseline, { kind });
+        ok(good !== undefined && good.acknowledged.length === good.proposed.length && !good.failed);
+        is(baseline.openCount, 0);
+        for (let call = 1; call <= baseline.calls; call += 1) {
+          const disk = new SimDisk();
+          disk.maxTransferBytes = maxTransferBytes;
+          disk.failAt = { call, code };
+          const result = await runWorkload(disk, { kind });
+          const name = disk.trace[call - 1];
+          const what = `call ${call} (${name}) with ${code}`;
+          if (name !== "close") is(disk.openCount, 0, `${what}: files left open`);
+          if (name === "syncData" && result?.failed !== true && !isPreparedSegmentSync(disk, call)) {
+            ok(false, `${what}: the journal kept going after a failed sync`);
+          }
+          assertRecovers(disk, result, what, kind === "everysec");
         }
-        assertRecovers(disk, result, what, kind === "everysec");
-      }
-    });
+      },
+    );
   }
 }
 
@@ -120,7 +123,7 @@ function isPreparedSegmentSync(disk: SimDisk, call: number): boolean {
   return disk.trace.slice(call, call + 2).join() === "close,remove";
 }
 
-test("opening a torn journal either recovers it or throws a KronError when any disk call fails", async () => {
+test.slow("opening a torn journal either recovers it or throws a KronError when any disk call fails", async () => {
   const disk = new SimDisk();
   const opened = open(disk);
   for (let number = 1; number <= 20; number += 1) await commit(opened, entryOf(number, 300));

@@ -65,7 +65,7 @@ test("readJournal() reports a missing journal", () => {
   is(read(disk).journalResult.verdict.kind, "missing");
 });
 
-test("readJournal() stays consistent when a writer appends between any two disk calls", async () => {
+test.slow("readJournal() stays consistent when a writer appends between any two disk calls", async () => {
   const total = 40;
   for (let call = 1; call < 60; call += 1) {
     const disk = new SimDisk();
@@ -170,7 +170,7 @@ test("repairJournal() truncates at the damage, saves the removed bytes, and leav
   }
 });
 
-test("repairJournal() can be retried after a crash at any disk call", async () => {
+test.slow("repairJournal() can be retried after a crash at any disk call", async () => {
   const disk = await createJournal();
   const path = `${directory}/kron.aof.0000000000000001`;
   disk.put(path, disk.contents(path).fill(0xaa, 1024, 1030));

@@ -10,21 +10,30 @@ import { type Call, generateSequence, type Step } from "./sequence.ts";
 
 const test = suite("lifecycle model");
 
-test("an embedded Kron agrees with the model", async () => {
-  for (let round = 0; round < roundsOf(30); round++) {
-    const sequence = generateSequence(seedFromEnvironment() + round, 100);
-    await checkSequence(sequence, new Embedded()).catch(async (error: unknown) => {
-      throw await shrink(sequence, error, (shorter) => checkSequence(shorter, new Embedded()));
-    });
-  }
+async function checkSeed(seed: number, stepCount: number): Promise<void> {
+  const sequence = generateSequence(seed, stepCount);
+  await checkSequence(sequence, new Embedded()).catch(async (error: unknown) => {
+    throw await shrink(sequence, error, (shorter) => checkSequence(shorter, new Embedded()));
+  });
+}
+
+test("a short sequence of each kind agrees with its model", async () => {
+  const stepCount = 20;
+  await checkSeed(seedFromEnvironment(), stepCount);
+  await checkQueue(seedFromEnvironment(), stepCount, new Embedded());
+  await checkDependencies(seedFromEnvironment(), stepCount, new Embedded());
 });
 
-test("an embedded queue starts jobs in order, within its limits", async () => {
+test.slow("an embedded Kron agrees with the model", async () => {
+  for (let round = 0; round < roundsOf(30); round++) await checkSeed(seedFromEnvironment() + round, 100);
+});
+
+test.slow("an embedded queue starts jobs in order, within its limits", async () => {
   for (let round = 0; round < roundsOf(25); round++)
     await checkQueue(seedFromEnvironment() + round, 100, new Embedded());
 });
 
-test("embedded jobs wait for their dependencies, and are released once", async () => {
+test.slow("embedded jobs wait for their dependencies, and are released once", async () => {
   for (let round = 0; round < roundsOf(20); round++)
     await checkDependencies(seedFromEnvironment() + round, 100, new Embedded());
 });

@@ -61,7 +61,7 @@ test("a call that fails validation lets nothing overtake the calls before it", a
   assert.is(results.filter(({ status }) => status === "rejected").length, 2);
 });
 
-test("limits the waiting calls, and still admits those that don't have to wait", async () => {
+test.slow("limits the waiting calls, and still admits those that don't have to wait", async () => {
   const queue = new AdmissionQueue();
   const scope = { keys: ["a"], pipeline: "enqueue" };
   let count = 0;

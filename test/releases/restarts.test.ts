@@ -64,7 +64,7 @@ test("a tenant's pause follows the task, and holds no other tenant's jobs", asyn
   await kron.shutdown();
 });
 
-test("a start counts toward the rate exactly once, however often its task moves", async () => {
+test.slow("a start counts toward the rate exactly once, however often its task moves", async () => {
   const app = new App();
   let kron = await app.deploy("billing", { rate: "2/1h" });
   await kron.enqueue("charge", 1);
@@ -108,7 +108,7 @@ test("a deleted queue is listed until it's empty", async () => {
   await after.shutdown();
 });
 
-test("an old release that takes over gives the new one time to connect before a rejected job dies", async () => {
+test.slow("an old release that takes over gives the new one time to connect before a rejected job dies", async () => {
   const dataDir = freshDirectory();
   const [leader, previous, next] = [createKron({ dataDir }), createKron({ dataDir }), createKron({ dataDir })];
   previous.task("mail", { schema: oneOf("old") }, noop);

@@ -105,7 +105,7 @@ test("a retried start resends an unanswered change as the same call, even as the
   assert.type(resent?.ageMs, "number");
 });
 
-test("keeps the calls in flight below the connection's limit", async () => {
+test.slow("keeps the calls in flight below the connection's limit", async () => {
   let calls = 0;
   let peakCalls = 0;
   const runtime = {
@@ -281,7 +281,7 @@ test("a job that's due immediately doesn't run if it was paused before start()",
   await kron.shutdown();
 });
 
-test("an attached instance applies its queued changes in order, before any run starts", async () => {
+test.slow("an attached instance applies its queued changes in order, before any run starts", async () => {
   const dataDir = freshDirectory();
   const leader = createKron({ dataDir });
   await leader.schedule("again", { every: "1h" }, noop);

@@ -65,7 +65,7 @@ test("a follow-up keeps its own payload, and starts without a cursor", async () 
   assert.deepEqual(await (await kron.enqueue("index", "old", options)).result(), ["new", "none"]);
 });
 
-test("dead jobs keep their cursors across a restart, even if they are too large to stay in memory", async () => {
+test.slow("dead jobs keep their cursors across a restart, even if they are too large to stay in memory", async () => {
   const dataDir = freshDirectory();
   const padding = "x".repeat(60_000);
   const before = await start({ dataDir });

@@ -61,7 +61,7 @@ test("update() changes priority and group independently, and both survive a rest
   await kron.shutdown();
 });
 
-test("a job that has been evicted to the history keeps its priority and group", async () => {
+test.slow("a job that has been evicted to the history keeps its priority and group", async () => {
   const kron = createKron();
   kron.task("mail", noop);
   await kron.start();

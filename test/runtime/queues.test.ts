@@ -161,7 +161,7 @@ test("a task name can't refer to another tenant's queue", async () => {
   await kron.shutdown();
 });
 
-test("clear() cancels pending jobs with a history entry each, and leaves everything else alone", async () => {
+test.slow("clear() cancels pending jobs with a history entry each, and leaves everything else alone", async () => {
   const kron = createKron();
   kron.task("doomed", { retry: false }, fail);
   await kron.start();

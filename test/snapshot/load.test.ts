@@ -86,7 +86,7 @@ test("round-trips timers, runs, payloads, and the next free timer index", async 
   assert.is(loaded.timers.insert("next"), lab.state.timers.insert("next"));
 });
 
-test("round-trips a full request table whose keys hold the longest IDs", async () => {
+test.slow("round-trips a full request table whose keys hold the longest IDs", async () => {
   const { state } = createBusyLab();
   const id = "x".repeat(maxTimerIdBytes);
   for (let n = 0; n < 16_384; n++) state.requests.add(`schedule ${id}\n${n}`, { atMs: state.atMs, runs: [] });
@@ -182,7 +182,7 @@ test("detects any missing value other than the metadata", async () => {
   }
 });
 
-test("corrupted bytes either load or throw a KronError", async () => {
+test.slow("corrupted bytes either load or throw a KronError", async () => {
   const random = new Seeded(seedFromEnvironment());
   console.log(`seed ${random.seed}`);
   const intact = await storeOf(createBusyLab().state);

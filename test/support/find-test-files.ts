@@ -5,7 +5,7 @@ import { dirname, join } from "node:path";
 
 /**
  * - `unit`: `npm test`. Fast, deterministic and offline, and needs nothing but Node.js.
- * - `integration`: needs many processes, PostgreSQL, tmux or Chromium.
+ * - `integration`: needs many processes, PostgreSQL, tmux or Chromium. Also has the `test.slow` tests of unit files.
  * - `campaign`: long fault injection runs, and tests that install packages from the registry.
  */
 export const tiers = ["unit", "integration", "campaign"] as const;
@@ -31,7 +31,13 @@ export function findTestFiles(
 ): { readonly files: readonly string[]; readonly unmatched: readonly string[] } {
   const built = readdirSync(root, { recursive: true, encoding: "utf8" }).filter((name) => name.endsWith(".test.js"));
   if (built.length === 0) throw new Error(`No test files under ${root}; run \`npm run build\` first`);
-  const candidates = built.filter((name) => selectedTiers.includes(tierOf(name)));
+
+  const hasSlowTests = (name: string): boolean =>
+    tierOf(name) === "unit" && /\btest\.slow\b/.test(readFileSync(join(root, name), "utf8"));
+  const candidates = built.filter(
+    (name) => selectedTiers.includes(tierOf(name)) || (selectedTiers.includes("integration") && hasSlowTests(name)),
+  );
+
   const files = candidates
     .filter((name) => patterns.length === 0 || patterns.some((pattern) => name.includes(pattern)))
     .map((name) => ({ name, rank: tiers.indexOf(tierOf(name)), bytes: bytesOf(join(root, name)) }))

@@ -20,3 +20,6 @@ export interface TestReport {
   readonly skipped: number;
   readonly problems: readonly string[];
 }
+
+/** Tells a file in the unit tier which tiers are running, separated by commas. Without it, a file runs all of its tests. */
+export const TIERS_VARIABLE = "TEST_TIERS";

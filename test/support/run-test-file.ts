@@ -8,8 +8,8 @@ import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import { Deadline } from "../../scripts/harness/deadline.ts";
-import { isForRegistry, tierOf } from "./find-test-files.ts";
-import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport } from "./report.ts";
+import { isForRegistry, tierOf, type Tier } from "./find-test-files.ts";
+import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport, TIERS_VARIABLE } from "./report.ts";
 
 /** A test file's result. The file passed if `problems` is empty. */
 export interface FileResult {
@@ -43,6 +43,7 @@ export function killTestProcesses(): void {
 export async function runTestFile(
   root: string,
   file: string,
+  selectedTiers: readonly Tier[],
   stallTimeoutMs: number,
   isRetry = false,
 ): Promise<FileResult> {
@@ -58,6 +59,7 @@ export async function runTestFile(
       ...(process.env.NODE_V8_COVERAGE === undefined ? { NODE_COMPILE_CACHE: compiledPath } : {}),
       ...(tierOf(file) === "campaign" ? withoutCoverage : {}),
       ...(isForRegistry(file) || file.startsWith("raft/differential/") ? {} : { NODE_EXTRA_CA_CERTS: undefined }),
+      [TIERS_VARIABLE]: tierOf(file) === "unit" ? selectedTiers.join() : undefined,
       [REPORT_VARIABLE]: String(REPORT_FD),
     },
   });
@@ -68,7 +70,7 @@ export async function runTestFile(
   const exitStatus = await waitForExit(child, reports, stallTimeoutMs, currentTest);
   // About once in several thousand processes, Node.js 20 deadlocks on exit between the main thread and a compiler thread.
   if (!isRetry && exitStatus.exit === "SIGKILL" && currentTest().endsWith(END_OF_FILE)) {
-    return runTestFile(root, file, stallTimeoutMs, true);
+    return runTestFile(root, file, selectedTiers, stallTimeoutMs, true);
   }
   const report = parseReport(reported().split("\n").at(-1) ?? "");
   const seconds = (performance.now() - startedMs) / 1000;

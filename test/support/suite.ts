@@ -8,17 +8,20 @@
  */
 
 import { writeSync } from "node:fs";
+import type { Tier } from "./find-test-files.ts";
 import { inspect } from "node:util";
 import { suite as uvuSuite } from "uvu";
 import { Deadline } from "../../scripts/harness/deadline.ts";
 import { windowsSkipReason } from "./not-on-windows.ts";
-import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport } from "./report.ts";
+import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport, TIERS_VARIABLE } from "./report.ts";
 
 type TestBody = () => void | Promise<void>;
 
 /** Call a suite to add a test, and call `run()` last. There's no `only`, so it can't be left in by accident. */
 export interface Suite {
   (name: string, body: TestBody): void;
+  /** Adds a test that runs with the integration tier, even though its file is in the unit tier. */
+  slow(name: string, body: TestBody): void;
   /** Counts a test as skipped and prints why. */
   skip(name: string, reason: string): void;
   /** If `reason` is set, skips every test and hook added after this call. */
@@ -40,6 +43,9 @@ let suitesUnfinished = 0;
 // A child process that also imports this file must not report on its parent's behalf.
 const reportsToRunner = process.env[REPORT_VARIABLE] === String(REPORT_FD);
 delete process.env[REPORT_VARIABLE];
+
+const selectedTiers = process.env[TIERS_VARIABLE]?.split(",");
+delete process.env[TIERS_VARIABLE];
 
 process.on("exit", (code) => {
   for (const { name } of suitesNotRun) problems.push(`suite "${name}" was never run()`);
@@ -99,7 +105,14 @@ export function suite(name: string, deadlineMs = testMs): Suite {
     };
   };
 
-  return Object.assign(add, {
+  const addIn =
+    (tier: Tier) =>
+    (title: string, body: TestBody): void => {
+      if (selectedTiers === undefined || selectedTiers.includes(tier)) add(title, body);
+    };
+
+  return Object.assign(addIn("unit"), {
+    slow: addIn("integration"),
     skip,
     skipRest(reason: string | undefined): void {
       restSkipReason ??= reason;

@@ -173,6 +173,15 @@ test("runs the unit tier by default, and other tiers on request", () => {
   assert.equal(ran("c.campaign"), ["c"]);
 });
 
+test("runs a unit file's slow tests with the integration tier", () => {
+  const source = `const test = suite("s"); test("a", () => {}); test.slow("b", () => {}); test.slow("c", () => {}); test.run();`;
+  const summaryOf = (...args: string[]) => runFixtures({ "a.test.js": source }, args).lastLine;
+
+  assert.is(summaryOf(), "1 passed, 0 failed, 0 skipped");
+  assert.is(summaryOf("--tier", "integration"), "2 passed, 0 failed, 0 skipped");
+  assert.is(summaryOf("a.test"), "3 passed, 0 failed, 0 skipped");
+});
+
 test("counts each skipped test, and fails on a skip with --no-skips", () => {
   const source = `const test = suite("s"); test("runs", () => {}); test.skipRest("no database");
     test.before(() => { throw new Error("must not run"); }); test("one", () => {}); test("two", () => {}); test.run();`;

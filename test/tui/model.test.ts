@@ -104,7 +104,7 @@ test("G and g jump to the end and start of the list", () => {
   is(withTimersResponse(after(end, ...keys("g")), 100_000).timers.selectedId, "000000");
 });
 
-test("a tall terminal can reach the end of the list by jumping or scrolling", () => {
+test.slow("a tall terminal can reach the end of the list by jumping or scrolling", () => {
   for (const rows of [80, 150, 250]) {
     let model = withTimersResponse(after(modelOf(80, rows, ...connected), ...keys("3")), 1_000);
     is(withTimersResponse(after(model, ...keys("G")), 1_000).timers.selectedId, "000999", `${rows} rows`);

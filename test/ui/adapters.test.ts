@@ -10,7 +10,7 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("dashboard adapters");
 
-test("finished requests leave nothing behind on the server's closing signal", async () => {
+test.slow("finished requests leave nothing behind on the server's closing signal", async () => {
   setFlagsFromString("--expose-gc");
   const collectGarbage = runInNewContext("gc") as () => void;
   const closing = new AbortController().signal;

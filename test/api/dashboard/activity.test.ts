@@ -95,7 +95,7 @@ test("pruned history is a gap", async () => {
   assert.equal(column(await executeOperation(context, "activity", {}), "completed"), [0, 0, 0]);
 });
 
-test("splits activity by tenant and by queue, and marks bursts and pauses", async () => {
+test.slow("splits activity by tenant and by queue, and marks bursts and pauses", async () => {
   const shop = new Shop();
   await shop.add("report", { every: "1m" });
   await shop.rig.clock.advance("1m");

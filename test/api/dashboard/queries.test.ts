@@ -55,7 +55,7 @@ test("the overview starts empty, then lists the timers that are due next, but no
   );
 });
 
-test("a timer's failure is unresolved until it succeeds, even days later", async () => {
+test.slow("a timer's failure is unresolved until it succeeds, even days later", async () => {
   const shop = new Shop();
   await shop.add("weekly", { cron: "0 2 * * THU" });
   shop.errors.set("weekly", "no space");
@@ -113,7 +113,7 @@ test("a recovered job doesn't hide other jobs that are still dead", async () => 
   assert.equal([timerGroup?.openCount, timerGroup?.last.timerId, timerGroup?.lastOpen?.timerId], [1, second, first]);
 });
 
-test("an error that happens every day still counts as a failure", async () => {
+test.slow("an error that happens every day still counts as a failure", async () => {
   const shop = new Shop();
   for (let days = 0; days < 8; days++) {
     await shop.rig.clock.advance(day + 2 * hour);
@@ -203,21 +203,24 @@ test("a request stops waiting for a scan at its deadline", async () => {
   assert.is(await new Deadline(2_000).race(Promise.resolve(1), 0), 1);
 });
 
-test("attributes an error to a restart only if it's new, appears soon afterward, and the task used to succeed", async () => {
-  const causeAfter = async (before: readonly (string | undefined)[], waitMs: number): Promise<number | undefined> => {
-    const shop = new Shop();
-    for (const message of before) await shop.mail(message);
-    await shop.rig.clock.advance(2 * day);
-    await shop.restart();
-    await shop.rig.clock.advance(waitMs);
-    await shop.mail("vatId is missing");
-    return (await shop.group()).afterStart?.atMs;
-  };
-  assert.is(await causeAfter([undefined], hour), startMs + 2 * day);
-  assert.is(await causeAfter([undefined], hour + 1), undefined);
-  assert.is(await causeAfter([undefined, "vatId is missing"], minute), undefined);
-  assert.is(await causeAfter([], minute), undefined);
-});
+test.slow(
+  "attributes an error to a restart only if it's new, appears soon afterward, and the task used to succeed",
+  async () => {
+    const causeAfter = async (before: readonly (string | undefined)[], waitMs: number): Promise<number | undefined> => {
+      const shop = new Shop();
+      for (const message of before) await shop.mail(message);
+      await shop.rig.clock.advance(2 * day);
+      await shop.restart();
+      await shop.rig.clock.advance(waitMs);
+      await shop.mail("vatId is missing");
+      return (await shop.group()).afterStart?.atMs;
+    };
+    assert.is(await causeAfter([undefined], hour), startMs + 2 * day);
+    assert.is(await causeAfter([undefined], hour + 1), undefined);
+    assert.is(await causeAfter([undefined, "vatId is missing"], minute), undefined);
+    assert.is(await causeAfter([], minute), undefined);
+  },
+);
 
 test("shows downtime along with the occurrences missed during it", async () => {
   const shop = new Shop();
@@ -312,7 +315,7 @@ test("the timeline counts each run and due time once, by row and step", async ()
   assert.equal((await shop.query("overview")).peak, { atMs: startMs + 3 * hour, count: 50, prefix: "renew:" });
 });
 
-test("a past timeline shows all of its runs, however many ran later", async () => {
+test.slow("a past timeline shows all of its runs, however many ran later", async () => {
   const shop = new Shop();
   await shop.add("often", { every: "10s" });
   await shop.rig.clock.advance("70m");
@@ -321,7 +324,7 @@ test("a past timeline shows all of its runs, however many ran later", async () =
   assert.equal((await shop.query("timeline", { since: "70m", span: "1m", steps: 6 })).rows, [row]);
 });
 
-test("the timeline merges overflow timers into one row, except those that need attention", async () => {
+test.slow("the timeline merges overflow timers into one row, except those that need attention", async () => {
   const shop = new Shop();
   await Promise.all(Array.from({ length: 300 }, (_, n) => shop.rig.schedule(`t${n}`, { cron: "0 1 * * *" })));
   await shop.add("last", { cron: "0 1 * * *" });
@@ -427,7 +430,7 @@ test("detects ID prefixes within a tenant, even if the tenant's name contains a 
   assert.equal([prefixOf(null, "t:1\u241fa:b"), prefixOf("t:", "t:1\u241fa:b")], [undefined, undefined]);
 });
 
-test("run.explain includes the runs before and after", async () => {
+test.slow("run.explain includes the runs before and after", async () => {
   const shop = new Shop();
   await shop.add("import", { cron: "0 2 * * *", payload: { mode: "full" } });
   await shop.rig.clock.advance("3d");

@@ -120,7 +120,7 @@ test("timer.table sorts by finish time and duration, with unfinished timers last
   equal((await page(service, { sort: "last", descending: true, limit: 3 })).ids, "slow fast t0");
 });
 
-test("every timer.table page matches a full sort of the timers", async () => {
+test.slow("every timer.table page matches a full sort of the timers", async () => {
   const service = new ServiceRig();
   const all = Array.from({ length: 300 }, (_, at) => ({ id: `x${(at * 7_919) % 300}`, second: 1 + ((at * 31) % 17) }));
   const scheduled = all.map(({ id, second }) => service.rig.schedule(id, { every: second * 1_000 }));

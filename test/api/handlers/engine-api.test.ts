@@ -181,7 +181,7 @@ test("Kron for Python's history format includes each attempt's fencing token", a
   api.close();
 });
 
-test("events() filters by query and tells slow or late subscribers how many events they lost", async () => {
+test.slow("events() filters by query and tells slow or late subscribers how many events they lost", async () => {
   const { api, rig } = open();
   let notified = 0;
   const all = api.events({}, () => {
@@ -290,7 +290,7 @@ test("the event stream reports how a timed-out attempt was terminated", async ()
   api.close();
 });
 
-test("events() replays missed events after reconnecting to another process, or reports the loss", async () => {
+test.slow("events() replays missed events after reconnecting to another process, or reports the loss", async () => {
   const service = new ServiceRig();
   const { rig, runtime } = service;
   const journal: JournalEvent[] = [];

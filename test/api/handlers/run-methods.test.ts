@@ -64,7 +64,7 @@ test("run.list filters a snoozed run as scheduled, not retrying", async () => {
   is((await runs(service, { state: ["retrying"] })).length, 0);
 });
 
-test("run.list paginates thousands of runs", async () => {
+test.slow("run.list paginates thousands of runs", async () => {
   const service = new ServiceRig({ concurrency: 2_000 });
   await service.rig.add("many", { every: "1d", overlap: "allow" }, () => new Promise(() => undefined));
   const triggered = Array.from({ length: 1_500 }, () => service.rig.commands.trigger("many", undefined));

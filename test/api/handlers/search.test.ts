@@ -62,7 +62,7 @@ async function fill({ rig }: Shop): Promise<void> {
   await rig.clock.advance("1s");
 }
 
-test("finds a customer's failed job from three weeks ago, along with its error", async () => {
+test.slow("finds a customer's failed job from three weeks ago, along with its error", async () => {
   const shop = new Shop({ limits: { maxEvictable: 2 } });
   const payload = { customer: 4711, to: "gone@example.org" };
   await shop.job("mail:1", { payload, tags: ["shop"] });
@@ -84,7 +84,7 @@ test("finds a customer's failed job from three weeks ago, along with its error",
   assert.is(await shop.ids(runId ?? ""), "mail:1");
 });
 
-test("each query field narrows the search", async () => {
+test.slow("each query field narrows the search", async () => {
   const shop = new Shop();
   await shop.job("a:1", { payload: { to: "gone@a", lines: [{ sku: "Größe-7", paid: true }] }, tags: ["x", "y"] });
   await shop.rig.clock.advance("2d");
@@ -221,7 +221,7 @@ test("never returns or matches a timer's secrets", async () => {
   assert.equal([items.length, JSON.stringify(items).includes("hidden"), await shop.ids("hidden")], [1, false, ""]);
 });
 
-test("finds strings and numbers in closed blocks, which are prefiltered by their raw bytes", async () => {
+test.slow("finds strings and numbers in closed blocks, which are prefiltered by their raw bytes", async () => {
   const shop = new Shop();
   const numbers = [4_711, 70_000, 505_889_732, 2 ** 40, -5_000, 1_234.5];
   for (const number of numbers) await shop.job(`j${numbers.indexOf(number)}`, { payload: { orderNumber: number } });
@@ -252,7 +252,7 @@ test("searches a payload that has many items under a long name", async () => {
   assert.equal([await shop.ids("2"), await shop.ids("kk:last")], ["", "wide"]);
 });
 
-test("scans read only the payloads that they match or return", async () => {
+test.slow("scans read only the payloads that they match or return", async () => {
   const shop = new Shop();
   for (let n = 0; n < 8; n++) await shop.job(`j${n}`, { after: "1d", payload: "x".repeat(150_000) });
   const get = mock.method(shop.rig.engine.state.timers.payloads, "get");
@@ -273,7 +273,7 @@ test("scans read only the payloads that they match or return", async () => {
     assert.is(await countReads(name, {}), 0, name);
 });
 
-test("ends a page with a cursor at its time or size limit, and yields to the event loop", async () => {
+test.slow("ends a page with a cursor at its time or size limit, and yields to the event loop", async () => {
   const shop = new Shop();
   for (let n = 0; n < 4; n++) await shop.job(`j${n}`, { payload: "x".repeat(150_000) });
   const large = await shop.page({});
@@ -306,7 +306,7 @@ test("rejects an invalid query with a helpful message", async () => {
   for (const [query, message] of invalid) assert.match(await shop.ids(query).catch(String), message);
 });
 
-test("finds dates and bigints, both in pending jobs and in closed blocks", async () => {
+test.slow("finds dates and bigints, both in pending jobs and in closed blocks", async () => {
   const shop = new Shop();
   const payload = {
     paid: new Date("2025-03-14T09:30:00Z"),

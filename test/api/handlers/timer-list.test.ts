@@ -48,7 +48,7 @@ test("returns complete timer views", async () => {
   is(rows[0]?.anchorMs, service.rig.engine.state.timers.anchorMs.get(0));
 });
 
-test("pages contain every timer once, sorted by ID", async () => {
+test.slow("pages contain every timer once, sorted by ID", async () => {
   const pages = await list(await withTimers(1_201));
   ok(pages.length >= 3 && pages.every(({ items }) => items.length <= 500));
   equal(idsOf(pages), Array.from({ length: 1_201 }, (_, i) => `timer-${i}`).sort());
@@ -116,7 +116,7 @@ test("rejects invalid parameters and suggests corrections", async () => {
   }
 });
 
-test("adding or cancelling timers during a scan doesn't affect the others", async () => {
+test.slow("adding or cancelling timers during a scan doesn't affect the others", async () => {
   const service = await withTimers(2_000);
   const stream = service.open("timer.list", null, 1);
   while (stream.items.length < 1) await nextTick();
@@ -133,7 +133,7 @@ test("adding or cancelling timers during a scan doesn't affect the others", asyn
   ok(originalIds.every((id) => ids.includes(id)));
 });
 
-test("stops sending pages when the client disconnects", async () => {
+test.slow("stops sending pages when the client disconnects", async () => {
   const service = await withTimers(2_000);
   const stream = service.open("timer.list", null, 1);
   while (stream.items.length < 1) await nextTick();
@@ -143,7 +143,7 @@ test("stops sending pages when the client disconnects", async () => {
   equal([stream.items.length, stream.latePushCount], [1, 0]);
 });
 
-test("in-process results share identical options objects, but not across different at values", async () => {
+test.slow("in-process results share identical options objects, but not across different at values", async () => {
   const service = await withTimers(501);
   for (const year of [2090, 2091]) await service.rig.add(`at ${year}`, { at: `${year}-01-01T00:00:00.000Z` });
   const localRows = await listAll(service.runtime, "timer.list", {});

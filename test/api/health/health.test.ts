@@ -32,17 +32,18 @@ async function withLab(play: (lab: Lab) => Promise<void>, lab = openLab()): Prom
 }
 
 for (const { name, options, play } of scenarios) {
-  test(`raises and clears ${name}`, () =>
+  test.slow(`raises and clears ${name}`, () =>
     withLab(async (lab) => {
       await lab.expect();
       await play(lab);
       assert.ok((await lab.kron.health()).resolved.length > 0);
       await lab.clock.advance("24h");
       assert.equal((await lab.kron.health()).resolved, []);
-    }, openLab(options)));
+    }, openLab(options)),
+  );
 }
 
-test("a failed timer is an issue until it succeeds, even while its next run causes skips", () =>
+test.slow("a failed timer is an issue until it succeeds, even while its next run causes skips", () =>
   withLab(async ({ kron, clock, expect }) => {
     let count = 0;
     await kron.schedule("import", { every: "10m", overlap: "skip", retry: false, timeout: "1h" }, async () => {
@@ -55,9 +56,10 @@ test("a failed timer is an issue until it succeeds, even while its next run caus
     await expect("warning dead-timer import");
     await clock.advance("11m");
     await expect();
-  }));
+  }),
+);
 
-test("counts the dead jobs that have the same error, and shows what it says", () =>
+test.slow("counts the dead jobs that have the same error, and shows what it says", () =>
   withLab(async ({ kron, clock }) => {
     kron.task<string>("parse", { retry: false }, ({ payload }) => {
       if (payload !== "") throw new Error(JSON.stringify([{ path: [payload], message: "Required" }], null, 2));
@@ -67,7 +69,8 @@ test("counts the dead jobs that have the same error, and shows what it says", ()
 
     const { issues } = await kron.health();
     assertHas(issues[0] as HealthIssue, { count: 3, errorCount: 2, error: "email: Required" });
-  }));
+  }),
+);
 
 test("an outage shows its most common error, not its latest", () =>
   withLab(async ({ kron, clock, expect }) => {
@@ -112,7 +115,7 @@ test("a slow job that reports progress isn't hung until it stops reporting", () 
     await expect();
   }));
 
-test("a batch's few bad jobs are a warning, however long they retry after the good ones", () =>
+test.slow("a batch's few bad jobs are a warning, however long they retry after the good ones", () =>
   withLab(async ({ kron, clock, expect }) => {
     kron.task<number>("mail", { retry: { maxAttempts: 4, base: "20m" } }, ({ payload }) => {
       if (payload % 20 === 0) throw new Error("Bounced");
@@ -123,7 +126,8 @@ test("a batch's few bad jobs are a warning, however long they retry after the go
       assert.is.not((await kron.health()).status, "critical");
     }
     await expect("warning dead-jobs mail");
-  }));
+  }),
+);
 
 test("retrying the dead jobs ends an outage, and one more death doesn't bring it back", () =>
   withLab(async ({ kron, clock, expect }) => {
@@ -144,7 +148,7 @@ test("retrying the dead jobs ends an outage, and one more death doesn't bring it
     await expect("warning dead-jobs mail");
   }));
 
-test("snoozing is an issue once it holds back a timer, but not if it's how a task always works", () =>
+test.slow("snoozing is an issue once it holds back a timer, but not if it's how a task always works", () =>
   withLab(async ({ kron, clock, expect }) => {
     kron.task<number>("poll", ({ payload: readyAtMs }) => {
       if (clock.nowMs() < readyAtMs) throw new SnoozeError("5m");
@@ -158,7 +162,8 @@ test("snoozing is an issue once it holds back a timer, but not if it's how a tas
     }
     await clock.advance("1h");
     assertHas(await expect("critical stalled import"), { cause: "snoozing" });
-  }));
+  }),
+);
 
 test("a deadlocked queue is critical", () =>
   withLab(async ({ kron, clock, expect }) => {
@@ -215,7 +220,7 @@ test("occurrences missed during a pause aren't an issue", () =>
     await expect();
   }));
 
-test("hundreds of failing timers collapse into ten issues and a summary", () =>
+test.slow("hundreds of failing timers collapse into ten issues and a summary", () =>
   withLab(async ({ kron, clock }) => {
     kron.task("renew", { maxAttempts: 1 }, brokenHandler("Declined").handler);
     await Promise.all(
@@ -225,7 +230,8 @@ test("hundreds of failing timers collapse into ten issues and a summary", () =>
     const { issues, checks, unhealthyTimerCount } = await kron.health();
     assert.equal([issues.length, checks[1]?.value, unhealthyTimerCount], [11, 250, 250]);
     assertHas(issues[10] as HealthIssue, { kind: "more-timers", count: 240 });
-  }));
+  }),
+);
 
 test("a tenant sees only its own issues, and a shared pause counts only its own jobs", () =>
   withLab(async ({ kron, clock }) => {

@@ -54,7 +54,7 @@ class App {
   }
 }
 
-test("an outage is reported once, and so is its recovery, however often the leader changes", async () => {
+test.slow("an outage is reported once, and so is its recovery, however often the leader changes", async () => {
   await using app = new App();
   let kron = await app.start();
   await kron.tenant("acme").enqueue("mail", null, { after: "3d" });
@@ -74,7 +74,7 @@ test("an outage is reported once, and so is its recovery, however often the lead
   assert.equal([app.events, app.logged, app.alerts], [outage, outage, ["critical mail", "recovered mail"]]);
 });
 
-test("jobs that retry and then die are one outage", async () => {
+test.slow("jobs that retry and then die are one outage", async () => {
   await using app = new App();
   const kron = await app.start();
   let isBroken = true;
@@ -92,7 +92,7 @@ test("jobs that retry and then die are one outage", async () => {
   assert.not.match(JSON.stringify(app.notifications), "s3cret");
 });
 
-test("an alert gets out while hung handlers hold every slot", async () => {
+test.slow("an alert gets out while hung handlers hold every slot", async () => {
   await using app = new App();
   const kron = await app.start();
   kron.task("sync", ({ signal }) => new Promise((resolve) => signal.addEventListener("abort", resolve)));
@@ -102,7 +102,7 @@ test("an alert gets out while hung handlers hold every slot", async () => {
   assert.equal(app.alerts, ["critical sync"]);
 });
 
-test("a critical task's dead job and the outage that follows are one issue", async () => {
+test.slow("a critical task's dead job and the outage that follows are one issue", async () => {
   await using app = new App();
   const kron = await app.start();
   const payout = brokenHandler("Declined");
@@ -169,7 +169,7 @@ async function scheduleCrowd(kron: Kron, options: { readonly severity?: "warning
   return renew;
 }
 
-test("hundreds of timers with warnings neither page anyone nor hide a critical one", async () => {
+test.slow("hundreds of timers with warnings neither page anyone nor hide a critical one", async () => {
   await using app = new App();
   const kron = await app.start();
   await scheduleCrowd(kron, { severity: "warning" });
@@ -179,7 +179,7 @@ test("hundreds of timers with warnings neither page anyone nor hide a critical o
   assert.equal(app.alerts, ["critical backup"]);
 });
 
-test("hundreds of failing timers don't hide one that has its own rule", async () => {
+test.slow("hundreds of failing timers don't hide one that has its own rule", async () => {
   await using app = new App();
   const kron = await app.start({ notify: [{ task: "page", match: ["backup"] }] });
   await scheduleCrowd(kron);
@@ -189,7 +189,7 @@ test("hundreds of failing timers don't hide one that has its own rule", async ()
   assert.equal(app.alerts, ["critical backup"]);
 });
 
-test("the timers beyond the limit share an alert, and don't displace an open issue", async () => {
+test.slow("the timers beyond the limit share an alert, and don't displace an open issue", async () => {
   await using app = new App();
   const kron = await app.start();
   const renew = await scheduleCrowd(kron);

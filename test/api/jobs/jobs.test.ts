@@ -228,30 +228,33 @@ test("an error's count, list, and bulk change agree, even if other errors contai
   is(await codeOf(() => shop.start("job.count", { query: "fingerprint:timeout" })), "KRON_OPTION_INVALID");
 });
 
-test("a bulk retry covers evicted jobs and several batches, preserves idempotency keys, and runs only once", async () => {
-  const shop = new Shop();
-  await shop.enqueue(names("old", 600), { payload: "Down" });
-  await shop.evict();
-  await shop.enqueue(names("new", 3), { payload: "Down" });
-  await shop.enqueue("other tenant", { payload: "Down" }, "other");
-  const { asOfMs: asOf, totals } = await shop.list("dead");
-  await shop.rig.clock.advance(1);
-  await shop.enqueue("after the list", { payload: "Down" });
-  const keys = shop.started.splice(0).slice(0, 603);
-  const selection = { state: ["dead"], asOf, requestId: "one" } as const;
-  equal([totals.dead, (await shop.change("retry", { ...selection, dryRun: true })).changedCount], [603, 603]);
-  is(shop.started.length, 0);
-  const concurrent = shop.start("job.change", { action: "retry", queue: "mail", tenant: "", ...selection });
-  const result = await shop.change("retry", selection);
-  equal([result.changedCount, result.skippedCount, await concurrent], [603, 0, result]);
-  await shop.rig.clock.advance(1);
-  // They've all died again. Neither a second click nor a resend after a failover may retry them.
-  is((await shop.change("retry", { ...selection, requestId: "two" })).matchedCount, 0);
-  shop.restart();
-  equal(await shop.change("retry", { ...selection, query: "old", asOf: undefined }), result);
-  equal(shop.started.map(({ key }) => key).sort(), keys.map(({ key }) => key).sort());
-  assertLogVerifies(shop.rig.store.entries());
-});
+test.slow(
+  "a bulk retry covers evicted jobs and several batches, preserves idempotency keys, and runs only once",
+  async () => {
+    const shop = new Shop();
+    await shop.enqueue(names("old", 600), { payload: "Down" });
+    await shop.evict();
+    await shop.enqueue(names("new", 3), { payload: "Down" });
+    await shop.enqueue("other tenant", { payload: "Down" }, "other");
+    const { asOfMs: asOf, totals } = await shop.list("dead");
+    await shop.rig.clock.advance(1);
+    await shop.enqueue("after the list", { payload: "Down" });
+    const keys = shop.started.splice(0).slice(0, 603);
+    const selection = { state: ["dead"], asOf, requestId: "one" } as const;
+    equal([totals.dead, (await shop.change("retry", { ...selection, dryRun: true })).changedCount], [603, 603]);
+    is(shop.started.length, 0);
+    const concurrent = shop.start("job.change", { action: "retry", queue: "mail", tenant: "", ...selection });
+    const result = await shop.change("retry", selection);
+    equal([result.changedCount, result.skippedCount, await concurrent], [603, 0, result]);
+    await shop.rig.clock.advance(1);
+    // They've all died again. Neither a second click nor a resend after a failover may retry them.
+    is((await shop.change("retry", { ...selection, requestId: "two" })).matchedCount, 0);
+    shop.restart();
+    equal(await shop.change("retry", { ...selection, query: "old", asOf: undefined }), result);
+    equal(shop.started.map(({ key }) => key).sort(), keys.map(({ key }) => key).sort());
+    assertLogVerifies(shop.rig.store.entries());
+  },
+);
 
 test("bulk changes recheck each job, and leave recurring timers alone", async () => {
   const shop = await busyShop();
@@ -369,7 +372,7 @@ test("per-tenant dead counts track evicted jobs, even if the total stays the sam
   equal(await deadCounts(), [0, 1]);
 });
 
-test("a retried job's wait time starts at the retry, and it's listed in execution order", async () => {
+test.slow("a retried job's wait time starts at the retry, and it's listed in execution order", async () => {
   const shop = new Shop({ concurrency: 1 });
   await shop.enqueue("dead", { payload: "Down" });
   await shop.rig.clock.advance(72 * hour);
@@ -446,7 +449,7 @@ test("a selection excludes a job that was dismissed after asOf", async () => {
   equal(await shop.ids("dismissed"), ["after"]);
 });
 
-test("a missed job stays a health issue, no matter how many other jobs complete", async () => {
+test.slow("a missed job stays a health issue, no matter how many other jobs complete", async () => {
   const shop = new Shop();
   await shop.enqueue("missed", { at: shop.rig.clock.nowMs() - 120_000, misfire: "skip" });
   const kinds = async () => (await shop.call("health", {})).issues.map(({ kind }) => kind);

@@ -14,7 +14,7 @@ async function history(service: ServiceRig, params: unknown) {
   return pages.map(({ items }) => items);
 }
 
-test("timer.history returns entries in pages, and filters them by time", async () => {
+test.slow("timer.history returns entries in pages, and filters them by time", async () => {
   const service = new ServiceRig();
   await service.rig.add("quick", { every: "1s", retry: false }, ({ attempt }) => {
     if (service.rig.clock.nowMs() % 3_000 === 0) throw new Error("boom");
@@ -116,7 +116,7 @@ test("sends log lines and progress even if their fields can't be serialized", ()
   });
 });
 
-test("a stalled client loses the oldest events past the limit and receives a count instead", async () => {
+test.slow("a stalled client loses the oldest events past the limit and receives a count instead", async () => {
   const service = new ServiceRig();
   const stream = service.open("events", { types: ["CLOCK_STEPPED"] }, 1);
   await Promise.resolve();

@@ -102,7 +102,7 @@ test("an expired lease retries the run immediately and invalidates the old fenci
   assert.equal(checkState(rig.engine.state), []);
 });
 
-test("accepts a result that arrived on time but was read after an event loop stall", async () => {
+test.slow("accepts a result that arrived on time but was read after an event loop stall", async () => {
   const rig = new EngineRig();
   const work = new WorkerRig(rig);
   const { clock } = rig;

@@ -222,7 +222,7 @@ function assertReplayMatches(limits: StateLimits, log: readonly Entry[], digests
   });
 }
 
-test("random logs preserve every invariant and replay to the same digests", () => {
+test.slow("random logs preserve every invariant and replay to the same digests", () => {
   fc.assert(
     fc.property(limitsArbitrary, drawsArbitrary, (limits, draws) => {
       const model = new Model(limits);
@@ -234,7 +234,7 @@ test("random logs preserve every invariant and replay to the same digests", () =
   );
 });
 
-test("well-formed hostile records are either rejected or harmless", () => {
+test.slow("well-formed hostile records are either rejected or harmless", () => {
   fc.assert(
     fc.property(limitsArbitrary, drawsArbitrary, (limits, draws) => {
       const model = new Model(limits);

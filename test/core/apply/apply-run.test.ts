@@ -102,7 +102,7 @@ test("limits running attempts only by concurrency when overlap is allowed", () =
   assert.is(lab.state.runningCount, 11);
 });
 
-test("live run counters don't overflow at 16 bits", () => {
+test.slow("live run counters don't overflow at 16 bits", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 1);
   const records = Array.from({ length: 65_537 }, (_, i): LogRecord => [Kind.RUN_DUE, timer, i + 1, i + 2, 0, 0]);

@@ -79,7 +79,7 @@ test("allows a one-time timer to be rescheduled before its latest occurrence", (
   }
 });
 
-test("starting partway through a log reports no problems that a full verification wouldn't", () => {
+test.slow("starting partway through a log reports no problems that a full verification wouldn't", () => {
   const numbers = fc.array(fc.nat({ max: 1_000_000 }), { minLength: 8, maxLength: 300 });
   fc.assert(
     fc.property(numbers, fc.boolean(), fc.nat({ max: 100 }), (drawn, hostile, percent) => {

@@ -381,7 +381,7 @@ test("caps the findings it stores, but counts them all", () => {
   assert.equal([findings.notes.length, findings.noteCount], [maxFindings, maxFindings + 5]);
 });
 
-test("the verifier agrees with the state for any log", () => {
+test.slow("the verifier agrees with the state for any log", () => {
   const scheduleProblemCodes = new Set([
     ...["occurrence-missing", "occurrence-off-schedule", "occurrence-dropped", "wrong-count", "timer-stuck"],
   ]);

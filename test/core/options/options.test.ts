@@ -335,7 +335,7 @@ test("compiles cron expressions and propagates compile errors", () => {
   );
 });
 
-test("any input yields either a definition that round-trips or a KronError", () => {
+test.slow("any input yields either a definition that round-trips or a KronError", () => {
   const value = fc.oneof(
     fc.constantFrom("1s", "all", "allow", "or", 5, 100, "random", "* * * * *", false),
     fc.anything({ maxDepth: 1 }),

@@ -148,7 +148,7 @@ test("a large DueQueue is reusable after it's drained", () => {
   assert.throws(() => backlog.set(-1, 0), isAssertion);
 });
 
-test("DueQueue behaves like a list sorted by due time, rank, and item", () => {
+test.slow("DueQueue behaves like a list sorted by due time, rank, and item", () => {
   // Small ranges make moves, removals, and ties common.
   const step = fc.oneof(
     { weight: 4, arbitrary: fc.tuple(fc.constant("set"), fc.nat(60), fc.integer({ min: -9, max: 30 })) },

@@ -192,7 +192,7 @@ const scenarios = fc.record({
   prune: fc.boolean(),
 });
 
-test("applying a plan creates the declared timers, and a second plan changes nothing", () => {
+test.slow("applying a plan creates the declared timers, and a second plan changes nothing", () => {
   fc.assert(
     fc.property(scenarios, ({ wanted, existing, markedIds, options, prune }) => {
       const option = (at: number): ScheduleOptions => options[at] ?? every;

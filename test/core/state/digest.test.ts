@@ -143,7 +143,7 @@ test("ignores key order, and treats -0 as 0 and undefined as null", () => {
   assert.is(payloadDigest(Object.assign(Object.create(null), { a: 1 })), payloadDigest({ a: 1 }));
 });
 
-test("rarely collides, and is stable across a JSON round trip", () => {
+test.slow("rarely collides, and is stable across a JSON round trip", () => {
   const seen = new Set<string>();
   const lab = new StateLab();
   const timerIndex = lab.create("a", definitionOf(), 11_000);

@@ -98,7 +98,7 @@ test("asserts on an invalid ID or index, and leaves the table unchanged", () => 
   assert.is(table.indexOf("a".repeat(1_024)), 2 ** 24 - 1);
 });
 
-test("behaves like a map under random inserts and removals", () => {
+test.slow("behaves like a map under random inserts and removals", () => {
   const text = fc.oneof(fc.nat(60).map(String), fc.string({ minLength: 1, maxLength: 40, unit: codePoint }));
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.nat(40), text), { maxLength: 300, size: "max" }), (steps) => {
@@ -127,7 +127,7 @@ test("behaves like a map under random inserts and removals", () => {
   );
 });
 
-test("garbage stays proportional to live data as 100,000 IDs churn", () => {
+test.slow("garbage stays proportional to live data as 100,000 IDs churn", () => {
   const table = new IdTable();
   const count = 100_000;
   const name = (timerIndex: number, round: number): string =>
@@ -159,7 +159,7 @@ test("a table of ten IDs uses only 1 KiB of string storage", () => {
   assert.is(table.textBytes, 1_024);
 });
 
-test("finds IDs whose hashes collide in the low 10 bits", () => {
+test.slow("finds IDs whose hashes collide in the low 10 bits", () => {
   const table = new IdTable();
   const colliding: string[] = [];
   for (let n = 0; colliding.length < 1_000; n++) {
@@ -200,7 +200,7 @@ test("idHash() distinguishes trailing zero bytes, and reads only the given range
   assert.is(hash(1, 2, 3, 4, 5), idHash(viewOf(Uint8Array.from([1, 2, 3, 4, 5])), 0, 5));
 });
 
-test("a restored table behaves like one built by inserts", () => {
+test.slow("a restored table behaves like one built by inserts", () => {
   for (const count of [0, 1, 15, 16, 17, 100, 70_000]) {
     const restored = new IdTable();
     // Every third index is unused.

@@ -50,7 +50,7 @@ test("keyedHash() matches the HalfSipHash-2-4 test vectors", () => {
   equal(hashOf("\u0100\u0302"), [0x178ae7d5, 0xa12ee55b]);
 });
 
-test("get() finds exactly the IDs that were added and not deleted", () => {
+test.slow("get() finds exactly the IDs that were added and not deleted", () => {
   const ids = createFilledTable(40_000);
   for (let n = 1; n <= 40_000; n += 2) ids.delete(`job:${n}`);
   ids.delete("never");
@@ -63,7 +63,7 @@ test("get() finds exactly the IDs that were added and not deleted", () => {
   ok(ids.parts().every(([, bytes]) => bytes.buffer.byteLength < 200));
 });
 
-test("get() finds IDs in large partitions, which move their entries differently", () => {
+test.slow("get() finds IDs in large partitions, which move their entries differently", () => {
   const count = 150_000;
   const ids = createFilledTable(count);
   ok(ids.parts().some(([, bytes]) => bytes.length > 50 * 16));
@@ -104,7 +104,7 @@ function groupsOf(changes: TombstoneChanges): NumberedBytes[] {
   return step.value;
 }
 
-test("takeChanges() returns a snapshot that's unaffected by later changes and restores the table", () => {
+test.slow("takeChanges() returns a snapshot that's unaffected by later changes and restores the table", () => {
   const createTable = (): Tombstones => {
     const table = createFilledTable(10_000);
     table.add([{ id: "far", ...tombstoneAt(2 ** 47 + 2) }], "");

@@ -82,7 +82,7 @@ test("parseCron() distinguishes similar expressions", () => {
   for (const [left, right] of pairs) assert.notEqual(keyOf(left), keyOf(right), `${left} and ${right}`);
 });
 
-test("resolves H from the seed, within its range and step", () => {
+test.slow("resolves H from the seed, within its range and step", () => {
   const minutes = new Set<number>();
   for (let seed = 0; seed < 500; seed += 1) {
     const parsed = parseCron("H H(2-4) H H H", seed);
@@ -220,7 +220,7 @@ test("limits the input length, and keeps error messages short and printable", ()
   assert.match(odd, /^[ -~]+$/);
 });
 
-test("returns the same result for cached and evicted expressions", () => {
+test.slow("returns the same result for cached and evicted expressions", () => {
   const minutes = Array.from({ length: 60 }, (_, minute) => minute);
   const ranges = minutes.flatMap((to) => minutes.slice(0, to + 1).map((from) => `${from}-${to}`));
   for (const range of [...ranges.slice(0, 1100), "0-2", "0-2"]) {
@@ -230,7 +230,7 @@ test("returns the same result for cached and evicted expressions", () => {
   }
 });
 
-test("any string either parses or throws KRON_CRON_INVALID", () => {
+test.slow("any string either parses or throws KRON_CRON_INVALID", () => {
   const letters = fc.constantFrom(..."0123456789*/-,?LWH#+()@ \tMONFRIJAdaily");
   const text = fc.string({ unit: letters, maxLength: 40 });
   const fields = fc.array(fc.string({ unit: letters, minLength: 1, maxLength: 8 }), { minLength: 5, maxLength: 7 });

@@ -90,7 +90,7 @@ test("next() agrees with croner and cron-parser on times of day and months", () 
   fc.assert(property, { numRuns: roundsOf(150) });
 });
 
-test("next() agrees with croner and cron-parser on either day field", () => {
+test.slow("next() agrees with croner and cron-parser on either day field", () => {
   const weekday = fc.oneof(number(0, 6), fc.constantFrom("MON-FRI", "SAT,SUN", "1,3", "fri"));
   const monthDay = fc.oneof(number(1, 31), fc.constantFrom("1,15", "10-12", "L"));
   const fields = fc.oneof(
@@ -140,7 +140,7 @@ test("next() agrees with cron-parser on n#k, nL, and leap days", () => {
   fc.assert(property, { numRuns: roundsOf(60) });
 });
 
-test("next() agrees with the cron package, except for two cases in docs/migrate/cron.md", () => {
+test.slow("next() agrees with the cron package, except for two cases in docs/migrate/cron.md", () => {
   const newYork = systemZones().get("America/New_York");
   const both = (expression: string, from: string): [ours: string[], theirs: string[]] => {
     const cron = compileCron(expression, { zone: newYork });

@@ -41,7 +41,7 @@ function transitionsOf(zone: Zone): string {
   return changes.join();
 }
 
-test("daily, weekly, and quarterly schedules advance without gaps in every zone, 2015 to 2037", () => {
+test.slow("daily, weekly, and quarterly schedules advance without gaps in every zone, 2015 to 2037", () => {
   const all = Intl.supportedValuesOf("timeZone").map((name) => zones.get(name));
   // Deduplicate, since about 300 zones share their transitions with another.
   for (const zone of casesOf(new Map(all.map((zone) => [transitionsOf(zone), zone])).values())) {

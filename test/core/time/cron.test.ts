@@ -151,7 +151,7 @@ test("@reboot is never due", () => {
   assert.equal(cron.describe(), "Once each time Kron starts.");
 });
 
-test("count() agrees with iterating next()", () => {
+test.slow("count() agrees with iterating next()", () => {
   const expressions = ["*/7 * * * *", "30 2 * * *", "0 */3 * * *", "5,50 1-4 * * MON", "0 0 L,15W * 5#2", "@hourly"];
   const at = fc.integer({ min: Date.UTC(2015, 0, 1), max: Date.UTC(2035, 0, 1) });
   const span = fc.integer({ min: -5, max: 3 * 86_400_000 });

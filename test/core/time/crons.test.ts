@@ -20,7 +20,7 @@ test("shares instances with the same expression, zone, and policies", () => {
   assert.equal(crons.size, 5);
 });
 
-test("caches H expressions by their resolved values", () => {
+test.slow("caches H expressions by their resolved values", () => {
   const crons = new CronCache();
   for (let hashSeed = 0; hashSeed < 5000; hashSeed += 1) {
     const cron = crons.get("h * * * *", { zone, hashSeed });
@@ -30,7 +30,7 @@ test("caches H expressions by their resolved values", () => {
   assert.equal(crons.size, 60);
 });
 
-test("caches at most 10,000 expressions", () => {
+test.slow("caches at most 10,000 expressions", () => {
   const crons = new CronCache();
   const first = crons.get("0 0 0 1 1 * 1970", { zone });
   for (let index = 0; index < 10_000; index += 1) {

@@ -26,7 +26,7 @@ function spansOf(zone: Zone, from: number, until: number): ZoneSpan[] {
   return spans;
 }
 
-test("offsetMs() agrees with Intl at random instants in a sample of zones, 1900 to 2100", () => {
+test.slow("offsetMs() agrees with Intl at random instants in a sample of zones, 1900 to 2100", () => {
   const names = Intl.supportedValuesOf("timeZone").filter((_, index) => index % 4 === 0);
   for (const name of names) {
     const zone = zones.get(name);

@@ -129,7 +129,7 @@ test("returns targets that can't hold secrets as is, and copies the HTTP body", 
   assert.equal([body.list, Object.isFrozen(body.list)], [[1], false]);
 });
 
-test("runs in linear time on long strings", () => {
+test.slow("runs in linear time on long strings", () => {
   // A quadratic algorithm would take minutes on these.
   for (const text of [
     "a".repeat(500_000),

@@ -49,7 +49,7 @@ test("a batch creates no jobs if only some of them fit, and a cancelled ID needs
   assert.equal(await rig.settle(enqueue("charge", "a", "b")), ["created", "created"]);
 });
 
-test("cancels a timer and its waiting runs with a single record", async () => {
+test.slow("cancels a timer and its waiting runs with a single record", async () => {
   const waiting = 10_010;
   const rig = new EngineRig({ concurrency: 1, maxWaiting: waiting, wantsRoutineRuns: false });
   await rig.add("t", { every: "1h", overlap: "allow" }, () => new Promise(() => undefined));

@@ -51,7 +51,7 @@ test("a write that fails gives its room back", async () => {
   assert.equal(await scheduleAll(rig, ["a", "b"], payload), ["none", "KRON_QUEUE_FULL"]);
 });
 
-test("failing jobs stop growing near the heap's limit, and all run once the failures end", async () => {
+test.slow("failing jobs stop growing near the heap's limit, and all run once the failures end", async () => {
   const heap = 100_000;
   const rig = new EngineRig({ concurrency: 2, backlogLimits: { ...noBacklogLimits, heap } });
   const ids = idsOf(200);

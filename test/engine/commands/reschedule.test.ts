@@ -50,7 +50,7 @@ test("a timer that's due immediately doesn't run if the next call pauses, cancel
   assertLogVerifies(rig.store.entries());
 });
 
-test("the last call wins for any random sequence of concurrent calls", async () => {
+test.slow("the last call wins for any random sequence of concurrent calls", async () => {
   const firstSeed = seedFromEnvironment();
   const rules: readonly ScheduleOptions[] = [
     { every: "100ms", overlap: "skip" },

@@ -79,7 +79,7 @@ test("a new schedule records due occurrences as missed, while other changes keep
   assert.equal(work.startedAt, [32]);
 });
 
-test("a cron timer completes after its last year, with a warning if it's already exhausted", async () => {
+test.slow("a cron timer completes after its last year, with a warning if it's already exhausted", async () => {
   const rig = new EngineRig({ start: "2026-12-30T00:00:00Z" });
   await rig.add("last", { cron: "0 0 0 31 12 ? 2026" });
   await rig.add("typo", { cron: "0 0 0 1 6 ? 2025" });

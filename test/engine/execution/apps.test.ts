@@ -46,7 +46,19 @@ test("a handler in an app gets the same context as a local one, and its logs, pr
   const app = await RigApp.start(rig);
   const seen: Record<string, unknown>[] = [];
   const callback = (context: RunContext): object => {
-    const { signal, log, progress, runId, fencingToken, timerId, jobId, idempotencyKey, ...same } = context;
+    const {
+      signal,
+      log,
+      progress,
+      saveCursor,
+      dependencies,
+      runId,
+      fencingToken,
+      timerId,
+      jobId,
+      idempotencyKey,
+      ...same
+    } = context;
     seen.push({ ...same, hasJobId: jobId === timerId, key: idempotencyKey.replace(timerId, "") });
     log.warn("hot", { degrees: 90 });
     progress(0.5, "half");
@@ -446,7 +458,7 @@ test("a dead app's timers are orphaned unless another process has their handlers
   equal([rig.view("alone").state, work.startedAt], ["orphaned", [60, 60]]);
 });
 
-test("a timer that reuses an evicted timer's index doesn't inherit its apps", async () => {
+test.slow("a timer that reuses an evicted timer's index doesn't inherit its apps", async () => {
   const rig = new EngineRig({ limits: { maxEvictable: 1 } });
   const app = await RigApp.start(rig);
   const ids = Array.from({ length: 1_300 }, (_, number) => `t${number}`);
@@ -575,28 +587,31 @@ test("a proposed run frees its slot if the engine's start record fails to commit
   equal([work.startedAt.length, rig.engine.runningCount], [1, 0]);
 });
 
-test("an app keeps the new callback of an ID that's reused while its old callback is waiting to be freed", async () => {
-  for (const isCongested of [false, true]) {
-    const rig = new EngineRig();
-    const app = await RigApp.start(rig);
-    const finishTimers = async (prefix: string, count: number): Promise<void> => {
-      const ids = Array.from({ length: count }, (_, index) => `${prefix}${index}`);
-      await rig.settle(Promise.all(ids.map((id) => app.schedule(id, { after: "1d" }, hang))));
-      await rig.settle(Promise.all(ids.map((id) => rig.commands.cancel(id, false))));
-    };
-    await app.add("t", { after: 0 }, () => undefined);
-    if (isCongested) app.queuedBytes = 2 ** 30;
-    // The last 1,000 callbacks are retained, and older ones are freed in batches of 100.
-    await finishTimers("a", isCongested ? 1_110 : 1_010);
-    await app.add("t", { after: "1m" }, () => "new");
-    app.queuedBytes = 0;
-    await rig.clock.advance(10);
-    await finishTimers("b", 100);
-    await rig.clock.advance("1m");
-    equal([lastEvent(rig), rig.history("t").some(({ result }) => result === "new")], ["RUN_SUCCEEDED 1", true]);
-    is(app.callbacks.has("a0"), false);
-  }
-});
+test.slow(
+  "an app keeps the new callback of an ID that's reused while its old callback is waiting to be freed",
+  async () => {
+    for (const isCongested of [false, true]) {
+      const rig = new EngineRig();
+      const app = await RigApp.start(rig);
+      const finishTimers = async (prefix: string, count: number): Promise<void> => {
+        const ids = Array.from({ length: count }, (_, index) => `${prefix}${index}`);
+        await rig.settle(Promise.all(ids.map((id) => app.schedule(id, { after: "1d" }, hang))));
+        await rig.settle(Promise.all(ids.map((id) => rig.commands.cancel(id, false))));
+      };
+      await app.add("t", { after: 0 }, () => undefined);
+      if (isCongested) app.queuedBytes = 2 ** 30;
+      // The last 1,000 callbacks are retained, and older ones are freed in batches of 100.
+      await finishTimers("a", isCongested ? 1_110 : 1_010);
+      await app.add("t", { after: "1m" }, () => "new");
+      app.queuedBytes = 0;
+      await rig.clock.advance(10);
+      await finishTimers("b", 100);
+      await rig.clock.advance("1m");
+      equal([lastEvent(rig), rig.history("t").some(({ result }) => result === "new")], ["RUN_SUCCEEDED 1", true]);
+      is(app.callbacks.has("a0"), false);
+    }
+  },
+);
 
 test("a busy app aborts an assigned attempt as soon as it hears of the cancellation", async () => {
   for (const busyFor of ["1s", "7s"]) {

@@ -26,7 +26,7 @@ function longestEntry(rig: EngineRig): number {
   return Math.max(...rig.store.entries().map((entry) => packCopy(entry).length));
 }
 
-test("splits errors with long messages and stacks across entries", async () => {
+test.slow("splits errors with long messages and stacks across entries", async () => {
   const { rig, go } = await startBlockedAttempts(() => {
     const error = new Error("m".repeat(4_000));
     error.stack = "s".repeat(16_000);

@@ -112,7 +112,7 @@ test("an attempt that didn't queue times out to the millisecond, and the error m
   }
 });
 
-test("a timeout never fires early, and is at most one wakeup late", async () => {
+test.slow("a timeout never fires early, and is at most one wakeup late", async () => {
   const random = new Seeded(seedFromEnvironment());
   const below = (n: number): number => random.int(0, n - 1);
   console.log(`seed ${random.seed}`);
@@ -167,7 +167,7 @@ test("a second stall while results are being read doesn't time out an attempt th
   assert.is(rig.history("ends")[0]?.outcome, "SUCCEEDED");
 });
 
-test("an attempt that never gets a thread doesn't time out, and can be cancelled immediately", async () => {
+test.slow("an attempt that never gets a thread doesn't time out, and can be cancelled immediately", async () => {
   const rig = new EngineRig();
   const threads = new Threads(rig, 0, () => 0);
   await schedule(rig, 2, () => ({ timeout: "1s", grace: "1h" }));

@@ -117,7 +117,7 @@ test("booting with a time before the last run isn't mistaken for a correction", 
   assert.equal(machine.runs, []);
 });
 
-test("delays that start while the clock is behind keep their duration", async () => {
+test.slow("delays that start while the clock is behind keep their duration", async () => {
   const boots = [
     ...wrongTimes.map((time) => [false, time] as const),
     ...unsetTimes.map((time) => [true, time] as const),
@@ -401,7 +401,7 @@ async function simulate(random: Seeded): Promise<void> {
   assertLogVerifies(rig.store.entries());
 }
 
-test("nothing runs before its true due time, under any sequence of boots and clock corrections", async () => {
+test.slow("nothing runs before its true due time, under any sequence of boots and clock corrections", async () => {
   const isReplay = process.env.KRON_SEED !== undefined;
   const firstSeed = isReplay ? seedFromEnvironment() : 1;
   const rounds = isReplay ? 1 : Number(process.env.KRON_ROUNDS ?? roundsOf(40));

@@ -18,7 +18,7 @@ const minutely = {
 const steps = ["1h", "1d", "365d"];
 
 for (const [name, options] of Object.entries(minutely)) {
-  test(`${name}: recovers from a clock that was ahead without repeating runs`, async () => {
+  test.slow(`${name}: recovers from a clock that was ahead without repeating runs`, async () => {
     for (const step of steps) {
       for (const wrongFor of ["5s", "10m"]) {
         const rig = new EngineRig();
@@ -98,7 +98,7 @@ test("starting with a wrong clock doesn't lose a job, and timers resume once the
   assertLogVerifies(rig.store.entries());
 });
 
-test("timers created while the clock was years ahead wait until the corrected clock is trusted", async () => {
+test.slow("timers created while the clock was years ahead wait until the corrected clock is trusted", async () => {
   const rig = new EngineRig({ start: "2036-01-01T00:00:30Z" });
   const timers = new Map(
     Object.entries({ ...minutely, once: { after: "30m" } }).map(([id, options]) => [

@@ -95,7 +95,7 @@ test("reports a dead run after its last attempt, and a recovery after the next s
   rig.assertConsistent();
 });
 
-test("links to the dashboard, and shows times in the timer's zone", async () => {
+test.slow("links to the dashboard, and shows times in the timer's zone", async () => {
   const rig = Rig.with({ dashboardUrl: "https://shop.example/kron" });
   await rig.add("import", { ...nightly, timezone: "America/New_York" }, failWith("No stock"));
   await rig.clock.advance("8h");
@@ -148,7 +148,7 @@ test("groups long errors by what they say, even if that's at the end", async () 
   rig.assertConsistent();
 });
 
-test("batches 100 failures with the same cause into one message", async () => {
+test.slow("batches 100 failures with the same cause into one message", async () => {
   const rig = Rig.with();
   for (let n = 0; n < 100; n++) await rig.mail(`m${n}`, `Mailbox ${n} is full`);
   await rig.mail("acme\u241fother", "timeout");
@@ -209,7 +209,7 @@ test("a task recovers a minute after a success, unless another job dies", async 
   assert.match(rig.sent[3]?.text ?? "", "Kron: task mail has recovered");
 });
 
-test("a timer that fails among a task's jobs is reported promptly, with its own error", async () => {
+test.slow("a timer that fails among a task's jobs is reported promptly, with its own error", async () => {
   const rig = Rig.with({ on: ["dead"] });
   await rig.add("payroll", { cron: "10 0 1 * *", retry: false }, failWith("ftp://ada:pw@bank refused 192.0.2.7"));
   await rig.add("report", { cron: "10 0 1 * *", retry: false }, failWith("ftp://ada:pw@bank refused 192.0.2.8"));
@@ -224,22 +224,25 @@ test("a timer that fails among a task's jobs is reported promptly, with its own 
   rig.assertConsistent();
 });
 
-test("names every recurring timer in a failure storm, up to a limit, and repeats each only after the interval", async () => {
-  const rig = Rig.with({ on: ["dead"] });
-  for (let n = 0; n < 530; n++) await rig.add(`t${n}`, { cron: "1,2,3 0 * * *", retry: false }, failWith("down"));
-  await rig.clock.advance("15m");
-  assert.is(rig.sent.length, 26);
-  assert.is(new Set(rig.sent.flatMap(({ timers }) => timers.map(({ timerId }) => timerId))).size, 520);
-  assert.equal(
-    rig.sent.filter(({ hasMoreTimers }) => hasMoreTimers).map(({ count }) => count),
-    [30],
-  );
-  await rig.clock.advance("1h");
-  assert.is(rig.sent.length, 52);
-  assert.match(rig.sent[26]?.text ?? "", /\nt\d+, 2 times, first: due/);
-});
+test.slow(
+  "names every recurring timer in a failure storm, up to a limit, and repeats each only after the interval",
+  async () => {
+    const rig = Rig.with({ on: ["dead"] });
+    for (let n = 0; n < 530; n++) await rig.add(`t${n}`, { cron: "1,2,3 0 * * *", retry: false }, failWith("down"));
+    await rig.clock.advance("15m");
+    assert.is(rig.sent.length, 26);
+    assert.is(new Set(rig.sent.flatMap(({ timers }) => timers.map(({ timerId }) => timerId))).size, 520);
+    assert.equal(
+      rig.sent.filter(({ hasMoreTimers }) => hasMoreTimers).map(({ count }) => count),
+      [30],
+    );
+    await rig.clock.advance("1h");
+    assert.is(rig.sent.length, 52);
+    assert.match(rig.sent[26]?.text ?? "", /\nt\d+, 2 times, first: due/);
+  },
+);
 
-test("a flood of failed one-time timers doesn't crowd out a recurring timer or a task", async () => {
+test.slow("a flood of failed one-time timers doesn't crowd out a recurring timer or a task", async () => {
   const rig = Rig.with({ on: ["dead"] });
   for (let n = 0; n < 100; n++) await rig.add(`once:${n}`, { after: 0, retry: false }, failWith("down"));
   await rig.add("payroll", { every: "1m", retry: false }, failWith("down"));
@@ -637,21 +640,24 @@ test("notify: [] removes the rules, and unchanged rules aren't rewritten", async
   assert.equal([records.filter(([kind]) => kind === Kind.RULES_DECLARED).length, rig.jobCount], [2, 0]);
 });
 
-test("a webhook that fails for a day uses a single job, and the next message carries the remaining count", async () => {
-  const rig = Rig.with({ on: ["dead"] });
-  rig.hook = "fails";
-  await rig.add("t", { every: "10m", retry: false }, failWith("down"));
-  await rig.clock.advance("1d");
-  assert.is(rig.jobCount, 1);
-  rig.hook = "responds";
-  await rig.settle(rig.commands.cancel("t", false));
-  await rig.clock.advance("30m");
-  assert.equal(
-    rig.sent.map(({ count }) => count),
-    [1, 143],
-  );
-  rig.assertConsistent();
-});
+test.slow(
+  "a webhook that fails for a day uses a single job, and the next message carries the remaining count",
+  async () => {
+    const rig = Rig.with({ on: ["dead"] });
+    rig.hook = "fails";
+    await rig.add("t", { every: "10m", retry: false }, failWith("down"));
+    await rig.clock.advance("1d");
+    assert.is(rig.jobCount, 1);
+    rig.hook = "responds";
+    await rig.settle(rig.commands.cancel("t", false));
+    await rig.clock.advance("30m");
+    assert.equal(
+      rig.sent.map(({ count }) => count),
+      [1, 143],
+    );
+    rig.assertConsistent();
+  },
+);
 
 test("cancelling a stuck notification keeps its follow-up only while the rule exists", async () => {
   for (const hasRule of [true, false]) {
@@ -674,7 +680,7 @@ test("cancelling a stuck notification keeps its follow-up only while the rule ex
   }
 });
 
-test("a webhook that hangs for an hour uses a single job, even as more runs die", async () => {
+test.slow("a webhook that hangs for an hour uses a single job, even as more runs die", async () => {
   const rig = Rig.with({ on: ["dead"] });
   rig.hook = "hangs";
   await rig.add("t", { every: "9s", retry: false }, failWith("down"));

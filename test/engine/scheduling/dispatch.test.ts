@@ -123,7 +123,7 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ limits }) },
 );
 
-test("each executor starts eligible jobs in order, and every limit holds", async () => {
+test.slow("each executor starts eligible jobs in order, and every limit holds", async () => {
   const property = fc.asyncProperty(limits, fc.array(step, { maxLength: 60, size: "max" }), async (initial, steps) => {
     const rig = new EngineRig({ concurrency: executors.local.slots });
     const app = await RigApp.start(rig, { concurrency: executors.app.slots });
@@ -182,7 +182,7 @@ function checkStarts({ engine }: EngineRig, model: Model): void {
   is(engine.scheduler.lanes.backlogOf("a").count, model.waiting.filter((job) => queueOf(job) === "a").length);
 }
 
-test("queues without a limit take turns, and a queue with a concurrency limit has its own slots", async () => {
+test.slow("queues without a limit take turns, and a queue with a concurrency limit has its own slots", async () => {
   const rig = new EngineRig();
   const [shared, own] = [new Work(rig, 1_000), new Work(rig, 1_000)];
   rig.task("bulk", shared.run);

@@ -100,7 +100,7 @@ test("runs for a full process wait in order, including retries, without blocking
   assert.is(app.app.freeCount, 1);
 });
 
-test("defers a full process's timers in batches", async () => {
+test.slow("defers a full process's timers in batches", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig, { concurrency: 1 });
   const work = new Work(rig, 0);
@@ -154,7 +154,7 @@ test("rejects trigger() when the timer's queue is full", async () => {
   assert.is(rig.view("t").succeededCount, 3);
 });
 
-test("rejects a long backlog only under memory pressure, and processes it in order", async () => {
+test.slow("rejects a long backlog only under memory pressure, and processes it in order", async () => {
   const backlogLimits = { ...noBacklogLimits };
   const rig = new EngineRig({ concurrency: 1, maxWaiting: Number.POSITIVE_INFINITY, backlogLimits });
   const seen: number[] = [];
@@ -179,7 +179,7 @@ test("rejects a long backlog only under memory pressure, and processes it in ord
   assert.equal(seen, [...Array(count).keys(), ...Array.from({ length: acceptedCount }, (_, n) => -n), count]);
 });
 
-test("splits a burst of changes across several entries and applies them all", async () => {
+test.slow("splits a burst of changes across several entries and applies them all", async () => {
   const rig = new EngineRig();
   const all: Promise<unknown>[] = [];
   for (let n = 0; n < 10_000; n++) all.push(rig.schedule(`t${n}`, { every: "1h" }));

@@ -250,7 +250,7 @@ for (const [name, target, isDown] of [
   ["jobs after a restart", { task: "mail" }, true],
   ["timers after a restart", { module: "mail.js" }, true],
 ] as const) {
-  test(`records many missed ${name} in batches, so other work can interleave`, async () => {
+  test.slow(`records many missed ${name} in batches, so other work can interleave`, async () => {
     const rig = new EngineRig();
     for (let n = 0; n < 1_200; n++) void rig.schedule(`job-${n}`, { ...target, after: "1m", misfire: "skip" });
     await rig.clock.advance("1s");
@@ -263,7 +263,7 @@ for (const [name, target, isDown] of [
   });
 }
 
-test("a worker that arrives after many missed jobs gets the next runnable one", async () => {
+test.slow("a worker that arrives after many missed jobs gets the next runnable one", async () => {
   const workers = new WorkerRig(new EngineRig());
   const { rig } = workers;
   for (let n = 0; n < 1_200; n++) void rig.schedule(`job-${n}`, { task: "mail", after: "1m", misfire: "skip" });

@@ -139,7 +139,7 @@ for (const isMovedNext of [false, true]) {
   });
 }
 
-test("a prefetched job that's updated to another task waits for a process that has that task", async () => {
+test.slow("a prefetched job that's updated to another task waits for a process that has that task", async () => {
   const { rig } = await rigWithJobs(10);
   rig.log.release();
   const registration = { ...rig.registrationOf("job-5", { task: "print", after: 0 }), intent: "edit" } as const;
@@ -164,7 +164,7 @@ test("a prefetched job that's updated to a lower priority goes behind the others
   assert.is(work.contexts.at(-1)?.timerId, "job-5");
 });
 
-test("doesn't prefetch jobs that can't afford an interruption", async () => {
+test.slow("doesn't prefetch jobs that can't afford an interruption", async () => {
   for (const setup of [{ retry: false }, { taskRetry: false }] as const) {
     const { rig } = await rigWithJobs(1, setup);
     assert.is(startedCount(rig), 2);
@@ -204,7 +204,7 @@ test("a limit on one task doesn't stop other tasks from prefetching", async () =
   assert.is(startedCount(rig), 22);
 });
 
-test("a queue with its own slots prefetches without exceeding them", async () => {
+test.slow("a queue with its own slots prefetches without exceeding them", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 5);
   rig.task("work", work.run, { concurrency: 4 });
@@ -410,7 +410,7 @@ async function writeSlowly(rig: EngineRig, writeMs: number, forMs: number): Prom
   }
 }
 
-test("prefetches one-time timers with callbacks too", async () => {
+test.slow("prefetches one-time timers with callbacks too", async () => {
   const rig = new EngineRig({ concurrency: 2 });
   const work = new Work(rig, 1);
   for (let n = 0; n < 200; n++) await rig.add(`once-${n}`, { after: "1s" }, work.run);
@@ -420,7 +420,7 @@ test("prefetches one-time timers with callbacks too", async () => {
 });
 
 for (const concurrency of [4, 64]) {
-  test(`a backlog of triggers keeps its timer's slots busy with ${concurrency} shared slots`, async () => {
+  test.slow(`a backlog of triggers keeps its timer's slots busy with ${concurrency} shared slots`, async () => {
     const rig = new EngineRig({ concurrency });
     const work = new Work(rig, 5);
     await rig.add("resize", { every: "1d", overlap: "allow", concurrency: 4 }, work.run);
@@ -497,7 +497,7 @@ test("concurrent enqueues of the same job start one run", async () => {
   assert.equal([work.startedAt.length, rig.engine.scheduler.startsProposed], [1, 0]);
 });
 
-test("a run blocked by its timer's concurrency limit doesn't hold up other jobs", async () => {
+test.slow("a run blocked by its timer's concurrency limit doesn't hold up other jobs", async () => {
   const rig = new EngineRig({ concurrency: 6 });
   await rig.add("full", { every: "1d", overlap: "allow", concurrency: 2 }, new Work(rig, 60_000).run);
   for (let n = 0; n < 2; n++) await rig.settle(rig.commands.trigger("full", undefined));

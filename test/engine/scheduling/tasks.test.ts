@@ -84,7 +84,7 @@ test("a waiting task run starts promptly even after a backward clock step", asyn
   assert.is(work.startedAt.length, 2);
 });
 
-test("a backlog goes straight to its lane at startup", async () => {
+test.slow("a backlog goes straight to its lane at startup", async () => {
   const rig = new EngineRig();
   for (let n = 0; n < 5_000; n++) rig.schedule(`t${n}`, { after: 0, task: "mail" }).catch(() => undefined);
   await rig.settle(rig.engine.admission.settled());

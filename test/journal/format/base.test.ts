@@ -168,7 +168,7 @@ test("ignores damage that the snapshot covers and rejects damage after it", asyn
   equal([first, last], [firstIndexes[3], (firstIndexes[4] ?? 0) - 1]);
 });
 
-test("never silently loses entries after the snapshot when any byte is flipped following a drop", async () => {
+test.slow("never silently loses entries after the snapshot when any byte is flipped following a drop", async () => {
   const disk = new SimDisk();
   const opened = await openLong(disk, 12);
   const firstIndexes = sealedFirstIndexes(disk);

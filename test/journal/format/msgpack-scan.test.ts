@@ -128,7 +128,7 @@ test("scanMsgpack() requires unique string keys and rejects __proto__", () => {
   }
 });
 
-test("scanMsgpack() validates UTF-8 the same way as Node.js", async () => {
+test.slow("scanMsgpack() validates UTF-8 the same way as Node.js", async () => {
   const { isUtf8 } = await import("node:buffer");
   const check = (bytes: number[]): void => {
     is(scan(0xd9, bytes.length, ...bytes), isUtf8(Uint8Array.from(bytes)) ? "good" : "invalid UTF-8", bytes.join());

@@ -129,7 +129,7 @@ test("rejects damage to a synced write even if the earlier entries form a valid 
   ok(rejectedCount > 40, `${rejectedCount} bytes`);
 });
 
-test("skips damage that the snapshot covers and never loses an acknowledged entry", async () => {
+test.slow("skips damage that the snapshot covers and never loses an acknowledged entry", async () => {
   const disk = new SimDisk();
   const node = await openNode(disk, {
     limits: { minSegmentBytes: 2_048, maxSegmentBytes: 2_048, lowSpaceSegmentBytes: 1_024 },

@@ -25,7 +25,7 @@ test("three of four nodes with very slow disks elect a leader and acknowledge a 
   assert.ok(simulate(1595923182, 1_000, "damaging").acknowledged > 0);
 });
 
-test("clusters stay safe under faults and converge afterward", () => {
+test.slow("clusters stay safe under faults and converge afterward", () => {
   const first = seedFromEnvironment();
   console.log(`seeds from ${first}`);
   for (let seed = first; seed < first + count; seed++) {
@@ -37,7 +37,7 @@ test("clusters stay safe under faults and converge afterward", () => {
   }
 });
 
-test("nodes that lose everything but their vote rejoin safely", () => {
+test.slow("nodes that lose everything but their vote rejoin safely", () => {
   const first = seedFromEnvironment();
   console.log(`seeds from ${first}`);
   for (let seed = first; seed < first + count; seed++) {
