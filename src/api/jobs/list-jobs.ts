@@ -39,8 +39,9 @@ import { type JobSnapshot, readEvictedJob, readJob, toJobView } from "./job-row.
 const maxCountedJobs = 1_000;
 /** The history batches to read even after the deadline, which a long scan of the state may have used up. */
 const minBatchCount = 16;
-/** A `job.list` response ends early once it has taken this long, or reached this size. */
-const listBudgetMs = 2_000;
+/** A `job.list` response ends early once finding or reading its jobs has taken this long, or it has reached this size. */
+const findBudgetMs = 2_000;
+const readBudgetMs = 10_000;
 const maxPageBytes = 1024 * 1024;
 
 /** A job on the page: either its ID, or its last history row. */
@@ -81,16 +82,17 @@ export async function listJobs(
     ...input,
     matcher,
     states: matcher.states,
-    deadline: new Deadline(listBudgetMs),
+    deadline: new Deadline(findBudgetMs),
     signal,
   });
 
+  const deadline = new Deadline(readBudgetMs);
   const items: JobView[] = [];
   let bytes = 0;
   for await (const [job, position] of readPage(context, page, Number.POSITIVE_INFINITY)) {
     items.push(toJobView(job));
     bytes += roughBytes(items.at(-1));
-    if (bytes >= maxPageBytes) return { items, cursor: position.join("_") };
+    if (bytes >= maxPageBytes || deadline.isExpired) return { items, cursor: position.join("_") };
   }
   return page.end === undefined ? { items } : { items, cursor: page.end.join("_") };
 }
