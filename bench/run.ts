@@ -9,7 +9,6 @@
  */
 
 import { spawn } from "node:child_process";
-import { repositoryPath } from "../scripts/harness/repository-path.ts";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -18,6 +17,7 @@ import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { killOnExit } from "../scripts/harness/processes.ts";
+import { repositoryPath } from "../scripts/harness/repository-path.ts";
 import { preparePeer } from "./peers/peers.ts";
 import { Services } from "./peers/services.ts";
 import { writeReport } from "./report/report.ts";

@@ -18,9 +18,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { setTimeout as wait } from "node:timers/promises";
+import { chromiumPath, startChromium } from "../scripts/harness/chromium.ts";
 import { Kron } from "../src/index.ts";
 import { dashboard } from "../src/ui.ts";
-import { chromiumPath, startChromium } from "../scripts/harness/chromium.ts";
 import { formatNumber, median, printTable } from "./stats.ts";
 
 const [timers = 1_000_000, runs = 10_000_000, pairs = 5] = process.argv.slice(2, 5).map(Number);

@@ -10,8 +10,6 @@
  */
 
 export { defineTask, type JobInput, type TaskDefinition } from "./api/contract/define-task.ts";
-export type { AttemptOptions, ScheduleOptions, TimerOptions } from "./core/options/timer-options.ts";
-export type { WaitReason, ProcessName, LogLine } from "./core/model/run-details.ts";
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
 export type {
   BulkAction,
@@ -68,9 +66,11 @@ export type {
 export type { DependencyResult } from "./core/model/dependency-result.ts";
 export type { StandardSchema } from "./core/model/payload-schema.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
+export type { LogLine, ProcessName, WaitReason } from "./core/model/run-details.ts";
 export type { DependencyCondition, DependsOn, JobReference } from "./core/options/depends-on.ts";
 export type { JobOptions, TaskModuleOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { QueueChanges, QueueLimitOptions } from "./core/options/queue-options.ts";
+export type { AttemptOptions, ScheduleOptions, TimerOptions } from "./core/options/timer-options.ts";
 export type { QueuePause } from "./core/policy/queue.ts";
 export type { DependencyProgress } from "./core/views/dependency-progress.ts";
 export type {

@@ -17,19 +17,6 @@ export {
   type TaskJobInput,
   type TaskTimerOptions,
 } from "./api/contract/define-task.ts";
-export type {
-  AttemptOptions,
-  ExpectOptions,
-  HistoryOptions,
-  InstantInput,
-  JitterOptions,
-  MisfireOptions,
-  RetryOptions,
-  RetryWhen,
-  ScheduleOptions,
-  TimerOptions,
-} from "./core/options/timer-options.ts";
-export type { WaitReason, ProcessName, LogLine } from "./core/model/run-details.ts";
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
 export type {
   HistoryQuery,
@@ -81,12 +68,25 @@ export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/m
 export type { AttemptOutcome, RunOutcome, Termination } from "./core/model/outcome.ts";
 export type { StandardSchema } from "./core/model/payload-schema.ts";
 export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
+export type { LogLine, ProcessName, WaitReason } from "./core/model/run-details.ts";
 export type { DependencyCondition, DependsOn, JobReference } from "./core/options/depends-on.ts";
 export type { JobOptions, TaskModuleOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { NotifyOptions } from "./core/options/notify-options.ts";
 export type { SizeInput } from "./core/options/option-parser.ts";
 export type { QueueChanges, QueueLimitOptions, QueueOptions } from "./core/options/queue-options.ts";
 export type { HttpOptions, TargetOptions } from "./core/options/target-options.ts";
+export type {
+  AttemptOptions,
+  ExpectOptions,
+  HistoryOptions,
+  InstantInput,
+  JitterOptions,
+  MisfireOptions,
+  RetryOptions,
+  RetryWhen,
+  ScheduleOptions,
+  TimerOptions,
+} from "./core/options/timer-options.ts";
 export type { QueuePause } from "./core/policy/queue.ts";
 export type { Pause } from "./core/state/pauses.ts";
 export type { Cron, DayMatch, DstPolicy } from "./core/time/cron.ts";

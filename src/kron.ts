@@ -4,7 +4,6 @@
  */
 
 import { EventEmitter } from "node:events";
-import type { ScheduleOptions } from "./core/options/timer-options.ts";
 import { scopeOf } from "./api/contract/call-order.ts";
 import type {
   DefinedCallback,
@@ -73,6 +72,7 @@ import {
 import { optionError, type RawOptions, rejectOptions, validateOptions } from "./core/options/option-parser.ts";
 import { parseQueueName, type QueueOptions } from "./core/options/queue-options.ts";
 import type { Storable } from "./core/options/storable.ts";
+import type { ScheduleOptions } from "./core/options/timer-options.ts";
 import { checkQueueConcurrency } from "./core/policy/queue.ts";
 import type { Pause } from "./core/state/pauses.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerView } from "./core/views/views.ts";

@@ -1,13 +1,13 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../scripts/harness/deadline.ts";
+import { quiet } from "../scripts/harness/quiet.ts";
 import { nodeDisk } from "../src/journal/fs/node-disk.ts";
 import type { Disk } from "../src/ports.ts";
 import type { KronError } from "../src/primitives/errors.ts";
 import { yieldToEventLoop } from "../src/system/system.ts";
 import { copyDirectory } from "./support/copy-directory.ts";
-import { until } from "../scripts/harness/deadline.ts";
-import { quiet } from "../scripts/harness/quiet.ts";
 import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 

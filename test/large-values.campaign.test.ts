@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { maxPayloadBytes, maxResultBytes } from "../src/core/model/payload.ts";
 import { until } from "../scripts/harness/deadline.ts";
+import { maxPayloadBytes, maxResultBytes } from "../src/core/model/payload.ts";
 import { deploy, skipReasonOf } from "./support/modes.ts";
 import { codeOf } from "./support/runtimes.ts";
 import type { Kron } from "./support/shipped.ts";

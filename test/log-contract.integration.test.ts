@@ -3,6 +3,8 @@
 import { Buffer } from "node:buffer";
 import { createHash } from "node:crypto";
 import { equal, is, ok } from "uvu/assert";
+import { until } from "../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../scripts/harness/postgres-server.ts";
 import type { Entry } from "../src/core/model/record.ts";
 import { nodeDisk } from "../src/journal/fs/node-disk.ts";
 import type { Log } from "../src/ports.ts";
@@ -16,9 +18,7 @@ import { ReplicatedLog } from "../src/raft/log/replicated-log.ts";
 import { systemClock, systemRandom } from "../src/system/system.ts";
 import { entryOf, TestSink } from "./journal/harness.ts";
 import { freshLogTable } from "./postgres/log-tables.ts";
-import { until } from "../scripts/harness/deadline.ts";
 import { openJournal, openReplica } from "./support/open-journal.ts";
-import { PostgresServer, postgresMissing } from "../scripts/harness/postgres-server.ts";
 import { freshDirectory, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 

@@ -9,8 +9,8 @@ import { join } from "node:path";
 import { mock } from "node:test";
 import { promisify } from "node:util";
 import * as assert from "uvu/assert";
-import { VirtualClock } from "../src/testing.ts";
 import { quiet } from "../scripts/harness/quiet.ts";
+import { VirtualClock } from "../src/testing.ts";
 import { Kron } from "./support/shipped.ts";
 import { suite } from "./support/suite.ts";
 

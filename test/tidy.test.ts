@@ -4,9 +4,9 @@
  */
 
 import { existsSync, readFileSync } from "node:fs";
-import { repositoryPath } from "../scripts/harness/repository-path.ts";
 import { dirname, posix } from "node:path";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../scripts/harness/repository-path.ts";
 import { suite } from "./support/suite.ts";
 import { importedModules, repositoryFiles, type SourceFile } from "./tooling/source-files.ts";
 

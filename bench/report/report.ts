@@ -1,8 +1,8 @@
 /** Renders the results as bench/RESULTS.md, its charts, and the marked block in README.md. */
 
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { dirname, join } from "node:path";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { peers } from "../peers/peers.ts";
 import { formatTable } from "../stats.ts";
 import type { Workload } from "../workload.ts";

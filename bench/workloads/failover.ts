@@ -1,6 +1,6 @@
 import { join } from "node:path";
-import { startApp, startCluster, waitUntilHealthy } from "../cluster.ts";
 import type { KronOptions } from "kron-scheduler";
+import { startApp, startCluster, waitUntilHealthy } from "../cluster.ts";
 import { startReplica } from "../replica.ts";
 import { type Sample, timeMs, type Workload } from "../workload.ts";
 

@@ -1,8 +1,8 @@
 import { execFileSync } from "node:child_process";
-import { startCluster, waitUntilHealthy } from "../cluster.ts";
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { startCluster, waitUntilHealthy } from "../cluster.ts";
 import type { Workload } from "../workload.ts";
 
 /** Long enough for startup activity to die down, and for V8 to shrink its heaps. */

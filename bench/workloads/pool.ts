@@ -2,8 +2,8 @@ import { writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { monitorEventLoopDelay } from "node:perf_hooks";
-import { Piscina } from "piscina";
 import { Kron } from "kron-scheduler";
+import { Piscina } from "piscina";
 import { timeMs, type Workload } from "../workload.ts";
 
 /** Runs `count` jobs, and resolves once they've all finished. */

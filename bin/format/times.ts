@@ -1,7 +1,6 @@
 /** Formats and parses times in the CLI's display time zone. */
 
 import type { HistoryGaps } from "../../src/core/model/history.ts";
-import { warnOfDamagedHistory } from "../connect/notes.ts";
 import { formatPause } from "../../src/core/state/pauses.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
 import { parseMoment, type TimeContext } from "../../src/core/time/moment.ts";
@@ -10,6 +9,7 @@ import { KronError } from "../../src/primitives/errors.ts";
 import { dependsOnZone, localZoneName, systemZones } from "../../src/system/zone-source.ts";
 import { formatShortDuration } from "../../src/text/format.ts";
 import type { Provenance } from "../connect/connect.ts";
+import { warnOfDamagedHistory } from "../connect/notes.ts";
 import type { CommandContext } from "../context.ts";
 import { printable } from "./printable.ts";
 

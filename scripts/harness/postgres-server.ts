@@ -1,7 +1,6 @@
 /** A throwaway PostgreSQL server on a free local port, with its files in a temporary directory. */
 
 import { type ChildProcess, execFile, execFileSync, spawn } from "node:child_process";
-import { repositoryPath } from "./repository-path.ts";
 import { once } from "node:events";
 import {
   chmodSync,
@@ -21,6 +20,7 @@ import { delimiter, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { until } from "./deadline.ts";
 import { freePort } from "./free-port.ts";
+import { repositoryPath } from "./repository-path.ts";
 
 const execute = promisify(execFile);
 /** A cached empty cluster. Each build deletes it, so it won't linger across PostgreSQL upgrades. */

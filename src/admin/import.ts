@@ -1,11 +1,11 @@
 /** Parses an export, validating each timer the same way `schedule` does. Collects errors instead of stopping at the first. */
 
 import type { InputOf } from "../api/contract/operations.ts";
-import type { TimerDefinition } from "../core/model/timer-definition.ts";
 import { parseInput } from "../api/contract/params.ts";
 import { parseNote } from "../api/handlers/pause-all.ts";
 import { parseGroup } from "../core/model/group.ts";
 import { parseScopedId, reservedPrefix, scopedId, splitScopedId } from "../core/model/ids.ts";
+import type { TimerDefinition } from "../core/model/timer-definition.ts";
 import {
   isPlainObject,
   optionError,

@@ -1,7 +1,6 @@
 /** The public `Client`, which manages a server's timers, runs and workers over HTTP. */
 
 import { dependencyKeysOf, scopeOf, withValidationTimeout } from "../api/contract/call-order.ts";
-import type { ScheduleOptions } from "../core/options/timer-options.ts";
 import type {
   DefinedTimerOptions,
   EnqueueArguments,
@@ -75,6 +74,7 @@ import {
 } from "../core/options/option-parser.ts";
 import { parseQueueName } from "../core/options/queue-options.ts";
 import type { Storable } from "../core/options/storable.ts";
+import type { ScheduleOptions } from "../core/options/timer-options.ts";
 import type { Pause } from "../core/state/pauses.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerView } from "../core/views/views.ts";

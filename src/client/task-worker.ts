@@ -23,11 +23,11 @@ import type { StoredResult } from "../core/model/payload.ts";
 import {
   appendLog,
   countLines,
+  type ProcessName,
   type RunMetadata,
   type StoredLine,
   skipLines,
   toLogLine,
-  type ProcessName,
 } from "../core/model/run-details.ts";
 import type { TaskTags } from "../core/model/tags.ts";
 import type { QueueDeclaration } from "../core/policy/queue.ts";

@@ -35,7 +35,7 @@ import { checkQueueConcurrency } from "../core/policy/queue.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import { decodeValue, encodeTrusted } from "../core/values/encoded-value.ts";
 import { parseTraceparent, startAttemptSpan } from "../engine/execution/tracing.ts";
-import type { AttemptHandle, AttemptResult, AttemptSpan, Clock, Logger, ContextSpec } from "../ports.ts";
+import type { AttemptHandle, AttemptResult, AttemptSpan, Clock, ContextSpec, Logger } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { executeCallback, withSchema } from "../runners/callback.ts";
 import { type Callback, CallbackContext, type OutputSink } from "../runners/callback-context.ts";

@@ -4,13 +4,13 @@
  */
 
 import { matchesRule } from "../core/apply/apply-notifications.ts";
-import { renderNotification } from "../core/model/render-notification.ts";
 import { abortError } from "../core/model/abort-reasons.ts";
 import { isHandlerTarget } from "../core/model/definition.ts";
 import { decodeDefinition } from "../core/model/definition-codec.ts";
 import { type NotificationFacts, notificationPrefix } from "../core/model/notification.ts";
 import { encodePayload } from "../core/model/payload.ts";
 import type { NotifyRule } from "../core/model/record.ts";
+import { renderNotification } from "../core/model/render-notification.ts";
 import { doubledMs } from "../core/model/retry.ts";
 import { formatRunId } from "../core/model/run.ts";
 import type { Alerts } from "../core/state/alerts.ts";

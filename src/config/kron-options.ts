@@ -2,7 +2,6 @@
 
 import { resolve } from "node:path";
 import type { Retention } from "../core/model/definition.ts";
-import type { HistoryOptions, ScheduleOptions } from "../core/options/timer-options.ts";
 import { defaultRetention } from "../core/model/history.ts";
 import type { LogLevel } from "../core/model/run-details.ts";
 import { type NotifyOptions, parseNotify } from "../core/options/notify-options.ts";
@@ -23,6 +22,7 @@ import {
   validateOptions,
 } from "../core/options/option-parser.ts";
 import { parseRetention } from "../core/options/policy-options.ts";
+import type { HistoryOptions, ScheduleOptions } from "../core/options/timer-options.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { DeclaredRules } from "../engine/maintenance/alert-scheduler.ts";
 import type { CheckpointTriggers, Clock, Disk, Durability, Logger, OutputLimits, Random } from "../ports.ts";

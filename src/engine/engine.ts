@@ -6,10 +6,10 @@
  */
 
 import type { Applied, Outcome } from "../core/apply/applied.ts";
-import type { LoggedError } from "../core/model/logged-error.ts";
 import { outlivesRuntime } from "../core/apply/apply.ts";
 import { maxFormat } from "../core/model/format.ts";
 import type { HistorySource } from "../core/model/history.ts";
+import type { LoggedError } from "../core/model/logged-error.ts";
 import type { NotificationContext } from "../core/model/notification.ts";
 import { type Entry, Kind, type LogRecord, type RunFailed } from "../core/model/record.ts";
 import { type Cancellation, formatRunId, type Run } from "../core/model/run.ts";

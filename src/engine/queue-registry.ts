@@ -6,7 +6,6 @@
  */
 
 import { hasAnythingToCarry } from "../core/apply/move-tasks.ts";
-import type { AppRoster } from "./execution/app.ts";
 import { encodeTenant, type Tenant, tenantOf } from "../core/model/ids.ts";
 import { Kind, type LogRecord, pausedGroupOf } from "../core/model/record.ts";
 import {
@@ -23,6 +22,7 @@ import {
 } from "../core/policy/queue.ts";
 import type { State } from "../core/state/state.ts";
 import type { Runner } from "../ports.ts";
+import type { AppRoster } from "./execution/app.ts";
 import type { LogWriter } from "./log-writer.ts";
 
 /** The dependencies of `QueueRegistry`. */

@@ -1,17 +1,17 @@
 /** Builds the views of timers from the state alone. `views.ts` has the views that need a live engine. */
 
-import type { TimerDefinition } from "../core/model/timer-definition.ts";
-import { errorInfo } from "./events/events.ts";
-import type { ErrorInfo, TimerRow, TimerState, TimerView } from "../core/views/views.ts";
-import { isFinishedState } from "../core/views/timer-status.ts";
-import { redactDefinition } from "../core/views/redact.ts";
-import type { State } from "../core/state/state.ts";
-import { formatPause } from "../core/state/pauses.ts";
-import { jitterOf } from "../core/plan/recurrence.ts";
-import { createOptionsFormatter } from "../core/options/definition-options.ts";
-import { isBackingOff } from "../core/model/run.ts";
-import { outcomeOf } from "../core/model/outcome.ts";
 import { splitScopedId } from "../core/model/ids.ts";
+import { outcomeOf } from "../core/model/outcome.ts";
+import { isBackingOff } from "../core/model/run.ts";
+import type { TimerDefinition } from "../core/model/timer-definition.ts";
+import { createOptionsFormatter } from "../core/options/definition-options.ts";
+import { jitterOf } from "../core/plan/recurrence.ts";
+import { formatPause } from "../core/state/pauses.ts";
+import type { State } from "../core/state/state.ts";
+import { redactDefinition } from "../core/views/redact.ts";
+import { isFinishedState } from "../core/views/timer-status.ts";
+import type { ErrorInfo, TimerRow, TimerState, TimerView } from "../core/views/views.ts";
+import { errorInfo } from "./events/events.ts";
 
 /**
  * Returns a function that builds timer views. Create one per request, since views of timers with the same definition share objects.

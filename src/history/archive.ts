@@ -1,7 +1,7 @@
 /** Long-term storage for history blocks: either files in a directory (`segment-files.ts`) or rows in PostgreSQL. */
 
 import { type Block, createRowFinder, decodeBlockRows, verifyBlock } from "./block.ts";
-import { isDropped, type PruneRecord, removedRowsOf, emptyPruneRecord } from "./pruning.ts";
+import { emptyPruneRecord, isDropped, type PruneRecord, removedRowsOf } from "./pruning.ts";
 import { type BlockFilter, blockFilterOf, type Series, type Summary, seriesNames } from "./summary.ts";
 
 /** A range of rows that a search has scanned past. If they might match, `bytes` is their block, not yet verified. */

@@ -11,12 +11,12 @@
  */
 
 import { inflateRawSync } from "node:zlib";
-import type { TimerDefinition } from "../core/model/timer-definition.ts";
 import { decodeDefinition, encodeDefinition } from "../core/model/definition-codec.ts";
 import type { FinishedRun, HistoryDetail, HistoryFilter, HistoryRow } from "../core/model/history.ts";
 import { tenantOf, tenantSeparator } from "../core/model/ids.ts";
 import { outcomeCode, outcomeOf, type RunOutcome } from "../core/model/outcome.ts";
 import { noPayload } from "../core/model/payload.ts";
+import type { TimerDefinition } from "../core/model/timer-definition.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
 import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
 import type { State } from "../core/state/state.ts";

@@ -4,6 +4,7 @@
  * rarely touches a file.
  */
 
+import type { Retention } from "../core/model/definition.ts";
 import type {
   FinishedRun,
   HistoryBatch,
@@ -12,7 +13,6 @@ import type {
   HistoryScope,
   HistorySource,
 } from "../core/model/history.ts";
-import type { Retention } from "../core/model/definition.ts";
 import { outcomeCode } from "../core/model/outcome.ts";
 import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
 import type { State } from "../core/state/state.ts";

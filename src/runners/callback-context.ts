@@ -10,7 +10,7 @@ import { wellFormed } from "../core/model/logged-error.ts";
 import { toStoredProgress } from "../core/model/run-details.ts";
 import { isPlainObject, optionError } from "../core/options/option-parser.ts";
 import { copyValue, decodeValue, type EncodedValue } from "../core/values/encoded-value.ts";
-import type { AttemptHandle, AttemptResult, Clock, ToDate, ContextSpec } from "../ports.ts";
+import type { AttemptHandle, AttemptResult, Clock, ContextSpec, ToDate } from "../ports.ts";
 import { describe, truncateText } from "../primitives/describe.ts";
 import { isKronError } from "../primitives/errors.ts";
 import { runInRootContext } from "../system/async-context.ts";

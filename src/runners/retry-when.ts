@@ -4,9 +4,9 @@
  */
 
 import { fromLoggedError, toLoggedError, withInstruction } from "../core/model/logged-error.ts";
-import type { RetryWhen } from "../core/options/timer-options.ts";
 import { parseRetryDelay, snoozeMsOf } from "../core/model/retry.ts";
 import { isPlainObject, optionError } from "../core/options/option-parser.ts";
+import type { RetryWhen } from "../core/options/timer-options.ts";
 import { isKronError } from "../primitives/errors.ts";
 import type { Callback, RunContext } from "./callback-context.ts";
 

@@ -3,12 +3,12 @@
 import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, match } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { type Callback, Client, Worker } from "../../src/client.ts";
 import { processName } from "../../src/system/process/process-name.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
-import { until } from "../../scripts/harness/deadline.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
 import type { Kron, TenantTimers } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";

@@ -1,17 +1,17 @@
 /** Helpers that run the built CLI against data directories written by a real runtime. */
 
 import { spawnSync } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { createHash } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { quiet } from "../../scripts/harness/quiet.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { filesUnder } from "../support/copy-directory.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 import { KronBatch, type Result } from "./kron-batch.ts";
 

@@ -1,8 +1,8 @@
 import { copyFileSync, existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { copyDirectory } from "../support/copy-directory.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { copyDirectory } from "../support/copy-directory.ts";
 import { isKronError, Kron, type KronOptions } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { kron, scratchDirectory } from "./command-line.ts";

@@ -5,7 +5,6 @@
  */
 
 import { spawn, spawnSync } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import {
   closeSync,
   mkdtempSync,
@@ -20,6 +19,7 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 
 /** A command's exit code and output. */
 export interface Result {

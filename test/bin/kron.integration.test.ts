@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import * as assert from "uvu/assert";
 import { CommandError, ExitCode, exitCodeOf, hintOf } from "../../bin/exit-codes.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 import { exampleDirectory, kron } from "./command-line.ts";

@@ -1,11 +1,11 @@
 /** Kron runs on small boards, so an app or a command only loads the packages that it uses. */
 
 import { execFileSync } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { suite } from "../support/suite.ts";
 import { scratchDirectory } from "./command-line.ts";
 

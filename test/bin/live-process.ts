@@ -1,9 +1,9 @@
 /** Runs runtimes and CLI commands as child processes, and captures their output line by line. */
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { programFor } from "./command-line.ts";
 import type { Result } from "./kron-batch.ts";
 

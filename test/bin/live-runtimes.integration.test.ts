@@ -1,10 +1,10 @@
 /** Tests runtime-wide commands, first against a runtime in another process and then with Kron stopped. */
 
 import { spawn } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { renameSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";

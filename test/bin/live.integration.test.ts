@@ -1,8 +1,8 @@
 import { type ChildProcess, spawn } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { once } from "node:events";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { suite } from "../support/suite.ts";
 import { kron, kronJson, scratchDirectory } from "./command-line.ts";
 

@@ -2,8 +2,8 @@
 
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { copyDirectory } from "../support/copy-directory.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { copyDirectory } from "../support/copy-directory.ts";
 import { Kron } from "../support/shipped.ts";
 import { scratchDirectory } from "./command-line.ts";
 

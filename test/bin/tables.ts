@@ -1,13 +1,13 @@
 /** Sample data and helpers for the golden table tests. */
 
 import { optionsTable, type ResolvedOption } from "../../bin/commands/config/config-print.ts";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
-import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { stepsTable } from "../../bin/commands/config/sync.ts";
 import { pendingTable } from "../../bin/commands/data/doctor.ts";
 import { historyTable, runsTable, timersTable } from "../../bin/commands/timers/timers.ts";
 import { type Table, tableLines } from "../../bin/format/table.ts";
 import { withZoneLabels } from "../../bin/format/times.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import type { SyncStep } from "../../src/core/plan/sync-plan.ts";
 import type { AttemptView, HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import { parseRegistration } from "../../src/engine/commands/registration.ts";

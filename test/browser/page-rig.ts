@@ -4,8 +4,8 @@ import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import type { Browser, Locator, Page } from "playwright-core";
 import * as assert from "uvu/assert";
-import { until } from "../../scripts/harness/deadline.ts";
 import { inBerlin } from "../../scripts/harness/chromium.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 
 const axeSource = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const desktop = { width: 1_280, height: 720 };

@@ -4,15 +4,15 @@ import { createServer, request as forward, type IncomingMessage, type RequestLis
 import { join } from "node:path";
 import type { Browser, Page } from "playwright-core";
 import * as assert from "uvu/assert";
+import { chromiumPath, startChromium } from "../../scripts/harness/chromium.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import { dashboard } from "../../src/ui.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
 import { send } from "../server/http/http-rig.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { createKron, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { portOf } from "../ui/browser-rig.ts";
-import { chromiumPath, startChromium } from "../../scripts/harness/chromium.ts";
 
 const browserSuite = suite("dashboard behind proxies", 240_000);
 const test = (name: string, body: () => Promise<void>): void =>

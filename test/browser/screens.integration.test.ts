@@ -6,15 +6,15 @@
 import { join } from "node:path";
 import type { Browser, Locator, Page, Request } from "playwright-core";
 import * as assert from "uvu/assert";
+import { chromiumPath, startChromium } from "../../scripts/harness/chromium.ts";
+import { until } from "../../scripts/harness/deadline.ts";
 import type { FailureList, ProcessList } from "../../src/api/dashboard/responses.ts";
 import { sleep } from "../../src/system/waiting.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
 import { send } from "../server/http/http-rig.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { createKron, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { chromiumPath, startChromium } from "../../scripts/harness/chromium.ts";
 import { PageRig } from "./page-rig.ts";
 import { Shop } from "./shop.ts";
 

@@ -1,8 +1,8 @@
 /** Takes the Overview and Timeline screenshots for the docs, from a real Kron. Run `node dist/test/browser/screenshots.js`. */
 
-import { removeDirectories } from "../support/runtimes.ts";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { inBerlin, startChromium } from "../../scripts/harness/chromium.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { removeDirectories } from "../support/runtimes.ts";
 import { Shop } from "./shop.ts";
 
 /** Each screenshot waits for the `ready` elements, and is cropped below `last`. */

@@ -6,18 +6,18 @@
  */
 
 import { equal, ok } from "node:assert/strict";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { until } from "../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { killOnExit } from "../../scripts/harness/processes.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { scratchDirectory } from "../../src/system/disk-space.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { clusterSecret } from "../cluster/node-network.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { allocatePeers } from "../support/modes.ts";
-import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
-import { killOnExit } from "../../scripts/harness/processes.ts";
 import type { KronOptions } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import type { Command } from "./backlog-app.ts";

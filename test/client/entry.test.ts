@@ -1,9 +1,9 @@
 /** The published `kron-scheduler/client` entry point must not pull in the scheduler's dependencies. */
 
 import { readFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { suite } from "../support/suite.ts";
 import { importedModules } from "../tooling/source-files.ts";
 

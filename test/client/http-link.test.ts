@@ -1,10 +1,12 @@
 import { once } from "node:events";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { readFileSync } from "node:fs";
 import { createServer as createHttpServer } from "node:http";
 import { createServer as createSecureServer } from "node:https";
 import { type AddressInfo, createServer } from "node:net";
 import * as assert from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { parseAddresses } from "../../src/client/connection-options.ts";
 import { type ApiRequest, HttpLink } from "../../src/client/http-link.ts";
 import type { Clock } from "../../src/ports.ts";
@@ -12,8 +14,6 @@ import { isKronError, type KronError } from "../../src/primitives/errors.ts";
 import { HttpConnections } from "../../src/system/net/http-connections.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { until } from "../../scripts/harness/deadline.ts";
-import { freePort } from "../../scripts/harness/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { HttpDouble, type Reply } from "./http-double.ts";
 

@@ -6,6 +6,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { z } from "zod";
+import { until } from "../../scripts/harness/deadline.ts";
 import {
   Client,
   defineTask,
@@ -17,7 +18,6 @@ import {
 } from "../../src/client.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { module, resumable } from "../runners/module/task-handlers.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { codeOf } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { receivedValue, sentValue } from "../support/typed-values.ts";

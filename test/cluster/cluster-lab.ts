@@ -5,8 +5,8 @@
  */
 
 import { equal, is, ok } from "uvu/assert";
-import { Client, isKronError, type KronErrorCode, type ScheduleOptions, Worker } from "../../src/client.ts";
 import { until } from "../../scripts/harness/deadline.ts";
+import { Client, isKronError, type KronErrorCode, type ScheduleOptions, Worker } from "../../src/client.ts";
 import type { Seeded } from "../support/seeded.ts";
 import { ClaimLoad, findDoubleHold } from "./claim-load.ts";
 import { checkJob, checkOccurrences, checkRecurringTimer, Executions } from "./history-checks.ts";

@@ -5,9 +5,9 @@ import { rmSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { equal, is, ok, throws } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
 import { createMessage } from "../../src/raft/core/message.ts";
 import { entryOf } from "../journal/harness.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { TcpNode } from "./tcp-rig.ts";
 

@@ -1,17 +1,19 @@
 /** Full runtimes as cluster nodes. Timers created on the leader run, survive a failover, and reach every node's data directory. */
 
 import { rejects } from "node:assert/strict";
-import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import type { JournalEvent } from "../../src/api/telemetry/event-feeds.ts";
 import { ClusteredJournal } from "../../src/cluster/clustered-journal.ts";
 import type { ClusterSettings } from "../../src/cluster/membership.ts";
 import { prepareNode } from "../../src/cluster/open-node.ts";
 import { markBehind } from "../../src/cluster/replace-state.ts";
 import { parseKronOptions } from "../../src/config/kron-options.ts";
+import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { parseRegistration } from "../../src/engine/commands/registration.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
@@ -23,8 +25,6 @@ import { systemClock, systemRandom, toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { readAll } from "../history/history-lab.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
-import { until } from "../../scripts/harness/deadline.ts";
-import { freePort } from "../../scripts/harness/free-port.ts";
 import { importNext, nextFormat, steppableClock } from "../support/next-version.ts";
 import { suite } from "../support/suite.ts";
 import { silent, testKey } from "./tcp-rig.ts";

@@ -1,11 +1,11 @@
 /** CLI commands behave the same on any cluster node as they do on the leader. */
 
 import { equal, is, match, ok } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
 import type { RuntimeStatus } from "../../src/api/contract/results.ts";
 import type { ProcessList, Pulse, TimerTable } from "../../src/api/dashboard/responses.ts";
 import { Client } from "../../src/client.ts";
 import { kronAsync } from "../bin/kron-process.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "../tui/tmux.ts";
 import { Page } from "../ui/browser-rig.ts";

@@ -1,8 +1,8 @@
 /** Faults to inject into a cluster, one at a time. Each one restores the cluster before it returns. */
 
 import { is, ok } from "uvu/assert";
-import { isKronError } from "../../src/client.ts";
 import { until } from "../../scripts/harness/deadline.ts";
+import { isKronError } from "../../src/client.ts";
 import type { ClusterLab } from "./cluster-lab.ts";
 import { leaderOf, nodesOf, type ServerProcess, startServer, waitForVoters, waitMs } from "./server-cluster.ts";
 

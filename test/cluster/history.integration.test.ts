@@ -1,9 +1,9 @@
 /** Search, run logs, bulk operations, global pauses and tombstones on a cluster of three real servers. */
 
 import { equal, is, ok } from "uvu/assert";
-import { Client, Worker } from "../../src/client.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { Client, Worker } from "../../src/client.ts";
 import { suite } from "../support/suite.ts";
 import { leaderOf, nodesOf, type ServerProcess, startCluster, token } from "./server-cluster.ts";
 

@@ -3,10 +3,10 @@
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { is, match } from "uvu/assert";
-import { scratchDirectory } from "../bin/command-line.ts";
-import { KronProcess } from "../bin/kron-process.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { KronProcess } from "../bin/kron-process.ts";
 import { suite } from "../support/suite.ts";
 import { addTimer, type ServerProcess, startCluster, token, waitForTimer, waitForVoters } from "./server-cluster.ts";
 

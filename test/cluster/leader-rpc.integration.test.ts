@@ -4,10 +4,10 @@ import { rejects } from "node:assert/strict";
 import { createServer } from "node:http";
 import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { equal, is } from "uvu/assert";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { callLeaderAsNonMember, discoverClusterId } from "../../src/cluster/leader-rpc.ts";
 import type { Clock } from "../../src/ports.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
-import { freePort } from "../../scripts/harness/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { silent, TcpNode, testKey } from "./tcp-rig.ts";
 

@@ -5,13 +5,13 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { is } from "uvu/assert";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { openNode, prepareNode } from "../../src/cluster/open-node.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Clock } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { timings } from "../../src/raft/log/node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
-import { freePort } from "../../scripts/harness/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { silent, TcpNode, testKey } from "./tcp-rig.ts";
 

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { QuorumNotifier } from "../../src/cluster/quorum-notifier.ts";
 import type { Notification } from "../../src/core/model/notification.ts";
 import { parseNotify } from "../../src/core/options/notify-options.ts";
 import { decodeValue } from "../../src/core/values/encoded-value.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("quorum notifications");

@@ -1,12 +1,12 @@
 /** Runs a cluster of servers as child processes that tests can kill, restart and query. */
 
 import { join } from "node:path";
+import { until } from "../../scripts/harness/deadline.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { Client, type ServerStatus } from "../../src/client.ts";
 import { bootstrapNodeId } from "../../src/raft/log/members.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { clusterSecret, type NodeEndpoints, type NodeNetwork } from "./node-network.ts";
 import { ProxyNetwork } from "./proxy-network.ts";
 

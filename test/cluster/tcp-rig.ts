@@ -3,6 +3,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { ClusterLog } from "../../src/cluster/cluster-log.ts";
 import type { ClusterSettings } from "../../src/cluster/membership.ts";
 import { prepareNode } from "../../src/cluster/open-node.ts";
@@ -14,7 +15,6 @@ import type { KronError } from "../../src/primitives/errors.ts";
 import { bootstrapNodeId, loadMembers } from "../../src/raft/log/members.ts";
 import type { Timing } from "../../src/raft/log/node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
-import { freePort } from "../../scripts/harness/free-port.ts";
 import { openReplica } from "../support/open-journal.ts";
 
 const clock = systemClock();

@@ -1,10 +1,10 @@
 /** Finding and loading real config files in each format. */
 
 import { chmodSync, mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { loadConfigFile, readConfig } from "../../src/config/read-config.ts";
 import { isKronError, type KronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";

@@ -2,8 +2,8 @@
 
 import * as assert from "uvu/assert";
 import { type ConfiguredTimer, parseConfigTimers } from "../../src/config/config-timers.ts";
-import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { type SyncRequest, type SyncResult, syncTimers, type TimerStore } from "../../src/config/sync.ts";
+import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import type { StoredTimer } from "../../src/core/plan/sync-plan.ts";
 import { maxMarkBytes, SyncMarks } from "../../src/core/state/sync-marks.ts";
 import { redactDefinition } from "../../src/core/views/redact.ts";

@@ -1,16 +1,16 @@
 /** Runs the example in each subdirectory of `examples/`. */
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { once } from "node:events";
 import { copyFileSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { scratchDirectory } from "../bin/command-line.ts";
-import { KronProcess } from "../bin/kron-process.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { KronProcess } from "../bin/kron-process.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("examples", 120_000);

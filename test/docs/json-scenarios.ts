@@ -1,13 +1,13 @@
 /** Scenarios that together exercise every command that prints JSON. */
 
 import { copyFileSync, writeFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { join } from "node:path";
 import { ok } from "uvu/assert";
+import { PostgresServer } from "../../scripts/harness/postgres-server.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { bulkActions, timerChanges } from "../../src/api/contract/operations.ts";
 import { exampleNow } from "../bin/command-line.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
-import { PostgresServer } from "../../scripts/harness/postgres-server.ts";
 import type { JsonOutputs } from "./json-outputs.ts";
 
 const app = `

@@ -4,12 +4,12 @@
  */
 
 import { readFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import * as assert from "uvu/assert";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { bulkActions, timerChanges } from "../../src/api/contract/operations.ts";
 import { exampleDirectory, scratchDirectory } from "../bin/command-line.ts";
 import { allCommands } from "../bin/command-tree.ts";
-import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { suite } from "../support/suite.ts";
 import { JsonOutputs, typesOfCommands } from "./json-outputs.ts";
 import { printFromFiles, printFromStore, printWithRuntime, printWithServer } from "./json-scenarios.ts";

@@ -1,15 +1,15 @@
 /** Checks the Prometheus alert rules and Grafana dashboard against the real metrics, and validates all three with promtool. */
 
 import { spawnSync } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
+import { findProgram } from "../../scripts/harness/postgres-server.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { spawnKronAndWait } from "../bin/live-process.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
-import { findProgram } from "../../scripts/harness/postgres-server.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

@@ -3,8 +3,8 @@
  * `pages/<name>.ts`.
  */
 
-import type * as Package from "../../src/index.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import type * as Package from "../../src/index.ts";
 
 /** The built package, as samples import it. */
 const shipped = (await import(repositoryPath("dist/lib/index.js"))) as typeof Package;

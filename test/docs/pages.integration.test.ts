@@ -7,9 +7,9 @@
 // The samples start servers on fixed ports.
 import "../support/private-network.ts";
 import { copyFileSync, mkdirSync, readdirSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { suite } from "../support/suite.ts";
 import { excluded } from "./excluded.ts";
 import { type Block, type Command, parseCommands } from "./markdown.ts";

@@ -1,9 +1,9 @@
 /** Checks the docs index, and runs the quick start against this clone. `test/registry` repeats it in a fresh clone. */
 
 import { mkdirSync, readdirSync, readFileSync, symlinkSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 import { runQuickStart } from "./quick-start.ts";

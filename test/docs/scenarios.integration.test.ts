@@ -1,9 +1,9 @@
 /** Runs the commands in the operations docs exactly as written, in the scenario that each block names. */
 
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { delimiter, join } from "node:path";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { shimScriptBody } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 import { scenarios } from "./scenarios.ts";

@@ -2,13 +2,13 @@
 
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { fastSyncDisk, scratchDirectory } from "../bin/command-line.ts";
 import { leaderOf, type ServerProcess, startCluster } from "../cluster/server-cluster.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { nextRun } from "../support/runtimes.ts";
 
 /** A running scenario. Commands run in `directory`, against the data directory `dataDir`. */

@@ -4,12 +4,12 @@
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join, resolve } from "node:path";
-import { shimScriptBody } from "../bin/command-line.ts";
 import { Deadline } from "../../scripts/harness/deadline.ts";
 import { killOnExit } from "../../scripts/harness/processes.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { shimScriptBody } from "../bin/command-line.ts";
 
 const commandDeadlineMs = 60_000;
 const exitDeadlineMs = 20_000;

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../src/client.ts";
 import { leaderOf, startCluster, token } from "../cluster/server-cluster.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("three-node cluster, end to end");

@@ -1,9 +1,9 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { freePort } from "../../scripts/harness/free-port.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
-import { freePort } from "../../scripts/harness/free-port.ts";
 import { suite } from "../support/suite.ts";
 import { assertHealthy } from "./app.ts";
 

@@ -3,10 +3,10 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import * as assert from "uvu/assert";
-import { programPath, scratchDirectory } from "../bin/command-line.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { killOnExit } from "../../scripts/harness/processes.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { programPath, scratchDirectory } from "../bin/command-line.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 

@@ -7,13 +7,13 @@
 
 import * as assert from "uvu/assert";
 import type { Claim } from "../../src/api/contract/work-api.ts";
-import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { awaitsTrustedClock } from "../../src/core/apply/apply-clock.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { overlapPolicies } from "../../src/core/model/definition.ts";
 import { encodeResult } from "../../src/core/model/payload.ts";
 import { Kind } from "../../src/core/model/record.ts";
 import { formatRunId } from "../../src/core/model/run.ts";
+import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { RunCommands } from "../../src/engine/commands/run-commands.ts";
 import type { AttemptResult } from "../../src/ports.ts";
 import type { RunContext } from "../../src/runners/callback-context.ts";

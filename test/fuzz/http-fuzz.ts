@@ -4,18 +4,18 @@
  */
 
 import { strict as assert } from "node:assert";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { routes } from "../../src/api/contract/routes.ts";
 import { httpLimits } from "../../src/server/http/http-limits.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { send } from "../server/http/http-rig.ts";
-import { until } from "../../scripts/harness/deadline.ts";
-import { freePort } from "../../scripts/harness/free-port.ts";
 import type { Seeded } from "../support/seeded.ts";
 
 const roundLimitMs = 15_000;

@@ -5,6 +5,7 @@
 
 import { join } from "node:path";
 import { inspect } from "node:util";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { type Operation, type OperationName, operations } from "../../src/api/contract/operations.ts";
 import { type HttpName, querySchema, routes } from "../../src/api/contract/routes.ts";
 import type { JsonSchema } from "../../src/api/contract/schema.ts";
@@ -13,7 +14,6 @@ import { IpcClient } from "../../src/ipc/client.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import type { Seeded } from "../support/seeded.ts";
 import type { Step } from "./sandbox.ts";
 

@@ -14,6 +14,7 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { inspect } from "node:util";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../src/client.ts";
 import { parseKronOptions } from "../../src/config/kron-options.ts";
 import { type Callback, Kron, type Logger } from "../../src/index.ts";
@@ -22,7 +23,6 @@ import { parseNodeFlags } from "../../src/runtime/modes/node-options.ts";
 import { ServerNode } from "../../src/runtime/modes/server-node.ts";
 import { adminToken } from "../client/server-rig.ts";
 import { listAll } from "../support/list-all.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import type { Seeded } from "../support/seeded.ts";
 import type { Step } from "./sandbox.ts";
 

@@ -1,7 +1,7 @@
 import { rejects } from "node:assert/strict";
-import type { Retention } from "../../src/core/model/definition.ts";
 import { basename } from "node:path";
 import * as assert from "uvu/assert";
+import type { Retention } from "../../src/core/model/definition.ts";
 import { type HistoryFilter, unlimitedRetention } from "../../src/core/model/history.ts";
 import { tenantOf, tenantSeparator } from "../../src/core/model/ids.ts";
 import { State } from "../../src/core/state/state.ts";

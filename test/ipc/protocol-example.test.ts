@@ -3,8 +3,8 @@
  */
 
 import { readFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { equal, is } from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { FRAME_KIND } from "../../src/journal/format/frame.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";

@@ -1,8 +1,8 @@
 /** Runs random operations on a few jobs that depend on each other, and compares their states and starts with `DependencyModel`. */
 
 import { isDeepStrictEqual } from "node:util";
-import { isKronError } from "../../src/index.ts";
 import { until } from "../../scripts/harness/deadline.ts";
+import { isKronError } from "../../src/index.ts";
 import { Seeded } from "../support/seeded.ts";
 import { changes, DependencyModel } from "./dependency-model.ts";
 import type { Deployment } from "./deployments.ts";

@@ -1,8 +1,8 @@
 /** Runs a sequence against both the model and a deployment, and compares them after every step. */
 
 import { inspect, isDeepStrictEqual } from "node:util";
-import { defaultStateLimits } from "../../src/core/state/state.ts";
 import { until } from "../../scripts/harness/deadline.ts";
+import { defaultStateLimits } from "../../src/core/state/state.ts";
 import type { Deployment } from "./deployments.ts";
 import { Driver } from "./driver.ts";
 import { Ledger } from "./ledger.ts";

@@ -1,10 +1,10 @@
 /** The deployment modes that the lifecycle sequences run in. All of their nodes live in this process, so that they can share a clock. */
 
 import { renameSync, rmSync } from "node:fs";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { copyDirectory } from "../support/copy-directory.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { checkWithDoctor } from "../torture/doctor-check.ts";
 import { type Api, task } from "./driver.ts";

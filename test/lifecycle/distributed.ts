@@ -1,15 +1,15 @@
 /** The deployment modes with several processes. Here they're all objects in one process, so that they can share a clock and a ledger. */
 
 import { EventEmitter } from "node:events";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { parseKronOptions } from "../../src/config/kron-options.ts";
 import { Client, type StoreOptions, Worker } from "../../src/index.ts";
 import type { Clock } from "../../src/ports.ts";
 import { type NodeFlags, parseNodeFlags } from "../../src/runtime/modes/node-options.ts";
 import { ServerNode } from "../../src/runtime/modes/server-node.ts";
 import { systemClock } from "../../src/system/system.ts";
-import { until } from "../../scripts/harness/deadline.ts";
-import { freePort } from "../../scripts/harness/free-port.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { checkWithDoctor } from "../torture/doctor-check.ts";
 import { App, checkDirectory, type Deployment, type Interruption, stopAsIfKilled } from "./deployments.ts";

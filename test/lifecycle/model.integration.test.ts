@@ -1,7 +1,7 @@
 /** Runs the random sequences from `model.test.ts` against an attached app, a server, a cluster, and PostgreSQL. */
 
-import { Stores } from "../postgres/stores.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { Stores } from "../postgres/stores.ts";
 import { roundsOf, seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";
 import { checkSequence } from "./check.ts";

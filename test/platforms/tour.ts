@@ -6,16 +6,16 @@
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { once } from "node:events";
 import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { request } from "node:http";
 import { join, resolve } from "node:path";
 import { text as textOf } from "node:stream/consumers";
 import * as assert from "uvu/assert";
-import { blocksOf, hasLines, stepsOf } from "../docs/shell-session.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { blocksOf, hasLines, stepsOf } from "../docs/shell-session.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("platform smoke test");

@@ -4,8 +4,8 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { is, ok } from "uvu/assert";
-import type { HistoryEntry } from "../../src/index.ts";
 import { until } from "../../scripts/harness/deadline.ts";
+import type { HistoryEntry } from "../../src/index.ts";
 
 const applicationPath = fileURLToPath(new URL("./application.js", import.meta.url));
 

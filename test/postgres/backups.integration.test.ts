@@ -1,14 +1,14 @@
 /** Dumps, restores, and long-running transactions. */
 
 import { equal, is, match, ok } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { type OpenSnapshot, PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import type { Kron, KronError, RunContext } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { LogTable } from "../../src/postgres/tables/log-table.ts";
 import { kron as command } from "../bin/command-line.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { listAll } from "../support/list-all.ts";
-import { type OpenSnapshot, PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { freshLogTable } from "./log-tables.ts";

@@ -1,14 +1,14 @@
 /** The CLI with `--store`, with and without a running app. */
 
 import { equal, is, match, ok } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import type { TaskView } from "../../src/api/contract/results.ts";
 import type { JournalEvent } from "../../src/api/telemetry/event-feeds.ts";
 import type { TimerView } from "../../src/core/views/views.ts";
 import { replayInChildProcess } from "../../src/runtime/storage/replay-events.ts";
 import { kron, kronJson } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
-import { until } from "../../scripts/harness/deadline.ts";
-import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { createKron, freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { killApplication, startApplication } from "./applications.ts";

@@ -2,6 +2,9 @@
 
 import type { Socket } from "node:net";
 import { equal, is, match, ok } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import type { Kron } from "../../src/index.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { LeaderLease } from "../../src/postgres/tables/leader-lease.ts";
@@ -9,10 +12,7 @@ import { LogTable } from "../../src/postgres/tables/log-table.ts";
 import { startLeaderHeartbeat } from "../../src/runtime/heartbeat.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { Relay } from "../support/link.ts";
-import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { killApplication, startApplication } from "./applications.ts";

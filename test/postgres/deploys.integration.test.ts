@@ -2,16 +2,16 @@
 
 import { execFileSync } from "node:child_process";
 import { equal, is } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { parseStore } from "../../src/config/store-options.ts";
 import { IpcClient } from "../../src/ipc/client.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { candidateMethod } from "../../src/postgres/succession.ts";
 import { readLog } from "../../src/postgres/tables/read-log.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { isLeader, stopAll } from "../support/modes.ts";
-import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { poolWith } from "./pools.ts";

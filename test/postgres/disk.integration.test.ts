@@ -1,8 +1,8 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { ok } from "uvu/assert";
-import { Database } from "../../src/postgres/database.ts";
 import { PostgresServer, postgresMissing, unprivilegedUser } from "../../scripts/harness/postgres-server.ts";
+import { Database } from "../../src/postgres/database.ts";
 import { emptyDisk, fillDisk, mountDisk } from "../support/small-disk.ts";
 import { suite } from "../support/suite.ts";
 import { checkLoad } from "./load.ts";

@@ -4,10 +4,10 @@ import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is, match, ok } from "uvu/assert";
 import { ExitCode } from "../../bin/exit-codes.ts";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
 import { allCommands, resolveCommand } from "../bin/command-tree.ts";
 import { KronProcess } from "../bin/kron-process.ts";
-import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

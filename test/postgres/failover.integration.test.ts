@@ -1,10 +1,10 @@
 /** Failover from a PostgreSQL primary to its standby. */
 
 import { equal, is, match, ok } from "uvu/assert";
-import { Database } from "../../src/postgres/database.ts";
 import { until } from "../../scripts/harness/deadline.ts";
-import { Relay } from "../support/link.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { Database } from "../../src/postgres/database.ts";
+import { Relay } from "../support/link.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { checkLoad } from "./load.ts";

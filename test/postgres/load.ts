@@ -3,8 +3,8 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { is } from "uvu/assert";
-import { programPath } from "../bin/command-line.ts";
 import { until } from "../../scripts/harness/deadline.ts";
+import { programPath } from "../bin/command-line.ts";
 import { createKron } from "../support/runtimes.ts";
 import { isKronError } from "../support/shipped.ts";
 

@@ -1,11 +1,11 @@
 /** Log tables for tests, with optional fault injection. */
 
+import type { PostgresServer } from "../../scripts/harness/postgres-server.ts";
 import type { PgPool, PgResult } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { LogTable } from "../../src/postgres/tables/log-table.ts";
 import { migrate } from "../../src/postgres/tables/schema.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
-import type { PostgresServer } from "../../scripts/harness/postgres-server.ts";
 
 let schemaCount = 0;
 

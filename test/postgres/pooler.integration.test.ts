@@ -1,8 +1,8 @@
 /** A store behind PgBouncer, where consecutive statements may use different server connections. */
 
 import { is, match } from "uvu/assert";
-import { poolerMissing, startPooler } from "../support/pooler.ts";
 import { PostgresServer } from "../../scripts/harness/postgres-server.ts";
+import { poolerMissing, startPooler } from "../support/pooler.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

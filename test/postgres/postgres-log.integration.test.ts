@@ -5,6 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { equal, is, match, ok } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import type { Entry } from "../../src/core/model/record.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Clock, PgPool, PgResult } from "../../src/ports.ts";
@@ -18,8 +20,6 @@ import { findSnapshot, uploadSnapshot } from "../../src/postgres/tables/snapshot
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { entryOf, TestSink } from "../journal/harness.ts";
-import { until } from "../../scripts/harness/deadline.ts";
-import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { codeOf } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { type Fault, faultyLogTable, freshLogTable } from "./log-tables.ts";

@@ -1,14 +1,14 @@
 /** An app whose database user has only the privileges listed in docs/operations/postgres.md. */
 
 import { readFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { createRequire } from "node:module";
 import { equal, is, match } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { kron as command } from "../bin/command-line.ts";
-import { until } from "../../scripts/harness/deadline.ts";
-import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

@@ -1,15 +1,15 @@
 /** Processes with `role: "producer"`, and what operators can see and do with SQL. */
 
 import { deepStrictEqual } from "node:assert";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { equal, is, match } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import type { Kron, KronOptions } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { until } from "../../scripts/harness/deadline.ts";
-import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { receivedValue, sentValue } from "../support/typed-values.ts";

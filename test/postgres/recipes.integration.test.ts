@@ -1,7 +1,6 @@
 /** Runs the samples in docs/guide/recipes.md that need a database. */
 
 import { spawn } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { once } from "node:events";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,12 +8,13 @@ import { pathToFileURL } from "node:url";
 import { transformSync } from "esbuild";
 import { equal, is } from "uvu/assert";
 import { z } from "zod";
-import { defineTask, type RunContext } from "../../src/index.ts";
-import type { Query } from "../../src/postgres/database.ts";
-import { blocksOf } from "../docs/shell-session.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { defineTask, type RunContext } from "../../src/index.ts";
+import type { Query } from "../../src/postgres/database.ts";
+import { blocksOf } from "../docs/shell-session.ts";
 import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { Stores } from "./stores.ts";

@@ -2,14 +2,14 @@
 
 import { createRequire } from "node:module";
 import { is, match } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import type { Kron, KronError, StoreOptions } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { drainOutbox, insertIntoOutbox } from "../../src/postgres/tables/outbox-table.ts";
 import { createOutbox } from "../../src/postgres/tables/schema.ts";
 import { systemClock } from "../../src/system/system.ts";
-import { until } from "../../scripts/harness/deadline.ts";
-import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { Stores } from "./stores.ts";

@@ -1,6 +1,6 @@
+import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import type { Kron, KronOptions } from "../../src/index.ts";
 import { Database } from "../../src/postgres/database.ts";
-import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { createKron } from "../support/runtimes.ts";
 import type { Suite } from "../support/suite.ts";
 

@@ -2,8 +2,8 @@
 
 import { equal, is, match } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
-import { listAll } from "../support/list-all.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { listAll } from "../support/list-all.ts";
 import { noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { type Application, checkNoDuplicateRuns, killApplication, startApplication } from "./applications.ts";

@@ -4,10 +4,10 @@
  */
 
 import { spawnSync } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { runQuickStart } from "../docs/quick-start.ts";
 import { blocksOf, ShellSession } from "../docs/shell-session.ts";

@@ -1,14 +1,14 @@
 /** Runs docs/guide/frameworks.md as written against the real frameworks, along with the Dockerfile from docs/operations/production.md. */
 
 import { execFileSync } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
-import { scratchDirectory } from "../bin/command-line.ts";
-import { blocksOf, ShellSession } from "../docs/shell-session.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { blocksOf, ShellSession } from "../docs/shell-session.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("frameworks", 600_000);

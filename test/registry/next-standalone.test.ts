@@ -4,14 +4,14 @@
  */
 
 import { execFileSync, spawn } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
-import { scratchDirectory } from "../bin/command-line.ts";
-import { LiveProcess } from "../bin/live-process.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { LiveProcess } from "../bin/live-process.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("Next.js standalone", 600_000);

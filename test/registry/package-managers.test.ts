@@ -1,10 +1,10 @@
 /** Installs the packed tarball with each package manager, with no extra configuration, and runs an app against it. */
 
 import { spawnSync } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 

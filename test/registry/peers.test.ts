@@ -1,18 +1,18 @@
 /** Checks the migration guides against the real schedulers: Kron must produce the same due times, data, and errors. */
 
 import { type ChildProcess, execFile, execFileSync, spawn } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import * as assert from "uvu/assert";
-import { Kron, NonRetriableError } from "../../src/index.ts";
-import { scratchDirectory } from "../bin/command-line.ts";
-import { LiveProcess } from "../bin/live-process.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
 import { findProgram, isListening, PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { Kron, NonRetriableError } from "../../src/index.ts";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { LiveProcess } from "../bin/live-process.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("other schedulers", 600_000);

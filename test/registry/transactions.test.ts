@@ -1,13 +1,13 @@
 /** Tests `kron.within` with each supported database library except Prisma: types, commit, and rollback. */
 
 import { execFile, execFileSync } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import * as assert from "uvu/assert";
-import { scratchDirectory } from "../bin/command-line.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("database library transactions", 600_000);

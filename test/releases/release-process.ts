@@ -1,8 +1,8 @@
 /** Runs one release until its parent disconnects. The arguments are the release, and then a flag and a value that say where Kron is. */
 
 import { once } from "node:events";
-import { Worker } from "../../src/client.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { Worker } from "../../src/client.ts";
 import { Kron } from "../support/shipped.ts";
 import { define, type Release } from "./definitions.ts";
 

@@ -3,9 +3,9 @@
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { KronError } from "../../src/primitives/errors.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { isAlive } from "../../scripts/harness/processes.ts";
+import { KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 import { createCommandRunner, createTargetRig, failureOf, resultOf, specOf, start } from "./target-rig.ts";
 

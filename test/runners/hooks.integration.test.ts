@@ -1,4 +1,6 @@
 import * as assert from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { decodeDefinition } from "../../src/core/model/definition-codec.ts";
 import type { Notification } from "../../src/core/model/notification.ts";
 import { encodePayload, encodeResult } from "../../src/core/model/payload.ts";
@@ -6,9 +8,7 @@ import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-o
 import type { AttemptHandle, AttemptResult, AttemptSpec, Heartbeat } from "../../src/ports.ts";
 import { createBody, detectFormat, Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("webhooks and heartbeats");

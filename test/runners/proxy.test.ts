@@ -1,5 +1,4 @@
 import { once } from "node:events";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { readFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
 import { createServer as createSecureServer } from "node:https";
@@ -7,13 +6,14 @@ import { type AddressInfo, connect, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import tls from "node:tls";
 import * as assert from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { Heartbeats, HookRunner } from "../../src/runners/hooks.ts";
 import { HttpRunner } from "../../src/runners/http.ts";
 import { OutboundHttp } from "../../src/runners/outbound-http.ts";
 import { systemClock } from "../../src/system/system.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { suite } from "../support/suite.ts";
 import { failureOf, resultOf, specOf, start } from "./target-rig.ts";
 

@@ -1,5 +1,6 @@
 import { rmSync } from "node:fs";
 import * as assert from "uvu/assert";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { parseRequestId, type RequestIdSource } from "../../src/core/model/request-id.ts";
 import { defaultRetry } from "../../src/core/model/retry.ts";
 import type { EncodedValue } from "../../src/core/values/encoded-value.ts";
@@ -9,7 +10,6 @@ import { KronError } from "../../src/primitives/errors.ts";
 import { BeforeStart } from "../../src/runtime/before-start.ts";
 import { yieldToEventLoop } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
 import { definitionOf } from "../support/state-lab.ts";
 import { suite } from "../support/suite.ts";

@@ -1,12 +1,12 @@
 /** Kron as CommonJS, both bundled into an app by esbuild and loaded the way Jest loads it. */
 
 import { execFileSync } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { buildSync } from "esbuild";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 

@@ -4,6 +4,8 @@ import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";
 import { setImmediate } from "node:timers/promises";
 import { z } from "zod";
+import { freePort } from "../../scripts/harness/free-port.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import type { MethodName } from "../../src/api/contract/operations.ts";
 import { Client } from "../../src/client/client.ts";
 import { parseKronOptions } from "../../src/config/kron-options.ts";
@@ -11,9 +13,7 @@ import { defineTask, type KronError } from "../../src/index.ts";
 import type { TenantTimers } from "../../src/kron.ts";
 import { parseNodeFlags } from "../../src/runtime/modes/node-options.ts";
 import { ServerNode } from "../../src/runtime/modes/server-node.ts";
-import { freePort } from "../../scripts/harness/free-port.ts";
 import { deploy, modes, skipReasonOf } from "../support/modes.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

@@ -3,11 +3,11 @@
 import { createServer } from "node:http";
 import { pathToFileURL } from "node:url";
 import { equal, is } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
 import type { BulkResult } from "../../src/api/contract/job-handle.ts";
 import type { JobDetails, JobPage, QueueDetails } from "../../src/api/contract/job-views.ts";
 import type * as Ui from "../../src/ui.ts";
 import { kronAsync } from "../bin/kron-process.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { libraryPath } from "../support/library-path.ts";
 import { deploy, modes, skipReasonOf } from "../support/modes.ts";
 import { createKron, freshDirectory, removeDirectories } from "../support/runtimes.ts";

@@ -1,21 +1,21 @@
 /** Calls made by handlers and HTTP requests during a graceful shutdown. */
 
 import { once } from "node:events";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { readFileSync } from "node:fs";
 import { createServer, get, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import https from "node:https";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { equal, is } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { Client, type Kron } from "../../src/index.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../src/ports.ts";
 import { yieldToEventLoop } from "../../src/system/system.ts";
 import { adminToken, ServerRig } from "../client/server-rig.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { listAll } from "../support/list-all.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { startHeldJob } from "./held-job.ts";

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import type { RunEvent } from "../../src/engine/events/events.ts";
 import { FailureLog } from "../../src/runtime/warnings.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("failure logging");

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { until } from "../../scripts/harness/deadline.ts";
-import { deploy, modes, skipReasonOf } from "../support/modes.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { deploy, modes, skipReasonOf } from "../support/modes.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

@@ -3,9 +3,9 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { systemClock } from "../../src/system/system.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { isAlive } from "../../scripts/harness/processes.ts";
+import { systemClock } from "../../src/system/system.ts";
 import { codeOf, createKron, freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";

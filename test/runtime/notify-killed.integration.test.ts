@@ -3,12 +3,12 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { Stores } from "../postgres/stores.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { HookServer } from "../support/hook-server.ts";
-import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { createKron } from "../support/runtimes.ts";
 import type { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";

@@ -1,9 +1,9 @@
 /** One queue scenario in every deployment mode, and over HTTP. */
 
 import { equal, is } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
 import { Client, Worker } from "../../src/client.ts";
 import { adminToken, ServerRig, silent } from "../client/server-rig.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { deploy, modes, skipReasonOf } from "../support/modes.ts";
 import { codeOf } from "../support/runtimes.ts";
 import type { Callback, Kron } from "../support/shipped.ts";

@@ -1,9 +1,9 @@
 /** Defining, counting, and operating queues. The scheduler's tests cover ordering and how limits are enforced. */
 
 import { equal, is, ok } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
 import type { Kron } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { codeOf, createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

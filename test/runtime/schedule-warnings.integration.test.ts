@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { VirtualClock } from "../../src/testing.ts";
 import { until } from "../../scripts/harness/deadline.ts";
+import { VirtualClock } from "../../src/testing.ts";
 import { createKron, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

@@ -4,10 +4,10 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { equal, is, ok, throws } from "uvu/assert";
-import type { Callback } from "../../src/index.ts";
 import { until } from "../../scripts/harness/deadline.ts";
-import { listAll } from "../support/list-all.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import type { Callback } from "../../src/index.ts";
+import { listAll } from "../support/list-all.ts";
 import { createKron, freshDirectory, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

@@ -1,15 +1,15 @@
 /** Tasks are named handlers. Any process that defines a task can run its jobs. */
 
 import { spawn } from "node:child_process";
-import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import * as assert from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import { readDirectory } from "../../src/runtime/storage/read-directory.ts";
 import { systemClock } from "../../src/system/system.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { codeOf, createKron, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
 import { type Kron, KronError, type RunContext, type RunResult } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";

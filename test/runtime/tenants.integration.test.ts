@@ -1,8 +1,8 @@
 /** `kron.tenant()` gives each tenant its own timers, on the leader and in attached apps. */
 
 import * as assert from "uvu/assert";
-import type { Kron, RunContext, RunEvent, TenantTimers } from "../../src/index.ts";
 import { until } from "../../scripts/harness/deadline.ts";
+import type { Kron, RunContext, RunEvent, TenantTimers } from "../../src/index.ts";
 import { codeOf, createKron, freshDirectory, nextRun, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 

@@ -1,8 +1,8 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
+import { until } from "../../scripts/harness/deadline.ts";
 import { LargePayloads } from "../../src/core/state/large-payloads.ts";
 import { SpillFiles } from "../../src/snapshot/spill-files.ts";
 import { yieldToEventLoop } from "../../src/system/system.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import { SpillDisk } from "../support/spill-disk.ts";

@@ -1,16 +1,16 @@
 /** Real-world deployments: apps started by npm, apps with child processes, symlinked releases, and service managers. */
 
 import { cpSync, existsSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { freePort } from "../../scripts/harness/free-port.ts";
+import { isAlive } from "../../scripts/harness/processes.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { snapshotPath } from "../../src/snapshot/backends/snapshot-files.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { kronAsync } from "../bin/kron-process.ts";
-import { until } from "../../scripts/harness/deadline.ts";
-import { freePort } from "../../scripts/harness/free-port.ts";
 import { libraryPath } from "../support/library-path.ts";
-import { isAlive } from "../../scripts/harness/processes.ts";
 import { suite } from "../support/suite.ts";
 import { killAllSupervisors, nextEvent, Supervised } from "./supervised.ts";
 

@@ -4,9 +4,9 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import * as assert from "uvu/assert";
-import { kronJson } from "../bin/command-line.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { isAlive } from "../../scripts/harness/processes.ts";
+import { kronJson } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 import { killAllSupervisors, nextEvent, Supervised } from "./supervised.ts";
 

@@ -4,12 +4,12 @@ import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { PassThrough, Writable } from "node:stream";
 import * as assert from "uvu/assert";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { Reconnector, type ReconnectorOptions } from "../../src/runtime/attached/reconnector.ts";
 import { AppOutput, type AppOutputOptions, colorVariables } from "../../src/supervisor/app-output.ts";
 import { cooldownMs, MemoryGuard, minChecksOverLimit, residentBytes } from "../../src/supervisor/memory-guard.ts";
 import { supervisionVariable, takeSupervision } from "../../src/supervisor/supervision.ts";
 import { VirtualClock } from "../../src/testing.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("app monitoring");

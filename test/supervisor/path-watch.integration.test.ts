@@ -4,11 +4,11 @@ import { execSync } from "node:child_process";
 import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
 import { createIgnoreMatcher, PathWatcher } from "../../src/supervisor/path-watch.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("file watching");

@@ -3,8 +3,8 @@
 import { appendFileSync, copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
 import { until } from "../../scripts/harness/deadline.ts";
+import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 import { killAllSupervisors, nextEvent, Supervised } from "./supervised.ts";
 

@@ -1,14 +1,14 @@
 /** Runs `kron supervise` as a child process, and tracks its output and the app processes that it starts. */
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { programPath, kron as runKron, scratchDirectory } from "../bin/command-line.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { isAlive } from "../../scripts/harness/processes.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { programPath, kron as runKron, scratchDirectory } from "../bin/command-line.ts";
 import { Kron, type RunEvent } from "../support/shipped.ts";
 
 const appPath = repositoryPath("dist/test/supervisor/app.js");

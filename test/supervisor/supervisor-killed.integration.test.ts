@@ -1,9 +1,9 @@
 /** When the supervisor gets SIGKILL, the app exits on its own, and the next supervisor accounts for every run. */
 
 import * as assert from "uvu/assert";
-import { kronJson } from "../bin/command-line.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { isAlive } from "../../scripts/harness/processes.ts";
+import { kronJson } from "../bin/command-line.ts";
 import { suite } from "../support/suite.ts";
 import { killAllSupervisors, Supervised } from "./supervised.ts";
 

@@ -4,12 +4,11 @@
  */
 
 import { definitionKey } from "../../src/core/model/definition-codec.ts";
-import { createTimerViewer } from "../../src/engine/timer-viewer.ts";
-import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { defaultRetention } from "../../src/core/model/history.ts";
 import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-options.ts";
 import { parseScheduleOptions } from "../../src/core/options/options.ts";
 import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options/queue-options.ts";
+import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
 import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import type { BacklogLimits } from "../../src/engine/commands/back-pressure.ts";
@@ -23,6 +22,7 @@ import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events/ev
 import type { Message } from "../../src/engine/execution/app-protocol.ts";
 import type { ProcessCondition } from "../../src/engine/execution/apps.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
+import { createTimerViewer } from "../../src/engine/timer-viewer.ts";
 import { timerStateOf, viewRow } from "../../src/engine/views.ts";
 import { History } from "../../src/history/history.ts";
 import type { CancelWait, Clock, Heartbeat, Logger } from "../../src/ports.ts";

@@ -3,8 +3,8 @@
 import { createServer, type IncomingHttpHeaders, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
-import type { Notification } from "../../src/index.ts";
 import { until } from "../../scripts/harness/deadline.ts";
+import type { Notification } from "../../src/index.ts";
 
 export interface HookCall {
   /** The method and URL, such as `POST /s3cret/start?rid=…`. */

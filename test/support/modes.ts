@@ -1,12 +1,12 @@
 /** Opens a `Kron` instance in each deployment mode, so that one scenario can run against all of them. */
 
-import { KronProcess, kronAsync } from "../bin/kron-process.ts";
-import { clusterSecret } from "../cluster/node-network.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { freePort } from "../../scripts/harness/free-port.ts";
-import { startRequestedPooler } from "./pooler.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { KronProcess, kronAsync } from "../bin/kron-process.ts";
+import { clusterSecret } from "../cluster/node-network.ts";
+import { startRequestedPooler } from "./pooler.ts";
 import { createKron, freshDirectory } from "./runtimes.ts";
 import { type ClusterOptions, Kron, type KronOptions } from "./shipped.ts";
 

@@ -6,10 +6,10 @@
 
 import * as assert from "node:assert/strict";
 import { apply } from "../../src/core/apply/apply.ts";
-import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
 import { outcomeOf, Status } from "../../src/core/model/outcome.ts";
 import { type Entry, JobIntent, Kind, type LogRecord } from "../../src/core/model/record.ts";
 import type { Run } from "../../src/core/model/run.ts";
+import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
 import { isOneShot } from "../../src/core/plan/recurrence.ts";
 import type { Span } from "../../src/core/state/clock-history.ts";
 import { isReboot } from "../../src/core/state/definition-table.ts";

@@ -1,17 +1,17 @@
 /** An attached app for an `EngineRig`. It runs real attempts over a link that the test can suspend or cut. */
 
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { forwardOutput } from "../../src/api/workers/app-requests.ts";
-import type { App } from "../../src/engine/execution/app.ts";
-import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options/queue-options.ts";
+import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import type { QueueDeclaration } from "../../src/core/policy/queue.ts";
+import type { App } from "../../src/engine/execution/app.ts";
 import { FromApp, type Message } from "../../src/engine/execution/app-protocol.ts";
 import type { ProcessCondition } from "../../src/engine/execution/apps.ts";
 import type { Link } from "../../src/ports.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
 import { AppAttempts } from "../../src/runtime/attached/app-attempts.ts";
 import type { EngineRig } from "./engine-rig.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 
 export interface RigAppOptions {
   readonly concurrency?: number;

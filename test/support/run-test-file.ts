@@ -8,7 +8,7 @@ import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import { Deadline } from "../../scripts/harness/deadline.ts";
-import { isForRegistry, tierOf, type Tier } from "./find-test-files.ts";
+import { isForRegistry, type Tier, tierOf } from "./find-test-files.ts";
 import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport, TIERS_VARIABLE } from "./report.ts";
 
 /** A test file's result. The file passed if `problems` is empty. */

@@ -2,16 +2,16 @@
 
 import * as assert from "uvu/assert";
 import type { Applied, Outcome } from "../../src/core/apply/applied.ts";
-import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
-import type { LoggedDetails, LoggedError } from "../../src/core/model/logged-error.ts";
 import { apply } from "../../src/core/apply/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { defaultMisfire } from "../../src/core/model/definition.ts";
 import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
 import type { FinishedRun } from "../../src/core/model/history.ts";
+import type { LoggedDetails, LoggedError } from "../../src/core/model/logged-error.ts";
 import { Kind, type LogRecord } from "../../src/core/model/record.ts";
 import { defaultRetry } from "../../src/core/model/retry.ts";
 import type { Run } from "../../src/core/model/run.ts";
+import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
 import { State, type StateLimits } from "../../src/core/state/state.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";
 import type { KronErrorCode } from "../../src/primitives/errors.ts";

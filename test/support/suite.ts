@@ -8,10 +8,10 @@
  */
 
 import { writeSync } from "node:fs";
-import type { Tier } from "./find-test-files.ts";
 import { inspect } from "node:util";
 import { suite as uvuSuite } from "uvu";
 import { Deadline } from "../../scripts/harness/deadline.ts";
+import type { Tier } from "./find-test-files.ts";
 import { windowsSkipReason } from "./not-on-windows.ts";
 import { END_OF_FILE, REPORT_FD, REPORT_VARIABLE, type TestReport, TIERS_VARIABLE } from "./report.ts";
 

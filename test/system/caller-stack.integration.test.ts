@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import type * as Package from "../../src/index.ts";
 import { dashboard } from "../../src/ui.ts";
 import { scratchDirectory } from "../bin/command-line.ts";

@@ -1,11 +1,11 @@
 /** Checks that each `biome.json` rule we rely on rejects bad code and accepts the allowed cases. */
 
 import { spawnSync } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("lint");

@@ -2,10 +2,10 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { scratchDirectory } from "../bin/command-line.ts";
-import { LiveProcess } from "../bin/live-process.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { isAlive } from "../../scripts/harness/processes.ts";
+import { scratchDirectory } from "../bin/command-line.ts";
+import { LiveProcess } from "../bin/live-process.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux } from "../tui/tmux.ts";
 

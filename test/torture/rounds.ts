@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { Seeded } from "../support/seeded.ts";
 import { type Failure, runChain } from "./chain.ts";
 import { runReplicas } from "./replicas.ts";
-import { addStats, emptyStats, type TortureStats, type Shared } from "./stats.ts";
+import { addStats, emptyStats, type Shared, type TortureStats } from "./stats.ts";
 
 /** Options for `torture`. */
 export interface TortureOptions {

@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { equal, ok } from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { suite } from "../support/suite.ts";
 import { renderScreenshot, screenshotPath, screenshots } from "./picture.ts";
 import { goldenPath } from "./screens.ts";

@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { displayWidth } from "../../src/text/width.ts";
 import { layout } from "../../src/tui/layout/layout.ts";
 import { rowText } from "../../src/tui/layout/row.ts";

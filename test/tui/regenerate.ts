@@ -1,8 +1,8 @@
 /** Regenerates the golden screens and screenshots, and prints the diff. Run `node dist/test/tui/regenerate.js`. */
 
 import { spawnSync } from "node:child_process";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { writeFileSync } from "node:fs";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { renderScreenshot, screenshotPath, screenshots } from "./picture.ts";
 import { goldenPath, screens, screenText, sizes } from "./screens.ts";
 

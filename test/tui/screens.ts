@@ -1,7 +1,7 @@
 /** Defines the golden screens. */
 
-import { layout } from "../../src/tui/layout/layout.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { layout } from "../../src/tui/layout/layout.ts";
 import { type Row, rowText } from "../../src/tui/layout/row.ts";
 import type { Model, TuiEvent } from "../../src/tui/model/model.ts";
 import { timelineBuckets } from "../../src/tui/model/update.ts";

@@ -3,8 +3,8 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { programPath, scratchDirectory } from "../bin/command-line.ts";
 import { until } from "../../scripts/harness/deadline.ts";
+import { programPath, scratchDirectory } from "../bin/command-line.ts";
 
 const kronProgram: readonly string[] = [process.execPath, programPath];
 let terminals = 0;

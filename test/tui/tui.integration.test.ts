@@ -1,10 +1,10 @@
 import { join } from "node:path";
 import { is, match, ok } from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { quiet } from "../../scripts/harness/quiet.ts";
 import { kron, scratchDirectory } from "../bin/command-line.ts";
 import { type LiveProcess, startRuntime } from "../bin/live-process.ts";
 import { Supervised } from "../supervisor/supervised.ts";
-import { until } from "../../scripts/harness/deadline.ts";
-import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 import { hasTmux, Terminal } from "./tmux.ts";

@@ -3,14 +3,14 @@
 import { existsSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
+import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import type { Activity } from "../../src/api/dashboard/activity-view.ts";
 import type { Overview, Pulse } from "../../src/api/dashboard/responses.ts";
 import type { Session } from "../../src/ui/browser-protocol.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess, kronAsync } from "../bin/kron-process.ts";
 import { Stores } from "../postgres/stores.ts";
-import { until } from "../../scripts/harness/deadline.ts";
-import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { Page } from "./browser-rig.ts";

@@ -5,12 +5,12 @@ import { readFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../../scripts/harness/deadline.ts";
 import type { Overview, TimerTable } from "../../src/api/dashboard/responses.ts";
 import type { Session } from "../../src/ui/browser-protocol.ts";
 import { kronAsync } from "../bin/kron-process.ts";
 import { ServerRig } from "../client/server-rig.ts";
 import { send } from "../server/http/http-rig.ts";
-import { until } from "../../scripts/harness/deadline.ts";
 import { suite } from "../support/suite.ts";
 import { Page } from "./browser-rig.ts";
 

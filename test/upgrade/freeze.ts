@@ -4,10 +4,10 @@
  */
 
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { join } from "node:path";
-import { copyDirectory } from "../support/copy-directory.ts";
 import { PostgresServer } from "../../scripts/harness/postgres-server.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { copyDirectory } from "../support/copy-directory.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { frozenOptions, releasesPath, runCli, writeFrozenData } from "./frozen-data.ts";

@@ -7,10 +7,10 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
-import { kronAsync } from "../bin/kron-process.ts";
 import { until } from "../../scripts/harness/deadline.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
+import { kronAsync } from "../bin/kron-process.ts";
 import { type Kron, type KronOptions, SnoozeError } from "../support/shipped.ts";
 
 /** Has a subdirectory for each release. */

@@ -2,8 +2,8 @@
 
 import { chmodSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { copyDirectory, filesUnder } from "../support/copy-directory.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
+import { copyDirectory, filesUnder } from "../support/copy-directory.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 import { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { join } from "node:path";
+import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { maxFormat } from "../../src/core/model/format.ts";
 import { optionalPolicies } from "../../src/core/options/option-table.ts";
 import { freshDirectory } from "../support/runtimes.ts";

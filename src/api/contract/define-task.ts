@@ -6,11 +6,11 @@ import {
   type SchemaOutput,
   type StandardSchema,
 } from "../../core/model/payload-schema.ts";
-import type { ScheduleOptions } from "../../core/options/timer-options.ts";
 import type { JobOptions } from "../../core/options/job-options.ts";
 import { validateOptions } from "../../core/options/option-parser.ts";
 import type { Storable } from "../../core/options/storable.ts";
 import { parseTaskName } from "../../core/options/target-options.ts";
+import type { ScheduleOptions } from "../../core/options/timer-options.ts";
 import type { Callback } from "../../runners/callback-context.ts";
 import type { Received } from "../../runners/received.ts";
 import { withCallerStack } from "../../system/caller-stack.ts";

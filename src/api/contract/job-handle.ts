@@ -1,7 +1,6 @@
 /** The objects behind `kron.jobs` and `kron.timers`, and the same properties of a `Client`, a tenant, and a task. */
 
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
-import type { InstantInput } from "../../core/options/timer-options.ts";
 import { nameOf } from "../../core/options/job-options.ts";
 import {
   optionError,
@@ -9,6 +8,7 @@ import {
   type RawOptions,
   validateOptions,
 } from "../../core/options/option-parser.ts";
+import type { InstantInput } from "../../core/options/timer-options.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import { withCallerStacks } from "../../system/caller-stack.ts";
 import type { TaskDefinition } from "./define-task.ts";

@@ -1,10 +1,10 @@
 /** The HTTP schemas for timer and job options, derived from the options table. */
 
 import type { JobOptions } from "../../core/options/job-options.ts";
-import type { TimerOptions } from "../../core/options/timer-options.ts";
 import { jobOptions, timerOptions } from "../../core/options/option-table.ts";
 import type { OptionSpec, OptionType } from "../../core/options/option-types.ts";
 import { builtInTargets } from "../../core/options/target-options.ts";
+import type { TimerOptions } from "../../core/options/timer-options.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import { capitalize } from "../../text/prose.ts";
 import { toSnakeCase } from "./json-codec.ts";

@@ -4,7 +4,6 @@
  */
 
 import { copyPayload, maxPayloadBytes } from "../../core/model/payload.ts";
-import type { InstantInput, TimerOptions } from "../../core/options/timer-options.ts";
 import {
   isPlainObject,
   optionError,
@@ -15,6 +14,7 @@ import {
   validateOptions,
 } from "../../core/options/option-parser.ts";
 import { rejectRetryWhen } from "../../core/options/policy-options.ts";
+import type { InstantInput, TimerOptions } from "../../core/options/timer-options.ts";
 import { type DurationInput, parseDuration } from "../../core/time/duration.ts";
 import { formatInstant, parseInstant } from "../../core/time/instant.ts";
 import { copyValue } from "../../core/values/encoded-value.ts";

@@ -5,10 +5,10 @@
  */
 
 import type { IssueReport } from "../../core/health/issue-report.ts";
-import type { ProcessName } from "../../core/model/run-details.ts";
 import type { HistoryGaps } from "../../core/model/history.ts";
 import type { Tenant, TenantScope } from "../../core/model/ids.ts";
 import type { Termination } from "../../core/model/outcome.ts";
+import type { ProcessName } from "../../core/model/run-details.ts";
 import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
 import type { Pause } from "../../core/state/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";

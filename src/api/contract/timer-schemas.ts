@@ -1,7 +1,7 @@
 /** HTTP request and response schemas for timers. Field names match Kron for Python wherever it has an equivalent. */
 
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
-import { lineLevels, waitReasons, type WaitReason } from "../../core/model/run-details.ts";
+import { lineLevels, type WaitReason, waitReasons } from "../../core/model/run-details.ts";
 import { maxTags } from "../../core/model/tags.ts";
 import { maxJobsPerEnqueue } from "../../core/options/job-options.ts";
 import { timerStates } from "../../core/views/views.ts";

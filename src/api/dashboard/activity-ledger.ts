@@ -8,8 +8,8 @@
  * `maxStoredFailures` failed attempts.
  */
 
-import type { FinishedRun } from "../../core/model/history.ts";
 import type { AttemptRecord } from "../../core/model/failures.ts";
+import type { FinishedRun } from "../../core/model/history.ts";
 import { isBackingOff, type Run } from "../../core/model/run.ts";
 import { lateMsOf, type RunMetadata } from "../../core/model/run-details.ts";
 import type { State } from "../../core/state/state.ts";

@@ -9,7 +9,6 @@
  */
 
 import type { FinishedRun, HistoryFilter } from "../../core/model/history.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import { pickEviction, TenantQuota } from "../../core/policy/fair-share.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -17,6 +16,7 @@ import type { CancelWait } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 
 /** Accumulates history rows. The result must not depend on the order in which they arrive. */
 export interface Aggregate {

@@ -4,7 +4,6 @@
  */
 
 import { fingerprintOf, maskValues, summarizeMessage } from "../../core/model/error-fingerprint.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { lookupId } from "../../core/model/ids.ts";
 import { formatRunId } from "../../core/model/run.ts";
@@ -12,6 +11,7 @@ import { stateOfTombstone } from "../../core/state/tombstones.ts";
 import { dayMs, hourMs, minuteMs } from "../../core/time/units.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { RemovedJobs } from "../handlers/removed-jobs.ts";
 import {
   type Aggregate,

@@ -1,11 +1,11 @@
 /** Groups timers and runs by task or ID prefix, so that a million timers fit on one screen. A `GroupKey` identifies a group. */
 
 import type { FinishedRun } from "../../core/model/history.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import { lookupId, reservedPrefix, type Tenant } from "../../core/model/ids.ts";
 import { isFinishedStatus, outcomeCode, Status } from "../../core/model/outcome.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { scanTimers } from "../handlers/scan-timers.ts";
 import { cachedScan } from "./aggregates.ts";
 import { type Prefix, PrefixIndex } from "./prefixes.ts";

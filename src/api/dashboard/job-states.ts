@@ -1,10 +1,10 @@
 /** Implements `job.states`. A run's outcome isn't its job's state, since the job may have been retried or dismissed since. */
 
 import { decodeTenant, lookupId } from "../../core/model/ids.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import { isFinishedState } from "../../core/views/timer-status.ts";
 import type { JobState } from "../contract/job-views.ts";
 import type { InputOf } from "../contract/operations.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { getTimer } from "../handlers/reads.ts";
 import { hasJobPage } from "./job-text.ts";
 import type { JobSummary } from "./responses.ts";

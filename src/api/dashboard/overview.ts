@@ -1,13 +1,13 @@
 /** Implements `overview`: what's coming up for a tenant's timers. Issues come from the `health` operation. */
 
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import { newestRun } from "../../core/model/history.ts";
 import { reservedPrefix } from "../../core/model/ids.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import { dayMs, hourMs, minuteMs } from "../../core/time/units.ts";
 import { nextDueMs } from "../../engine/views.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { cachedScan, type Deadline, floorToMultiple, getOrCreate, withFirstRequestDeadline } from "./aggregates.ts";
 import { isAlive, overflowGroup, type TimerGrouping } from "./groups.ts";
 import type { CronTimer, GroupKey, Overview } from "./responses.ts";

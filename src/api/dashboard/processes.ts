@@ -1,13 +1,13 @@
 /** Implements `process.list`: which processes execute runs, which are unresponsive, and when they started. */
 
 import { basename } from "node:path";
-import type { QueryContext } from "../handlers/query-context.ts";
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
-import { parseProcess, type ProcessName } from "../../core/model/run-details.ts";
+import { type ProcessName, parseProcess } from "../../core/model/run-details.ts";
 import type { State } from "../../core/state/state.ts";
 import { dayMs } from "../../core/time/units.ts";
 import { processName } from "../../system/process/process-name.ts";
 import type { ProcessView } from "../contract/results.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import type { Downtime, ProcessList, ProcessRow, ProcessStart } from "./responses.ts";
 

@@ -5,8 +5,8 @@
  * are epoch milliseconds. Unless noted, a missing property means "unknown" or "none", and values aren't estimates.
  */
 
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import type { RunOutcome } from "../../core/model/outcome.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import type { Pause } from "../../core/state/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { HistoryEntry, RunView, TimerState, TimerView } from "../../core/views/views.ts";

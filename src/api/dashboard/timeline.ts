@@ -7,10 +7,10 @@
  * The terminal UI queries all tenants at once. That yields only the future, in a single row, along with its busiest seconds.
  */
 
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import type { FinishedRun } from "../../core/model/history.ts";
 import { Status } from "../../core/model/outcome.ts";
 import { formatRunId, type Run } from "../../core/model/run.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import { parseDuration } from "../../core/time/duration.ts";

@@ -3,17 +3,17 @@
  * page, and only its rows are built.
  */
 
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
-import { createTimerViewer } from "../../engine/timer-viewer.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import { Status } from "../../core/model/outcome.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import type { State } from "../../core/state/state.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";
+import { createTimerViewer } from "../../engine/timer-viewer.ts";
 import { timerStateOf } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf } from "../contract/operations.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { type Deadline, getOrCreate } from "./aggregates.ts";
 import { jitteredDueMs } from "./due-counts.ts";
 import { isAlive, isDead, type Scope, taskOfJob } from "./groups.ts";

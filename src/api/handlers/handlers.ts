@@ -1,7 +1,6 @@
 /** Handlers for the operations on timers and runs. They work against a live engine or a state loaded offline. */
 
 import type { TargetSpec } from "../../core/model/definition.ts";
-import type { QueryContext } from "./query-context.ts";
 import { decodeDefinition, definitionKey } from "../../core/model/definition-codec.ts";
 import { decodeTenant, scopeToTenant, splitScopedId } from "../../core/model/ids.ts";
 import { type NotificationFacts, notificationPrefix } from "../../core/model/notification.ts";
@@ -48,6 +47,7 @@ import type { TestNotification } from "../contract/results.ts";
 import type { DashboardQueryName } from "../dashboard/queries.ts";
 import { saveOutboxReport } from "../health/outbox-reports.ts";
 import { listPauses, pauseAll, resumeAll } from "./pause-all.ts";
+import type { QueryContext } from "./query-context.ts";
 import { getRun, getTimer, listAll } from "./reads.ts";
 import { waitForRunResult } from "./run-result.ts";
 import { setMarks } from "./sync-marks.ts";

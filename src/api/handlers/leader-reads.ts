@@ -5,14 +5,14 @@
  */
 
 import type { HistoryGaps } from "../../core/model/history.ts";
-import type { RuntimeStatus } from "../contract/results.ts";
 import type { CancelWait } from "../../ports.ts";
 import { randomId, systemRandom } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf, ListName, OutputOf } from "../contract/operations.ts";
+import type { RuntimeStatus } from "../contract/results.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
 import { type Chunk, type ListReader, readList } from "./reads.ts";
-import { type ServedRuntime, runtimeStatus } from "./served-runtime.ts";
+import { runtimeStatus, type ServedRuntime } from "./served-runtime.ts";
 
 /** The part of a runtime that forwarding needs. */
 export type ForwardingContext = Pick<ServedRuntime, "engine" | "cluster">;

@@ -5,7 +5,6 @@
  */
 
 import { encodeTenant, parseName, splitScopedId, type Tenant } from "../../core/model/ids.ts";
-import type { QueryContext } from "./query-context.ts";
 import { isFinishedStatus, Status } from "../../core/model/outcome.ts";
 import { Kind } from "../../core/model/record.ts";
 import { optionError } from "../../core/options/option-parser.ts";
@@ -20,6 +19,7 @@ import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { InputOf } from "../contract/operations.ts";
 import type { PausedTimer, PauseResult } from "../contract/results.ts";
+import type { QueryContext } from "./query-context.ts";
 import { scanTimers } from "./scan-timers.ts";
 
 /** A `PauseResult` lists at most this many timers: those that miss the most due times. */

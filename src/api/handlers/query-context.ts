@@ -1,8 +1,8 @@
 import type { HistorySource } from "../../core/model/history.ts";
-import type { EventHub } from "../../engine/events/event-hub.ts";
-import type { Engine } from "../../engine/engine.ts";
-import type { Call } from "../../engine/commands/sessions.ts";
 import type { Commands } from "../../engine/commands/commands.ts";
+import type { Call } from "../../engine/commands/sessions.ts";
+import type { Engine } from "../../engine/engine.ts";
+import type { EventHub } from "../../engine/events/event-hub.ts";
 
 /** What an operation's handler works with. The engine may be live or loaded offline. */
 export interface QueryContext {

@@ -6,14 +6,12 @@
  * slices.
  */
 
-import { isEnqueued } from "../../core/model/timer-definition.ts";
-import { createTimerViewer } from "../../engine/timer-viewer.ts";
-import type { QueryContext } from "./query-context.ts";
 import type { HistoryGaps } from "../../core/model/history.ts";
 import { decodeTenantScope, hasPrefix, splitScopedId, type TenantScope } from "../../core/model/ids.ts";
 import { finishedStates } from "../../core/model/outcome.ts";
 import { parseRunId, type Run } from "../../core/model/run.ts";
 import { hasTags, parseTags } from "../../core/model/tags.ts";
+import { isEnqueued } from "../../core/model/timer-definition.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { parseUtcMoment } from "../../core/time/moment.ts";
@@ -29,12 +27,14 @@ import {
   lastRowsOf,
   readEvictedTimer,
 } from "../../engine/maintenance/evicted-timers.ts";
+import { createTimerViewer } from "../../engine/timer-viewer.ts";
 import { timerStateOf, viewRow, viewRun } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { InputOf, ListName, OutputOf } from "../contract/operations.ts";
 import type { Page } from "../contract/results.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
+import type { QueryContext } from "./query-context.ts";
 import { RemovedJobs } from "./removed-jobs.ts";
 import { scanTimers } from "./scan-timers.ts";
 

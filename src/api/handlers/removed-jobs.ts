@@ -1,6 +1,6 @@
 import type { FinishedRun } from "../../core/model/history.ts";
-import type { QueryContext } from "./query-context.ts";
 import { maxCountedRows } from "../../core/state/tombstones.ts";
+import type { QueryContext } from "./query-context.ts";
 
 type Context = Pick<QueryContext, "engine" | "history">;
 

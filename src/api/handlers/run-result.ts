@@ -1,7 +1,6 @@
 /** Waits for a run's result. Any process can request it, even long after the run has finished. */
 
 import { type FinishedRun, type HistoryFilter, newestRun } from "../../core/model/history.ts";
-import type { QueryContext } from "./query-context.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { outcomeOf, Status } from "../../core/model/outcome.ts";
 import { parseRunId } from "../../core/model/run.ts";
@@ -14,6 +13,7 @@ import type { RunEvent } from "../../engine/events/events.ts";
 import { lastRowOf } from "../../engine/maintenance/evicted-timers.ts";
 import { viewRow } from "../../engine/views.ts";
 import { KronError } from "../../primitives/errors.ts";
+import type { QueryContext } from "./query-context.ts";
 import { RemovedJobs } from "./removed-jobs.ts";
 
 /** Identifies a run. Defaults to the timer's due or running run, a pending job's next run, or else the most recently finished one. */

@@ -6,9 +6,6 @@
  */
 
 import { fingerprintOf } from "../../core/model/error-fingerprint.ts";
-import type { QueryContext } from "./query-context.ts";
-import { payloadOfRun } from "../../core/state/state.ts";
-import type { LoggedError } from "../../core/model/logged-error.ts";
 import type { FinishedRun, HistoryDetail, HistoryFilter } from "../../core/model/history.ts";
 import {
   decodeTenantScope,
@@ -18,12 +15,14 @@ import {
   type TenantScope,
   tenantOf,
 } from "../../core/model/ids.ts";
+import type { LoggedError } from "../../core/model/logged-error.ts";
 import { isFinishedStatus } from "../../core/model/outcome.ts";
 import { formatRunId, parseRunId, type Run } from "../../core/model/run.ts";
 import { lateMsOf } from "../../core/model/run-details.ts";
 import { hasTags, parseTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
+import { payloadOfRun } from "../../core/state/state.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { parseInstant } from "../../core/time/instant.ts";
 import { parseMoment, type TimeContext } from "../../core/time/moment.ts";
@@ -41,6 +40,7 @@ import { systemZones } from "../../system/zone-source.ts";
 import type { InputOf } from "../contract/operations.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
 import { PageCollector } from "./page-collector.ts";
+import type { QueryContext } from "./query-context.ts";
 import { RemovedJobs } from "./removed-jobs.ts";
 import { scanTimers } from "./scan-timers.ts";
 import { containsWord, createBytePrefilter } from "./search-text.ts";

@@ -30,7 +30,7 @@ import { sampleStats, sendStats } from "../telemetry/stats-feed.ts";
 import { listWorkers } from "../workers/engine-work-api.ts";
 import { executeOnce, type HandlerName, handlers } from "./handlers.ts";
 import { createLeaderGuard, type LeaderGuard } from "./leader-guard.ts";
-import { type ForwardedRead, listReaderOf, readFromLeader, readListPart, clusterWideStatus } from "./leader-reads.ts";
+import { clusterWideStatus, type ForwardedRead, listReaderOf, readFromLeader, readListPart } from "./leader-reads.ts";
 import { listAll, paginate } from "./reads.ts";
 import { listOutput, readOutput } from "./run-output.ts";
 import { scanTimers } from "./scan-timers.ts";

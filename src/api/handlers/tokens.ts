@@ -1,7 +1,6 @@
 /** Implements the operations on access tokens. Callers generate the secrets, so these operations only see digests. */
 
 import { Kind } from "../../core/model/record.ts";
-import type { QueryContext } from "./query-context.ts";
 import { isLoggedToken } from "../../core/model/record-shape.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { type LoggedToken, maxTokens, toLoggedToken } from "../../core/state/tokens.ts";
@@ -10,6 +9,7 @@ import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { InputOf, OutputOf } from "../contract/operations.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
+import type { QueryContext } from "./query-context.ts";
 
 /** Lists the tokens, oldest first. */
 export function listTokens({ engine }: QueryContext): OutputOf<"token.list"> {

@@ -1,7 +1,6 @@
 /** Collects the facts that `core/health/progress.ts` needs: what a workload's runs are doing, and what its due work is waiting for. */
 
 import type { Workload } from "../../core/health/facts.ts";
-import type { Slot } from "../../engine/scheduling/slot.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import { outcomeOf, Status } from "../../core/model/outcome.ts";
@@ -10,6 +9,7 @@ import type { State } from "../../core/state/state.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { findDeadlocks } from "../../engine/scheduling/delay-reasons.ts";
 import type { Lane } from "../../engine/scheduling/lanes.ts";
+import type { Slot } from "../../engine/scheduling/slot.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
 import { increment } from "../dashboard/aggregates.ts";
 

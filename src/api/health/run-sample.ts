@@ -1,8 +1,8 @@
 /** Reads the latest runs of a task or timer from the history, for the health checks that need rates or durations. */
 
 import type { RecentRun, RecentRuns } from "../../core/health/facts.ts";
-import type { AttemptRecord } from "../../core/model/failures.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
+import type { AttemptRecord } from "../../core/model/failures.ts";
 import type { FinishedRun, HistoryFilter, HistorySource } from "../../core/model/history.ts";
 import { ErrorTally } from "../queues/error-tally.ts";
 

@@ -2,7 +2,6 @@
 
 import { type Outcome, rejected } from "../../core/apply/applied.ts";
 import { decodeTenantScope, isInScope, type TenantScope } from "../../core/model/ids.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import { formatRunId } from "../../core/model/run.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import {
@@ -22,6 +21,7 @@ import { RunCommands } from "../../engine/commands/run-commands.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import type { BulkItem } from "../contract/job-handle.ts";
 import type { InputOf } from "../contract/operations.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { scanTimers } from "../handlers/scan-timers.ts";
 import type { MatchOutcome } from "./bulk-progress.ts";
 

@@ -6,7 +6,6 @@
  */
 
 import { type Outcome, rejected } from "../../core/apply/applied.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import { decodeTenant, encodeTenant, lookupId, splitScopedId } from "../../core/model/ids.ts";
 import { Kind } from "../../core/model/record.ts";
 import { optionError, parseChoice } from "../../core/options/option-parser.ts";
@@ -23,6 +22,7 @@ import { type BulkItem, type BulkResult, requireCondition } from "../contract/jo
 import type { JobState } from "../contract/job-views.ts";
 import { bulkActions, type InputOf } from "../contract/operations.ts";
 import type { QueueClearResult } from "../contract/queue-schemas.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { getQueue } from "../queues/queue-handlers.ts";
 import { changesFinishedTimer, createPlanner, predictOutcome, toBulkItem, validateAction } from "./bulk-plans.ts";
 import { BulkProgress, type Cutoff, changedSinceSelected } from "./bulk-progress.ts";

@@ -1,7 +1,6 @@
 /** Reads the results of a running job's dependencies. Pages follow the history's order, so that each block is decoded about once. */
 
 import type { DependencyPage, DependencyResult } from "../../core/model/dependency-result.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import type { FinishedRun, HistorySource } from "../../core/model/history.ts";
 import { decodeTenantScope, isInScope, splitScopedId } from "../../core/model/ids.ts";
 import { Status } from "../../core/model/outcome.ts";
@@ -13,6 +12,7 @@ import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import { toRunResult } from "../contract/finished.ts";
 import type { InputOf } from "../contract/operations.ts";
 import { roughBytes } from "../contract/rough-bytes.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 
 const maxPageItems = 1_000;
 const maxPageBytes = 1024 * 1024;

@@ -1,7 +1,6 @@
 /** Implements `job.explain`: one job, its runs, and the conditions that must hold for its next attempt to start. */
 
 import { groupKeyOf } from "../../core/model/group.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import type { FinishedRun } from "../../core/model/history.ts";
 import { idempotencyKeyOf, keyRunOf } from "../../core/model/run.ts";
 import { formatRate } from "../../core/options/queue-options.ts";
@@ -16,6 +15,7 @@ import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { JobDetails, JobState, StartCondition } from "../contract/job-views.ts";
 import type { InputOf } from "../contract/operations.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { getTimer } from "../handlers/reads.ts";
 import { comparePositions, JobMatcher, positionOf } from "./job-filter.ts";
 import { nameProcesses, readEvictedJob, readJob } from "./job-row.ts";

@@ -6,12 +6,11 @@
  */
 
 import { isOneTimeSchedule } from "../../core/model/definition.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
-import { isEnqueued } from "../../core/model/timer-definition.ts";
 import { type FinishedRun, type HistoryFilter, newestRun } from "../../core/model/history.ts";
 import { decodeTenantScope, isInScope, lookupId, noTenant, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { type FinishedState, finishedStateOf, finishedStates, statusAfter } from "../../core/model/outcome.ts";
 import { hasTags } from "../../core/model/tags.ts";
+import { isEnqueued } from "../../core/model/timer-definition.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { stateOfTombstone, type Tombstone } from "../../core/state/tombstones.ts";
 import type { SearchFilter } from "../../core/views/search-syntax.ts";
@@ -24,6 +23,7 @@ import { TimeSlice } from "../../system/time-slice.ts";
 import { rejectEmptyLists } from "../contract/job-handle.ts";
 import type { JobState } from "../contract/job-views.ts";
 import type { filterFields, InputOf } from "../contract/operations.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { type ScanOptions, scanTimers } from "../handlers/scan-timers.ts";
 import { Matcher, parseSearchFilter } from "../handlers/search.ts";
 

@@ -1,9 +1,8 @@
 /** Reads one job, from memory or the history, into the shapes that operations return. */
 
 import { type FinishedRun, newestRun } from "../../core/model/history.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
-import { wellFormed, type LoggedError } from "../../core/model/logged-error.ts";
+import { type LoggedError, wellFormed } from "../../core/model/logged-error.ts";
 import { isNonRetriable } from "../../core/model/retry.ts";
 import { attemptLimitOf } from "../../core/model/run.ts";
 import { parseProcess } from "../../core/model/run-details.ts";
@@ -19,6 +18,7 @@ import { viewRow, viewRun } from "../../engine/views.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import { processName } from "../../system/process/process-name.ts";
 import type { JobRow, JobState, JobView } from "../contract/job-views.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 
 /** A job as it was at one moment: its row in a table, and what else `toJobView` needs. */
 export interface JobSnapshot {

@@ -4,7 +4,6 @@
  */
 
 import { finishedStates } from "../../core/model/outcome.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { stateOfTombstone } from "../../core/state/tombstones.ts";
 import { isFinishedState, type TimerStatus } from "../../core/views/timer-status.ts";
@@ -23,6 +22,7 @@ import { defaultJobsPerPage, type InputOf, type OutputOf } from "../contract/ope
 import { roughBytes } from "../contract/rough-bytes.ts";
 import { Deadline } from "../dashboard/aggregates.ts";
 import { PageCollector } from "../handlers/page-collector.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { getQueue } from "../queues/queue-handlers.ts";
 import {
   comparePositions,

@@ -2,7 +2,6 @@
 
 import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../core/model/error-fingerprint.ts";
 import { decodeTenantScope, type TenantScope } from "../../core/model/ids.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import type { LoggedError } from "../../core/model/logged-error.ts";
 import { lastErrorOf, type TimerStatus } from "../../core/views/timer-status.ts";
 import { systemClock } from "../../system/system.ts";
@@ -12,6 +11,7 @@ import type { InputOf } from "../contract/operations.ts";
 import type { QueueView } from "../contract/queue-schemas.ts";
 import { cachedScan, type Deadline, getOrCreate, increment } from "../dashboard/aggregates.ts";
 import { median } from "../dashboard/median.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { JobMatcher } from "../jobs/job-filter.ts";
 import { nameProcesses } from "../jobs/job-row.ts";
 import { getQueue } from "./queue-handlers.ts";

@@ -1,7 +1,6 @@
 /** Handlers for the operations that inspect, pause, and update queues. Without a tenant, they apply to every tenant's jobs. */
 
 import { parseGroup } from "../../core/model/group.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import { noTenant, parseName, splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { Kind, type RecordsOf } from "../../core/model/record.ts";
 import { formatQueueLimits, parseQueueChanges, parseQueueName } from "../../core/options/queue-options.ts";
@@ -15,6 +14,7 @@ import { KronError } from "../../primitives/errors.ts";
 import type { InputOf } from "../contract/operations.ts";
 import type { GroupPause, QueueChangeResult, QueueView } from "../contract/queue-schemas.ts";
 import { parseNote, planPause } from "../handlers/pause-all.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { jobCountsOf, type TaskCounts } from "./job-counts.ts";
 
 /** The raw data that a `QueueView` is built from. */

@@ -4,7 +4,6 @@
  */
 
 import type { Health } from "../../core/health/health.ts";
-import type { QueryContext } from "../handlers/query-context.ts";
 import { type HistoryFilter, newestRun } from "../../core/model/history.ts";
 import {
   decodeTenantScope,
@@ -29,6 +28,7 @@ import { packageVersion } from "../../system/version.ts";
 import { defaultMaxMetricTimers, type InputOf } from "../contract/operations.ts";
 import type { Metric, Sample } from "../contract/results.ts";
 import { queryLeader, readFromLeader } from "../handlers/leader-reads.ts";
+import type { QueryContext } from "../handlers/query-context.ts";
 import { scanTimers } from "../handlers/scan-timers.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { checkHealth } from "../health/health-monitor.ts";

@@ -1,7 +1,5 @@
 /** Requests from attached apps. The app packs them, and the runtime parses and validates them. */
 
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
-import type { ContextSpec } from "../../ports.ts";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { parseGroup } from "../../core/model/group.ts";
 import {
@@ -18,6 +16,7 @@ import type { NotifyRule } from "../../core/model/record.ts";
 import { isNotifyRule } from "../../core/model/record-shape.ts";
 import { lineLevels, maxNameChars, toStoredProgress } from "../../core/model/run-details.ts";
 import { parseTags } from "../../core/model/tags.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { parseDependsOn } from "../../core/options/depends-on.ts";
 import { isNonNegativeInteger, isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
@@ -35,6 +34,7 @@ import {
 } from "../../engine/execution/app-protocol.ts";
 import { parseTraceparent } from "../../engine/execution/tracing.ts";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
+import type { ContextSpec } from "../../ports.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { OutputSink } from "../../runners/callback-context.ts";
 

@@ -16,13 +16,13 @@
  * | `app.alive`    | `{ id }`                     | renews its lease from a heartbeat thread, without `app.attach`   |
  */
 
-import { parseProcess, type ProcessName } from "../../core/model/run-details.ts";
-import type { App } from "../../engine/execution/app.ts";
+import { type ProcessName, parseProcess } from "../../core/model/run-details.ts";
 import type { RawOptions } from "../../core/options/option-parser.ts";
 import type { Commands, ScheduleResult } from "../../engine/commands/commands.ts";
 import { Jobs } from "../../engine/commands/jobs.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { Engine } from "../../engine/engine.ts";
+import type { App } from "../../engine/execution/app.ts";
 import { declareRules } from "../../engine/maintenance/alert-scheduler.ts";
 import type { IpcCall, IpcMethod, IpcPeer } from "../../ipc/methods.ts";
 import type { Link, Logger } from "../../ports.ts";

@@ -13,7 +13,7 @@ import {
   type TenantScope,
   tenantSeparator,
 } from "../../core/model/ids.ts";
-import { fromLoggedError, toLoggedError, type LoggedError } from "../../core/model/logged-error.ts";
+import { fromLoggedError, type LoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import { encodeResult } from "../../core/model/payload.ts";
 import { Kind, type LogRecord, tokenOf } from "../../core/model/record.ts";
 import { validateRequestId } from "../../core/model/request-id.ts";

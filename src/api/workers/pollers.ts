@@ -4,11 +4,11 @@
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
-import { payloadToSend } from "../../core/model/render-notification.ts";
 import { splitScopedId, type TenantScope } from "../../core/model/ids.ts";
 import { Kind } from "../../core/model/record.ts";
+import { payloadToSend } from "../../core/model/render-notification.ts";
 import { attemptLimitOf, formatRunId, idempotencyKeyOf, keyRunOf, limitsOf, type Run } from "../../core/model/run.ts";
-import { type State, payloadOfRun } from "../../core/state/state.ts";
+import { payloadOfRun, type State } from "../../core/state/state.ts";
 import { decodeValue } from "../../core/values/encoded-value.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { Executor } from "../../engine/scheduling/task-router.ts";

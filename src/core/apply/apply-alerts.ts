@@ -11,10 +11,10 @@
  */
 
 import { oneShotMisfire } from "../model/definition.ts";
-import type { LoggedError } from "../model/logged-error.ts";
 import { encodeDefinition } from "../model/definition-codec.ts";
 import { fingerprintOf, summarizeMessage } from "../model/error-fingerprint.ts";
 import { lookupId, noTenant, splitScopedId } from "../model/ids.ts";
+import type { LoggedError } from "../model/logged-error.ts";
 import type { DeadJob, NotifiedTimer } from "../model/notification.ts";
 import { Status } from "../model/outcome.ts";
 import { maxPayloadBytes } from "../model/payload.ts";
@@ -23,8 +23,8 @@ import {
   type DeadlinesPassed,
   durationUsOf,
   isMissedByChange,
-  keepDueTime,
   Kind,
+  keepDueTime,
   type LogRecord,
   nextAtMsOf,
   type RunDue,
@@ -35,7 +35,7 @@ import { formatRunId, type Run } from "../model/run.ts";
 import { policyOptions } from "../options/option-table.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import type { ChannelRule } from "../state/alerts.ts";
-import { type State, payloadOfRun } from "../state/state.ts";
+import { payloadOfRun, type State } from "../state/state.ts";
 import { decodeValue, encodeValue } from "../values/encoded-value.ts";
 import type { Outcome } from "./applied.ts";
 import {

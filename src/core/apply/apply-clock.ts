@@ -12,8 +12,8 @@ import {
   type ClockCorrected,
   type ClockDistrusted,
   type ClockTrusted,
-  keepDueTime,
   Kind,
+  keepDueTime,
   type LogRecord,
   nextAtMsOf,
 } from "../model/record.ts";

@@ -8,8 +8,8 @@
  * Nothing here may depend on the order of a job's dependents, which differs after loading a snapshot.
  */
 
-import { splitScopedId } from "../model/ids.ts";
 import type { StoredDependent } from "../model/dependent.ts";
+import { splitScopedId } from "../model/ids.ts";
 import type { LoggedError } from "../model/logged-error.ts";
 import { finishedStateOf, isFinishedStatus, Status } from "../model/outcome.ts";
 import { Kind, type LogRecord, type TimerBlocked } from "../model/record.ts";

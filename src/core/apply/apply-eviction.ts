@@ -1,8 +1,8 @@
 /** The part of `apply` that evicts finished timers from memory, and restores evicted jobs. */
 
 import { taskHashOf } from "../../primitives/hash.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
 import type { TimerRestored } from "../model/record.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import { declaredTimeOf } from "../plan/schedule-plan.ts";
 import type { State } from "../state/state.ts";

@@ -21,8 +21,8 @@ import {
   notificationPrefix,
 } from "../model/notification.ts";
 import { Status } from "../model/outcome.ts";
-import { timerEdited } from "../model/record-builders.ts";
 import { Kind, type LogRecord, type NotifyRule } from "../model/record.ts";
+import { timerEdited } from "../model/record-builders.ts";
 import type { Run } from "../model/run.ts";
 import type { ChannelRule, Incident, NotificationGroup } from "../state/alerts.ts";
 import type { State } from "../state/state.ts";

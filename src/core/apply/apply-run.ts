@@ -5,7 +5,6 @@
  */
 
 import { assert, unreachable } from "../../primitives/assert.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
 import { Failures } from "../model/failures.ts";
 import type { HistoryDetail } from "../model/history.ts";
 import { type AttemptOutcome, isFinishedStatus, Status } from "../model/outcome.ts";
@@ -26,6 +25,7 @@ import {
 } from "../model/record.ts";
 import { maxInterruptionsOf } from "../model/retry.ts";
 import { attemptLimitOf, chargedInterruptionsOf, type Run } from "../model/run.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import { isOneShot, jitterOf } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 import { endSnoozeStreak, endStreak, extendStreak } from "../state/streaks.ts";

@@ -1,27 +1,27 @@
 /** The part of `apply` that handles timers: their definitions, their status, and occurrences that are missed or skipped. */
 
 import { unreachable } from "../../primitives/assert.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
 import { isStorableId } from "../model/ids.ts";
 import { isFinishedStatus, Status } from "../model/outcome.ts";
 import {
   CancelMode,
   JobIntent,
-  keepDueTime,
   Kind,
+  keepDueTime,
   type LogRecord,
   type RecordsOf,
   type RunMissed,
   type RunSkippedOverlap,
   type TimerClockCorrected,
   type TimerCreated,
-  timerOf,
   type TimerOptionsInherited,
   type TimerRemoved,
   type TimerUpdated,
+  timerOf,
 } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
 import { noTags } from "../model/tags.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import { isOneShot, isSameRecurrence, isSameSeries } from "../plan/recurrence.ts";
 import { isPrivilegeChange } from "../policy/privileges.ts";
 import type { State } from "../state/state.ts";
@@ -29,12 +29,12 @@ import {
   type Applied,
   invalidId,
   jobBlocked,
-  rejected,
   type Rejection,
+  rejected,
   resolveTimer,
   type TimerChange,
-  timerGone,
   type TimerOutcome,
+  timerGone,
 } from "./applied.ts";
 import { hasStaleDueTime } from "./apply-clock.ts";
 import { applyBlock, checkDependencies } from "./apply-dependencies.ts";

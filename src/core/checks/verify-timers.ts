@@ -6,19 +6,19 @@
  */
 
 import { isKronError } from "../../primitives/errors.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
 import type { Rejection, TimerOutcome } from "../apply/applied.ts";
 import { Status } from "../model/outcome.ts";
 import {
   countOf,
-  keepDueTime,
   Kind,
+  keepDueTime,
   type LogRecord,
   nextAtMsOf,
   type RecordOf,
   type RecordsOf,
 } from "../model/record.ts";
 import type { Run } from "../model/run.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import {
   countOccurrences,
   firstDueMs,

@@ -4,7 +4,7 @@ import type { Tenant } from "../model/ids.ts";
 import { dayMs, minuteMs } from "../time/units.ts";
 import { redactErrorText } from "../views/redact-text.ts";
 import { describeIssue, formatIssue } from "./describe.ts";
-import { factsOfTenant, type HealthFacts, type Finding, type RuleInput } from "./facts.ts";
+import { type Finding, factsOfTenant, type HealthFacts, type RuleInput } from "./facts.ts";
 import {
   type Health,
   type HealthCheck,

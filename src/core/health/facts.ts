@@ -1,15 +1,15 @@
 /** The measurements that the health rules evaluate. `src/api/health` collects them. Times are in epoch milliseconds. */
 
 import type { Tenant } from "../model/ids.ts";
-import type { Streak } from "../state/state.ts";
 import { asSeenBy } from "../policy/queue.ts";
+import type { Streak } from "../state/state.ts";
 import type {
   BacklogUsage,
   HealthCheckName,
   HealthSeverity,
-  IssueSubject,
   IssueDetails,
   IssueFilter,
+  IssueSubject,
 } from "./health.ts";
 import type { OutboxFacts } from "./outbox-rule.ts";
 

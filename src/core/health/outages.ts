@@ -1,7 +1,7 @@
 /** Merges what the checks have found about one task or timer into one issue, so that an outage is reported once, whatever its symptoms. */
 
-import type { StallCause } from "./health.ts";
 import type { Finding } from "./facts.ts";
+import type { StallCause } from "./health.ts";
 
 /** The findings that are symptoms of an outage, most specific first. They share their task's or timer's issue key. */
 export const outageKinds: readonly Finding["kind"][] = [

@@ -6,7 +6,7 @@
  */
 
 import { dayMs } from "../time/units.ts";
-import type { LongAttempt, RecentRuns, Workload, RuleInput } from "./facts.ts";
+import type { LongAttempt, RecentRuns, RuleInput, Workload } from "./facts.ts";
 import type { HealthSeverity, StallCause } from "./health.ts";
 import { thresholds } from "./thresholds.ts";
 

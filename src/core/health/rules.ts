@@ -8,7 +8,7 @@
  */
 
 import type { Tenant } from "../model/ids.ts";
-import type { LongAttempt, PauseFacts, RecentRun, RecentRuns, Workload, Finding, RuleInput } from "./facts.ts";
+import type { Finding, LongAttempt, PauseFacts, RecentRun, RecentRuns, RuleInput, Workload } from "./facts.ts";
 import { failureShareOf, type JobResult } from "./failure-share.ts";
 import type { HealthCheckName, HealthSeverity, IssueDetails, IssueFilter, IssueSubject, StallCause } from "./health.ts";
 import { checkOutbox } from "./outbox-rule.ts";

@@ -1,7 +1,6 @@
 /** Encodes timer definitions for the log and compares them. docs/internals/journal-format.md describes the layout. */
 
 import { unreachable } from "../../primitives/assert.ts";
-import type { TimerDefinition } from "./timer-definition.ts";
 import { isInherited, lazyInheritBits, optionalPolicies, policyOptions } from "../options/option-table.ts";
 import {
   asArray,
@@ -27,6 +26,7 @@ import {
 } from "./definition.ts";
 import { maxFormat, newerVersionError, notUpgradedError, rejectPrerelease } from "./format.ts";
 import { defaultRetry, inheritRetry, type RetryPolicy } from "./retry.ts";
+import type { TimerDefinition } from "./timer-definition.ts";
 
 const scheduleKinds: readonly ScheduleSpec["kind"][] = ["cron", "every", "after", "at"];
 

@@ -8,8 +8,8 @@
  */
 
 import { stableHash } from "../../primitives/hash.ts";
-import type { LoggedError } from "./logged-error.ts";
 import { truncateWithEllipsis } from "../apply/error-pattern.ts";
+import type { LoggedError } from "./logged-error.ts";
 
 /** How much of a pattern counts, for both a message and its cause. The end of a longer one depends on where it was truncated. */
 const maxComparedChars = 500;

@@ -7,7 +7,7 @@
  * request ID. Snapshots store both as they are, so any change requires a new format (`format.ts`).
  */
 
-import { maxDetailsBytes, type LoggedDetails, type LoggedError } from "./logged-error.ts";
+import { type LoggedDetails, type LoggedError, maxDetailsBytes } from "./logged-error.ts";
 import type { AttemptOutcome, Termination } from "./outcome.ts";
 
 /** An unsuccessful attempt. Times are in epoch milliseconds, and the duration is in microseconds. */

@@ -5,11 +5,11 @@
 
 import type { EncodedValue } from "../values/encoded-value.ts";
 import type { Retention } from "./definition.ts";
-import type { TimerDefinition } from "./timer-definition.ts";
 import type { AttemptRecord } from "./failures.ts";
 import type { TenantScope } from "./ids.ts";
 import type { RunOutcome, Termination } from "./outcome.ts";
 import type { RunMetadata } from "./run-details.ts";
+import type { TimerDefinition } from "./timer-definition.ts";
 
 /** Optional row data. It's stored as a map, so adding a field needs no other change. Omit fields rather than setting them to undefined. */
 export interface HistoryDetail extends RunMetadata {

@@ -14,11 +14,11 @@
  */
 
 import type { QueueDeclaration, QueueLimits } from "../policy/queue.ts";
-import type { StoredDependent } from "./dependent.ts";
-import type { LoggedError } from "./logged-error.ts";
 import type { CallStage } from "../state/session-table.ts";
 import type { LoggedMark } from "../state/sync-marks.ts";
 import type { LoggedToken } from "../state/tokens.ts";
+import type { StoredDependent } from "./dependent.ts";
+import type { LoggedError } from "./logged-error.ts";
 import type { Termination } from "./outcome.ts";
 import type { StoredLine } from "./run-details.ts";
 import type { TaskTags } from "./tags.ts";

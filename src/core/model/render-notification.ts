@@ -1,25 +1,25 @@
 /** Turns a notification's stored facts into the payload that's sent. */
 
 import { formatCount, formatShortDuration } from "../../text/format.ts";
-import type { TimerDefinition } from "./timer-definition.ts";
-import type {
-  NotifyEvent,
-  NotifiedTimer,
-  Notification,
-  NotificationFacts,
-  NotificationContext,
-} from "./notification.ts";
-import type { Run } from "./run.ts";
-import { missReasons } from "./record.ts";
-import { encodePayload } from "./payload.ts";
-import { dashboardRoute, retryCommands } from "./next-steps.ts";
-import { summarizeMessage } from "./error-fingerprint.ts";
-import type { ErrorInfo } from "../views/views.ts";
-import { redactErrorText } from "../views/redact-text.ts";
-import { decodeValue, type EncodedValue } from "../values/encoded-value.ts";
-import { formatInstant } from "../time/instant.ts";
-import type { IssueReport } from "../health/issue-report.ts";
 import { truncateWithEllipsis } from "../apply/error-pattern.ts";
+import type { IssueReport } from "../health/issue-report.ts";
+import { formatInstant } from "../time/instant.ts";
+import { decodeValue, type EncodedValue } from "../values/encoded-value.ts";
+import { redactErrorText } from "../views/redact-text.ts";
+import type { ErrorInfo } from "../views/views.ts";
+import { summarizeMessage } from "./error-fingerprint.ts";
+import { dashboardRoute, retryCommands } from "./next-steps.ts";
+import type {
+  Notification,
+  NotificationContext,
+  NotificationFacts,
+  NotifiedTimer,
+  NotifyEvent,
+} from "./notification.ts";
+import { encodePayload } from "./payload.ts";
+import { missReasons } from "./record.ts";
+import type { Run } from "./run.ts";
+import type { TimerDefinition } from "./timer-definition.ts";
 
 /** Returns what to pass to an attempt, given its `payloadOfRun`. */
 export function payloadToSend(

@@ -6,7 +6,7 @@
 import { unreachable } from "../../primitives/assert.ts";
 import { type DurationInput, maxDurationMs, parseDuration } from "../time/duration.ts";
 import { httpDateToRfc3339, parseInstant } from "../time/instant.ts";
-import { retryInstruction, type LoggedError } from "./logged-error.ts";
+import { type LoggedError, retryInstruction } from "./logged-error.ts";
 
 /** How many times a run is attempted, and how long to wait between attempts. */
 export interface RetryPolicy {

@@ -1,12 +1,12 @@
 /** A run's metadata beyond its times and errors: its process, what delayed it, who triggered it, its log lines, and its progress. */
 
 import { truncateText } from "../../primitives/describe.ts";
-import type { StoredDependent } from "./dependent.ts";
 import { isNonNegativeInteger } from "../options/option-parser.ts";
 import { maxInstantMs } from "../time/instant.ts";
 import { copyValue, type EncodedValue } from "../values/encoded-value.ts";
 import { toPlainData } from "../values/plain-data.ts";
 import { isSecretName, redactedPlaceholder, redactText } from "../views/redact-text.ts";
+import type { StoredDependent } from "./dependent.ts";
 import { wellFormed } from "./logged-error.ts";
 
 /**

@@ -1,7 +1,7 @@
 /** A complete definition: the fixed fields of `definition.ts`, plus the optional ones that the options table declares. */
 
 import { type OptionalFields, policyOptions } from "../options/option-table.ts";
-import { type FixedFields, type NotificationFormat, isOneTimeSchedule } from "./definition.ts";
+import { type FixedFields, isOneTimeSchedule, type NotificationFormat } from "./definition.ts";
 
 /** The part of a timer that's shared between timers with equal options. */
 export interface TimerDefinition extends FixedFields, OptionalFields {

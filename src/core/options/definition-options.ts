@@ -1,14 +1,14 @@
 /** Converts a definition back to `schedule` options with every default spelled out, for other tools and future versions. */
 
 import { unreachable } from "../../primitives/assert.ts";
-import type { ScheduleOptions } from "./timer-options.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
 import type { TargetSpec } from "../model/definition.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import { formatDuration } from "../time/duration.ts";
 import { formatInstant } from "../time/instant.ts";
 import { bytesPerMiB } from "./option-parser.ts";
 import { isInherited, type Policy, policies } from "./option-table.ts";
 import type { TargetOptions } from "./target-options.ts";
+import type { ScheduleOptions } from "./timer-options.ts";
 
 /**
  * Returns options that `parseScheduleOptions` turns into an equal definition. Inherited options are omitted, and durations are formatted as

@@ -1,18 +1,16 @@
 /** Parses the arguments of `enqueue` and `task`, for runtimes, clients, the socket, and the CLI. */
 
 import { describe } from "../../primitives/describe.ts";
-import type { AttemptOptions, InstantInput, RetryOptions, TimerOptions } from "./timer-options.ts";
 import type { ModuleTarget } from "../model/definition.ts";
 import { reservedPrefix, tenantSeparator } from "../model/ids.ts";
 import { parseSchemaOption, type StandardSchema } from "../model/payload-schema.ts";
-
 import type { DurationInput } from "../time/duration.ts";
 import { type DependsOn, parseDependsOn } from "./depends-on.ts";
 import { isPlainObject, optionError, parseChoice, type RawOptions, validateOptions } from "./option-parser.ts";
 import { inheritedPolicies, jobOptions, uniqueModes } from "./option-table.ts";
 import { parseQueueLimits, parseQueueName, type TaskPlacement } from "./queue-options.ts";
-
 import { parseTarget, parseTaskName, type TargetOptions } from "./target-options.ts";
+import type { AttemptOptions, InstantInput, RetryOptions, TimerOptions } from "./timer-options.ts";
 
 /** A task's options. They apply to all of its runs, unless a timer or job overrides them. */
 export interface TaskOptions extends AttemptOptions {

@@ -7,7 +7,6 @@
  */
 
 import { dayMatches, dstPolicies, type FixedFields, overlapPolicies } from "../model/definition.ts";
-import type { AttemptOptions, TimerOptions } from "./timer-options.ts";
 import { maxGroupBytes } from "../model/group.ts";
 import { allRetryInheritBits, retryInheritBits } from "../model/retry.ts";
 import { maxTagChars, maxTags } from "../model/tags.ts";
@@ -34,6 +33,7 @@ import {
   retry,
 } from "./policy-options.ts";
 import { parseWebhookUrl, type TargetOptions, targetOptions, taskName } from "./target-options.ts";
+import type { AttemptOptions, TimerOptions } from "./timer-options.ts";
 
 /** When a timer is due. These options are parsed together, in `options.ts`. */
 export const scheduleOptions = {

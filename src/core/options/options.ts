@@ -1,7 +1,6 @@
 /** Parses a timer's options, which `timer-options.ts` declares. */
 
 import { unreachable } from "../../primitives/assert.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
 import { describe } from "../../primitives/describe.ts";
 import { type CronSpec, dayMatches, dstPolicies, isOneTimeSchedule, type ScheduleSpec } from "../model/definition.ts";
 import { ownDefinition } from "../model/definition-codec.ts";
@@ -10,6 +9,7 @@ import { parseNewTimerId } from "../model/ids.ts";
 import { encodePayload } from "../model/payload.ts";
 import { inheritRetry } from "../model/retry.ts";
 import { parseTags } from "../model/tags.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import type { Cron } from "../time/cron.ts";
 import { parseDuration } from "../time/duration.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";

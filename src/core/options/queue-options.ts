@@ -1,7 +1,6 @@
 /** The public options of a queue, and the declarations that a process builds from its `queue()` and `task()` calls. */
 
 import { describe, quote } from "../../primitives/describe.ts";
-import type { AttemptOptions } from "./timer-options.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import {
   mapLimits,
@@ -14,6 +13,7 @@ import {
 import { formatDuration, parseDuration } from "../time/duration.ts";
 import { isPlainObject, optionError, parseInteger, type RawOptions, validateOptions } from "./option-parser.ts";
 import { parseTaskName } from "./target-options.ts";
+import type { AttemptOptions } from "./timer-options.ts";
 
 /** A queue's limits. Each count is from 1 to 10,000, and there are no limits by default. */
 export interface QueueLimitOptions {

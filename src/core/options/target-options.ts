@@ -7,9 +7,9 @@ import {
   type HttpTarget,
   httpMethods,
   type Isolation,
+  isEnvReference,
   isolations,
   type TargetSpec,
-  isEnvReference,
 } from "../model/definition.ts";
 import { tenantSeparator } from "../model/ids.ts";
 import { copyValue, encodeValue } from "../values/encoded-value.ts";

@@ -1,13 +1,13 @@
 /** The public option types of a timer. Each option also has a row in `option-table.ts`. */
 
 import type { AttemptInfo } from "../model/attempt-info.ts";
-import type { TargetOptions } from "./target-options.ts";
-import type { Storable } from "./storable.ts";
-import type { SizeInput } from "./option-parser.ts";
-import type { DurationInput } from "../time/duration.ts";
-import type { DayMatch, DstPolicy } from "../time/cron.ts";
-import type { RetryPolicy } from "../model/retry.ts";
 import type { JitterMode, MisfirePolicy, OverlapPolicy } from "../model/definition.ts";
+import type { RetryPolicy } from "../model/retry.ts";
+import type { DayMatch, DstPolicy } from "../time/cron.ts";
+import type { DurationInput } from "../time/duration.ts";
+import type { SizeInput } from "./option-parser.ts";
+import type { Storable } from "./storable.ts";
+import type { TargetOptions } from "./target-options.ts";
 
 /** A point in time: an RFC 3339 string with an offset, epoch milliseconds, or a `Date`. */
 export type InstantInput = string | number | { getTime(): number };

@@ -6,8 +6,8 @@
  */
 
 import type { MisfirePolicy } from "../model/definition.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
 import { Kind, type MissReason, type RunMissed, type RunSkippedOverlap } from "../model/record.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import { countOccurrences, isFixedDelay, nextOccurrence, previousOccurrence, type Recurrence } from "./recurrence.ts";
 
 /** How late an occurrence may be under `skip` before it counts as missed. */

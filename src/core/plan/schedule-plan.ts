@@ -7,8 +7,6 @@
  */
 
 import { assert } from "../../primitives/assert.ts";
-import { runMissed } from "../model/record-builders.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { hasStaleDueTime } from "../apply/apply-clock.ts";
 import { hasPendingRun, unusedDueMs } from "../apply/apply-job.ts";
@@ -18,8 +16,8 @@ import { definitionKey, ownDefinition } from "../model/definition-codec.ts";
 import { splitScopedId } from "../model/ids.ts";
 import {
   JobIntent,
-  keepDueTime,
   Kind,
+  keepDueTime,
   type LogRecord,
   type MissReason,
   nextAtMsOf,
@@ -30,7 +28,9 @@ import {
   type TimerCreated,
   type TimerUpdated,
 } from "../model/record.ts";
+import { runMissed } from "../model/record-builders.ts";
 import { isSameTags, noTags } from "../model/tags.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 import type { State } from "../state/state.ts";
 import { type EncodedValue, isEqualValue } from "../values/encoded-value.ts";
 import { missedOrSkippedRecord, oldestToRunMs } from "./misfire.ts";

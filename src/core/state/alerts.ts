@@ -1,12 +1,12 @@
 /** The notification state, apart from the notification jobs themselves. Only `apply` modifies it. See `apply-alerts.ts`. */
 
 import { stableHash } from "../../primitives/hash.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
 import type { HealthSeverity } from "../health/health.ts";
 import type { IssueReport } from "../health/issue-report.ts";
 import { decodeDefinition } from "../model/definition-codec.ts";
 import type { NotificationFacts, NotifiedTimer } from "../model/notification.ts";
 import type { NotifyRule } from "../model/record.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 
 /** A series of notifications about subjects that share a rule, an event, and a cause. See `apply-notifications.ts`. */
 export interface NotificationGroup {

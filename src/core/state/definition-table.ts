@@ -4,8 +4,8 @@
  */
 
 import { assert } from "../../primitives/assert.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
 import { decodeDefinition, definitionKey } from "../model/definition-codec.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
 
 /** The memory that a definition takes, besides its text. */
 const definitionBytes = 1_024;

@@ -5,8 +5,8 @@
  * again like any other job, and a job that has no dependencies takes no space here.
  */
 
-import { isFinishedStatus, Status } from "../model/outcome.ts";
 import { type DependentPhase, phases, type StoredDependent } from "../model/dependent.ts";
+import { isFinishedStatus, Status } from "../model/outcome.ts";
 import type { Run } from "../model/run.ts";
 import type { DependencyCondition } from "../options/depends-on.ts";
 

@@ -5,8 +5,8 @@
  * are excluded, since each runtime retains a different number of them, but their count is included.
  */
 
-import type { Run } from "../model/run.ts";
 import type { AttemptRecord } from "../model/failures.ts";
+import type { Run } from "../model/run.ts";
 import { isDate } from "../values/built-ins.ts";
 import { toStoredField } from "../values/format-1.ts";
 import { adminListsOf } from "./admin-lists.ts";

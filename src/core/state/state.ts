@@ -1,14 +1,14 @@
 /** The state derived from the log. Only `apply` modifies it, so equal logs produce equal states on every node. */
 
 import { ChurnMap } from "../../primitives/churn-map.ts";
-import { isEnqueued, type TimerDefinition } from "../model/timer-definition.ts";
-import type { EncodedValue } from "../values/encoded-value.ts";
 import { isOneTimeSchedule } from "../model/definition.ts";
 import type { HistorySink } from "../model/history.ts";
 import { Status } from "../model/outcome.ts";
 import type { Run } from "../model/run.ts";
 import { charsOf } from "../model/run-details.ts";
+import { isEnqueued, type TimerDefinition } from "../model/timer-definition.ts";
 import { maxQueueLimit } from "../policy/queue.ts";
+import type { EncodedValue } from "../values/encoded-value.ts";
 import { Alerts } from "./alerts.ts";
 import { Changes } from "./changes.ts";
 import type { ClockCorrection } from "./clock-corrections.ts";

@@ -8,9 +8,9 @@
  */
 
 import { assert } from "../../primitives/assert.ts";
-import type { LoggedError } from "../model/logged-error.ts";
 import { writeUtf8 } from "../../primitives/bytes.ts";
 import { type Tenant, tenantSeparator } from "../model/ids.ts";
+import type { LoggedError } from "../model/logged-error.ts";
 import { noTags } from "../model/tags.ts";
 import { hourMs } from "../time/units.ts";
 import { decodeValue, type EncodedValue, encodeTrusted } from "../values/encoded-value.ts";

@@ -1,7 +1,7 @@
 /** Summarizes how many of a job's dependencies are done. */
 
-import type { DependencyCondition } from "../options/depends-on.ts";
 import type { StoredDependent } from "../model/dependent.ts";
+import type { DependencyCondition } from "../options/depends-on.ts";
 import { type Dependent, meetsCondition } from "../state/dependency-table.ts";
 
 /** How far along a job's dependencies are. */

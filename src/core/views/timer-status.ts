@@ -1,5 +1,6 @@
 /** Decides which state a job or timer is in. Every view, count, filter, and health check starts from `statusOf`. */
 
+import type { LoggedError } from "../model/logged-error.ts";
 import {
   type FinishedState,
   finishedStateOf,
@@ -8,7 +9,6 @@ import {
   outcomeOf,
   Status,
 } from "../model/outcome.ts";
-import type { LoggedError } from "../model/logged-error.ts";
 import { isBackingOff, type Run } from "../model/run.ts";
 import { jitterOf } from "../plan/recurrence.ts";
 import { isReboot } from "../state/definition-table.ts";

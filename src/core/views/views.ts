@@ -1,13 +1,13 @@
 /** The user-facing shapes of timers, runs, and history. Times are in epoch milliseconds. */
 
 import type { TargetSpec } from "../model/definition.ts";
-import type { ScheduleOptions } from "../options/timer-options.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
-import type { WaitReason, ProcessName, LogLine } from "../model/run-details.ts";
-import type { LoggedDetails } from "../model/logged-error.ts";
 import type { HistoryGaps } from "../model/history.ts";
 import type { Tenant } from "../model/ids.ts";
+import type { LoggedDetails } from "../model/logged-error.ts";
 import type { AttemptOutcome, RunOutcome, Termination } from "../model/outcome.ts";
+import type { LogLine, ProcessName, WaitReason } from "../model/run-details.ts";
+import type { TimerDefinition } from "../model/timer-definition.ts";
+import type { ScheduleOptions } from "../options/timer-options.ts";
 
 /**
  * A timer's current state.

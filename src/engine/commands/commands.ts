@@ -1,23 +1,23 @@
 /** Turns API calls such as `schedule`, `cancel`, and `trigger` into log records. */
 
 import { type Outcome, type Rejection, rejected } from "../../core/apply/applied.ts";
-import { runTriggered } from "../../core/model/record-builders.ts";
-import { isEnqueued } from "../../core/model/timer-definition.ts";
 import { wouldRedirectPayload } from "../../core/apply/apply-timer.ts";
 import { definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { tenantOf } from "../../core/model/ids.ts";
 import { Status } from "../../core/model/outcome.ts";
 import {
   CancelMode,
-  keepDueTime,
   Kind,
+  keepDueTime,
   type LogRecord,
   nextAtMsOf,
   payloadBytesOf,
   previousTimer,
   timerOf,
 } from "../../core/model/record.ts";
+import { runTriggered } from "../../core/model/record-builders.ts";
 import { formatRunId } from "../../core/model/run.ts";
+import { isEnqueued } from "../../core/model/timer-definition.ts";
 import {
   type ChangePlan,
   planCancel,

@@ -1,7 +1,6 @@
 /** Enqueues jobs, singly or in atomic batches. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
-import { type TimerDefinition, withOwnPriority } from "../../core/model/timer-definition.ts";
 import { checkDependencies } from "../../core/apply/apply-dependencies.ts";
 import { tombstoneOf } from "../../core/apply/apply-eviction.ts";
 import { hasPendingRun } from "../../core/apply/apply-job.ts";
@@ -12,6 +11,7 @@ import { Status } from "../../core/model/outcome.ts";
 import { encodePayload } from "../../core/model/payload.ts";
 import { atomicBatch, Kind, type TimerBlocked, type TimerCreated, type TimerUpdated } from "../../core/model/record.ts";
 import { parseTags } from "../../core/model/tags.ts";
+import { type TimerDefinition, withOwnPriority } from "../../core/model/timer-definition.ts";
 import { parseDependsOn } from "../../core/options/depends-on.ts";
 import { toTimerOptions } from "../../core/options/job-options.ts";
 import { type JobSettings, mergeJobOptions } from "../../core/options/merge-job-options.ts";

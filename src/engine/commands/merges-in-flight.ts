@@ -1,7 +1,7 @@
 import type { JobSettings } from "../../core/options/merge-job-options.ts";
 import type { State } from "../../core/state/state.ts";
-import type { Scheduler } from "../scheduling/scheduler.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
+import type { Scheduler } from "../scheduling/scheduler.ts";
 import type { Registration } from "./registration.ts";
 
 /** The part of `Engine` that `MergesInFlight` needs. */

@@ -1,8 +1,8 @@
 /** Converts `schedule` arguments into a `Registration`, and decides which existing timers a call isn't allowed to change. */
 
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { definitionKey } from "../../core/model/definition-codec.ts";
 import { splitScopedId, tenantOf } from "../../core/model/ids.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import type { ParsedDependsOn } from "../../core/options/depends-on.ts";
 import { isPlainObject, optionError, parseBoolean } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";

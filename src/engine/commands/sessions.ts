@@ -13,14 +13,14 @@
  */
 
 import type { Tenant } from "../../core/model/ids.ts";
-import type { State } from "../../core/state/state.ts";
 import { type CallRecorded, Kind, type LogRecord } from "../../core/model/record.ts";
 import { type ParsedRequestId, parseRequestId } from "../../core/model/request-id.ts";
 import { formatRunId } from "../../core/model/run.ts";
 import { type CallId, CallStage, onlyCall, type RecordedCall } from "../../core/state/session-table.ts";
+import type { State } from "../../core/state/state.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isKronError, KronError, type KronErrorCode } from "../../primitives/errors.ts";
-import { type Receipt, receiptBytesOf, type LogWriter } from "../log-writer.ts";
+import { type LogWriter, type Receipt, receiptBytesOf } from "../log-writer.ts";
 
 /** The part of `Engine` that `Sessions` needs. */
 interface SessionsHost {

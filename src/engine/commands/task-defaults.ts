@@ -6,10 +6,10 @@
  */
 
 import type { CronSpec } from "../../core/model/definition.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { Kind, type TimerOptionsInherited } from "../../core/model/record.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import type { RawOptions } from "../../core/options/option-parser.ts";
 import { withTaskOptions } from "../../core/options/options.ts";
 import type { State } from "../../core/state/state.ts";

@@ -1,12 +1,12 @@
 /** An attached app and its connection. `apps.ts` describes their lifecycle. */
 
-import type { QueueDeclaration } from "../../core/policy/queue.ts";
-import type { CallbackGroup } from "./callback-groups.ts";
 import type { Run } from "../../core/model/run.ts";
-import type { RunAttemptSpec } from "./attempt.ts";
-import { type Message, MessageSender } from "./app-protocol.ts";
-import { KronError } from "../../primitives/errors.ts";
+import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { Link } from "../../ports.ts";
+import { KronError } from "../../primitives/errors.ts";
+import { type Message, MessageSender } from "./app-protocol.ts";
+import type { RunAttemptSpec } from "./attempt.ts";
+import type { CallbackGroup } from "./callback-groups.ts";
 
 /** How often the engine checks that its apps are responsive. */
 export const checkIntervalMs = 1_000;

@@ -18,8 +18,6 @@
  */
 
 import { outlivesRuntime } from "../../core/apply/apply.ts";
-import { checkIntervalMs, unresponsiveAfterChecks, type AppLink, type Session, App, type AppRoster } from "./app.ts";
-import type { Slot } from "../scheduling/slot.ts";
 import { type AbortReason, abortError } from "../../core/model/abort-reasons.ts";
 import { cursorRejectionCodes, maxCursorBytes, staleCursorError } from "../../core/model/cursor.ts";
 import { toLoggedError } from "../../core/model/logged-error.ts";
@@ -35,7 +33,9 @@ import { isKronError, KronError } from "../../primitives/errors.ts";
 import { stallAllowanceMs } from "../../primitives/event-loop-stall.ts";
 import type { LogWriter } from "../log-writer.ts";
 import { canPrefetch, type PrefetchBuffer } from "../scheduling/prefetch.ts";
+import type { Slot } from "../scheduling/slot.ts";
 import type { Slots } from "../scheduling/slots.ts";
+import { App, type AppLink, type AppRoster, checkIntervalMs, type Session, unresponsiveAfterChecks } from "./app.ts";
 import {
   type AttemptPools,
   FromApp,

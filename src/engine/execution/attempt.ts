@@ -6,17 +6,17 @@
  */
 
 import { type AbortReason, abortError, abortRules, isCancellation } from "../../core/model/abort-reasons.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
-import { payloadToSend } from "../../core/model/render-notification.ts";
 import { isHandlerTarget, type NotificationFormat, type TargetSpec } from "../../core/model/definition.ts";
 import { tenantOf } from "../../core/model/ids.ts";
 import { toLoggedError, withDetailsOf } from "../../core/model/logged-error.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
 import type { AttemptOutcome, Termination } from "../../core/model/outcome.ts";
+import { payloadToSend } from "../../core/model/render-notification.ts";
 import { attemptLimitOf, formatRunId, idempotencyKeyOf, keyRunOf, limitsOf, type Run } from "../../core/model/run.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
-import { type State, payloadOfRun } from "../../core/state/state.ts";
+import { payloadOfRun, type State } from "../../core/state/state.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpan, AttemptSpec, Clock, Logger, Runner } from "../../ports.ts";
 import type { KronError } from "../../primitives/errors.ts";

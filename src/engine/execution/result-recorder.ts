@@ -2,10 +2,9 @@
 
 import { type AbortReason, isCancellation } from "../../core/model/abort-reasons.ts";
 import { maskValues, summarizeMessage } from "../../core/model/error-fingerprint.ts";
-import { maxDetailsBytes, type LoggedError } from "../../core/model/logged-error.ts";
+import { type LoggedError, maxDetailsBytes } from "../../core/model/logged-error.ts";
 import type { Termination } from "../../core/model/outcome.ts";
 import type { StoredResult } from "../../core/model/payload.ts";
-import { runCancelled, runFailed, runSucceeded } from "../../core/model/record-builders.ts";
 import {
   type CancelReason,
   Kind,
@@ -14,6 +13,7 @@ import {
   type RunFailed,
   type RunSucceeded,
 } from "../../core/model/record.ts";
+import { runCancelled, runFailed, runSucceeded } from "../../core/model/record-builders.ts";
 import {
   delayMs,
   interruptionDelayMs,

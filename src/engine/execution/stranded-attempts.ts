@@ -5,7 +5,6 @@
  */
 
 import { maxInterruptionsOf } from "../../core/model/retry.ts";
-import type { Slot } from "../scheduling/slot.ts";
 import { parseRunId, type Run } from "../../core/model/run.ts";
 import { defaultDrainMs } from "../../core/options/option-parser.ts";
 import type { State } from "../../core/state/state.ts";
@@ -13,6 +12,7 @@ import { runStatusOf, statusOf } from "../../core/views/timer-status.ts";
 import type { Runner } from "../../ports.ts";
 import type { QueueRegistry } from "../queue-registry.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
+import type { Slot } from "../scheduling/slot.ts";
 import type { Apps } from "./apps.ts";
 
 interface EngineView {

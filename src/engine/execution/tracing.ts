@@ -7,8 +7,8 @@
  */
 
 import type { Context, ContextManager, Span, SpanContext, TracerProvider } from "@opentelemetry/api";
-import type { LoggedError } from "../../core/model/logged-error.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
+import type { LoggedError } from "../../core/model/logged-error.ts";
 import type { AttemptOutcome } from "../../core/model/outcome.ts";
 import { snoozeMsOf } from "../../core/model/retry.ts";
 import { redactErrorText } from "../../core/views/redact-text.ts";

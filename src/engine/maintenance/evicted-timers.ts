@@ -5,7 +5,6 @@
  */
 
 import { restoreTimer } from "../../core/apply/apply-eviction.ts";
-import { createTimerViewer } from "../timer-viewer.ts";
 import { encodeDefinition } from "../../core/model/definition-codec.ts";
 import { maxFormat } from "../../core/model/format.ts";
 import { type FinishedRun, type HistoryFilter, type HistorySource, newestRun } from "../../core/model/history.ts";
@@ -17,6 +16,7 @@ import { stateOfTombstone, type Tombstone } from "../../core/state/tombstones.ts
 import type { TimerRow } from "../../core/views/views.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { createTimerViewer } from "../timer-viewer.ts";
 
 /** An evicted timer, reconstructed from the history. */
 export interface EvictedTimer {

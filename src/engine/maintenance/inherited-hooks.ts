@@ -5,11 +5,11 @@
  * the copy then counts as new, so production gets its hooks back when it starts from a backup.
  */
 
-import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { isEnvReference } from "../../core/model/definition.ts";
+import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { isFinishedStatus } from "../../core/model/outcome.ts";
-import { timerEdited } from "../../core/model/record-builders.ts";
 import { Kind, type LogRecord, type NotifyRule } from "../../core/model/record.ts";
+import { timerEdited } from "../../core/model/record-builders.ts";
 import { planCancel } from "../../core/plan/change-plans.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Logger } from "../../ports.ts";

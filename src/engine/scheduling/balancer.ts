@@ -5,10 +5,10 @@
  * the routes and one over the processes, rather than a pass over every route of every process.
  */
 
-import type { Apps } from "../execution/apps.ts";
 import type { App } from "../execution/app.ts";
-import type { Pools } from "./slot.ts";
+import type { Apps } from "../execution/apps.ts";
 import type { QueueState } from "./lanes.ts";
+import type { Pools } from "./slot.ts";
 import type { Slots } from "./slots.ts";
 import type { Executor, TaskRouter } from "./task-router.ts";
 

@@ -11,13 +11,13 @@
  */
 
 import { isHandlerTarget } from "../../core/model/definition.ts";
-import type { Slot } from "./slot.ts";
 import { maxInterruptionsOf } from "../../core/model/retry.ts";
 import { chargedInterruptionsOf, type Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
 import { hourMs, minuteMs } from "../../core/time/units.ts";
 import type { Clock } from "../../ports.ts";
 import type { Lane, Lanes } from "./lanes.ts";
+import type { Slot } from "./slot.ts";
 
 /** A single crash usually has another cause, so it isn't worth slowing down the recovery. */
 const minCrashCount = 2;

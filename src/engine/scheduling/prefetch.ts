@@ -16,16 +16,16 @@
  * In this file, "job" means any run that passes `canPrefetch`.
  */
 
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
-import type { App, AppRoster } from "../execution/app.ts";
-import { type Pool, type Pools, type Slot, maxPrefetchDepth } from "./slot.ts";
 import { Kind } from "../../core/model/record.ts";
 import { maxInterruptionsOf } from "../../core/model/retry.ts";
 import { chargedInterruptionsOf, type Run } from "../../core/model/run.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
+import type { App, AppRoster } from "../execution/app.ts";
 import type { LogWriter } from "../log-writer.ts";
+import { maxPrefetchDepth, type Pool, type Pools, type Slot } from "./slot.ts";
 import type { Slots } from "./slots.ts";
 
 /** How much `Pool.maxDepth` recovers with each finished job. It's slow, so that few jobs are released for each one that runs. */

@@ -14,8 +14,6 @@
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import { decodeTenant, encodeTenant, type Tenant } from "../../core/model/ids.ts";
-import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
-import type { Slot } from "./slot.ts";
 import { Kind, type LogRecord, runOf, timerOf } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
 import type { State } from "../../core/state/state.ts";
@@ -24,6 +22,8 @@ import { closedProcessGates, describeDelay } from "./delay-reasons.ts";
 import { GroupRates } from "./group-rates.ts";
 import { type Lane, Lanes } from "./lanes.ts";
 import { Occurrences } from "./occurrences.ts";
+import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
+import type { Slot } from "./slot.ts";
 import { Slots } from "./slots.ts";
 import { maxStepsPerPump, Starter } from "./starter.ts";
 import { isTaskRoute, TaskRouter } from "./task-router.ts";

@@ -1,9 +1,9 @@
 /** An attempt's slot, and the pools that it counts in. `slots.ts` explains the limits. */
 
 import type { Run } from "../../core/model/run.ts";
-import type { LaneAddress } from "./task-router.ts";
-import type { ConfirmStart } from "./rate-window.ts";
 import type { GroupState } from "./lanes.ts";
+import type { ConfirmStart } from "./rate-window.ts";
+import type { LaneAddress } from "./task-router.ts";
 
 /** The most jobs that a pool holds on top of its slots. */
 export const maxPrefetchDepth = 512;

@@ -9,18 +9,18 @@
  */
 
 import type { LogRecord } from "../../core/model/record.ts";
-import type { AppRoster } from "../execution/app.ts";
-import { noTimerIndex, Pool, type Pools, Slot } from "./slot.ts";
 import type { Run } from "../../core/model/run.ts";
 import { wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 import type { BackPressure } from "../commands/back-pressure.ts";
+import type { AppRoster } from "../execution/app.ts";
 import { CrashSuspects } from "./crash-suspects.ts";
 import type { GroupRates } from "./group-rates.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
 import { type ConfirmStart, RateWindow, unconfirmedMs } from "./rate-window.ts";
+import { noTimerIndex, Pool, type Pools, Slot } from "./slot.ts";
 import { isTaskRoute, type LaneAddress, slotlessRoute, type TaskRouter } from "./task-router.ts";
 
 /** A limit that closes a whole queue to an executor. `payloads` is the size of its running jobs, and `slots` is its shared pool. */

@@ -1,9 +1,6 @@
 /** Chooses each executor's next job from the lanes, takes a slot for it, and proposes the records that start it. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
-import { runClaimed, runDue, runStarted } from "../../core/model/record-builders.ts";
-import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { tenantOf } from "../../core/model/ids.ts";
 import {
   type LogRecord,
@@ -13,7 +10,9 @@ import {
   RunStart,
   type TimerCreated,
 } from "../../core/model/record.ts";
+import { runClaimed, runDue, runStarted } from "../../core/model/record-builders.ts";
 import type { Run } from "../../core/model/run.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { oldestToRunMs } from "../../core/plan/misfire.ts";
 import { isRateLimited } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
@@ -23,6 +22,7 @@ import type { Job } from "./job-table.ts";
 import type { Lane } from "./lanes.ts";
 import { hasTimerCapacity, overlapAllowsStart } from "./occurrences.ts";
 import { canPrefetchJob } from "./prefetch.ts";
+import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
 import { noTimerIndex } from "./slot.ts";
 import { type Executor, isTaskRoute, type LaneAddress } from "./task-router.ts";
 import type { Timeline } from "./timeline.ts";

@@ -5,14 +5,14 @@
  * have (see `callback-groups.ts`), `localRoute`, and `slotlessRoute`. All but the last share one unnamed queue.
  */
 
-import { bypassesConcurrencyLimit } from "../../core/model/timer-definition.ts";
-import type { AppRoster } from "../execution/app.ts";
 import type { GroupAddress } from "../../core/model/group.ts";
 import type { Tenant, TenantScope } from "../../core/model/ids.ts";
+import { bypassesConcurrencyLimit } from "../../core/model/timer-definition.ts";
 import type { Queue, QueuePause } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";
 import type { TaskDefaults } from "../commands/task-defaults.ts";
+import type { AppRoster } from "../execution/app.ts";
 import type { Settle } from "../log-writer.ts";
 import type { QueueRegistry } from "../queue-registry.ts";
 

@@ -6,11 +6,10 @@
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
-import { type DueRun, runDue } from "../../core/model/record-builders.ts";
-import { RunStart } from "../../core/model/record.ts";
-import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
 import { awaitsTrustedClock } from "../../core/apply/apply-clock.ts";
 import { Status } from "../../core/model/outcome.ts";
+import { RunStart } from "../../core/model/record.ts";
+import { type DueRun, runDue } from "../../core/model/record-builders.ts";
 import type { Run } from "../../core/model/run.ts";
 import { DueQueue } from "../../core/plan/due-queue.ts";
 import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
@@ -22,6 +21,7 @@ import { describeDelay } from "./delay-reasons.ts";
 import { isDelayedByRun, orphanSweepMs, overlapAllowsStart } from "./occurrences.ts";
 import { canPrefetchJob } from "./prefetch.ts";
 import { BlockedRuns, DueRunQueue } from "./run-queue.ts";
+import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
 import { localRoute } from "./task-router.ts";
 
 /** The smallest forward clock step that holds back one-time timers. See `onClockStep`. */

@@ -6,10 +6,10 @@
  */
 
 import { availableParallelism } from "node:os";
-import { toLoggedError, type LoggedError } from "../../core/model/logged-error.ts";
+import { type LoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import type { StoredResult } from "../../core/model/payload.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
-import type { OutputFile, ContextSpec } from "../../ports.ts";
+import type { ContextSpec, OutputFile } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { pathOf } from "../../system/file-path.ts";
 import { packageFile } from "../../system/process/package-files.ts";

@@ -14,10 +14,10 @@ import type {
   AttemptResult,
   AttemptSpec,
   Clock,
+  ContextSpec,
   Logger,
   OutputFile,
   TargetRunner,
-  ContextSpec,
 } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";

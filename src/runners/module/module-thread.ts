@@ -6,7 +6,6 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import type { ContextSpec } from "../../ports.ts";
 import { spawnSync } from "node:child_process";
 import { createRequire } from "node:module";
 import { join } from "node:path";
@@ -18,6 +17,7 @@ import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts
 import { encodeResult } from "../../core/model/payload.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
 import { RunLogWriter } from "../../logs/run-log-writer.ts";
+import type { ContextSpec } from "../../ports.ts";
 import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { runInRootContext } from "../../system/async-context.ts";

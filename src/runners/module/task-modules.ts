@@ -13,7 +13,7 @@ import { lookupId } from "../../core/model/ids.ts";
 import { fromLoggedError, toLoggedError, withInstruction } from "../../core/model/logged-error.ts";
 import { encodePayload } from "../../core/model/payload.ts";
 import { decodeValue } from "../../core/values/encoded-value.ts";
-import type { AttemptResult, AttemptSpec, Clock, Logger, TargetRunner, ContextSpec } from "../../ports.ts";
+import type { AttemptResult, AttemptSpec, Clock, ContextSpec, Logger, TargetRunner } from "../../ports.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import type { Reaper } from "../../system/process/reaper.ts";
 import { systemClock, systemRandom, toDate } from "../../system/system.ts";

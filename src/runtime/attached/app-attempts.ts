@@ -34,7 +34,7 @@ import {
   type StoppableSpec,
 } from "../../engine/execution/attempt.ts";
 import type { ResultReport } from "../../engine/execution/result-recorder.ts";
-import type { CancelWait, Clock, Link, Logger, Runner, ContextSpec } from "../../ports.ts";
+import type { CancelWait, Clock, ContextSpec, Link, Logger, Runner } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
 import { executeCallback } from "../../runners/callback.ts";

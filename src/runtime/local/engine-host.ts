@@ -4,7 +4,6 @@
  */
 
 import { jobCountsOf } from "../../api/queues/job-counts.ts";
-import type { App } from "../../engine/execution/app.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import { isHandlerTarget } from "../../core/model/definition.ts";
 import type { HistorySource } from "../../core/model/history.ts";
@@ -15,6 +14,7 @@ import { Commands, type ScheduleResult } from "../../engine/commands/commands.ts
 import type { Registration } from "../../engine/commands/registration.ts";
 import { Engine } from "../../engine/engine.ts";
 import type { EventSink } from "../../engine/events/events.ts";
+import type { App } from "../../engine/execution/app.ts";
 import type { Attempt } from "../../engine/execution/attempt.ts";
 import { abortGraceMs, killTimeoutMs } from "../../engine/execution/attempt.ts";
 import type { DataOrigin } from "../../engine/maintenance/inherited-hooks.ts";

@@ -1,10 +1,10 @@
 /** The runtime for an engine in this process. It also serves the engine's socket. */
 
 import { setMaxListeners } from "node:events";
-import type { QueryContext } from "../../api/handlers/query-context.ts";
 import { type FinishedOptions, type RunResult, toRunResult } from "../../api/contract/finished.ts";
 import type { InputOf, ResponseOf } from "../../api/contract/operations.ts";
 import { executeOperation, type HandlerName } from "../../api/handlers/handlers.ts";
+import type { QueryContext } from "../../api/handlers/query-context.ts";
 import { engineStats, type RuntimePhase, type ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import type { RequestIdSource } from "../../core/model/request-id.ts";

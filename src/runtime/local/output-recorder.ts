@@ -1,10 +1,10 @@
 /** Passes attempts' log lines, progress, and cursors to the engine, which stores them with their runs. */
 
 import { staleCursorError } from "../../core/model/cursor.ts";
-import type { ContextSpec } from "../../ports.ts";
 import { parseRunId, type Run } from "../../core/model/run.ts";
 import { toStoredLine } from "../../core/model/run-details.ts";
 import type { Engine } from "../../engine/engine.ts";
+import type { ContextSpec } from "../../ports.ts";
 import type { OutputSink } from "../../runners/callback-context.ts";
 import type { AppAttempts } from "../attached/app-attempts.ts";
 

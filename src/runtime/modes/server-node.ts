@@ -1,12 +1,12 @@
 /** A server: an `EngineNode`, plus an HTTP API for remote clients and workers. */
 
 import type { EventEmitter } from "node:events";
-import { clusterWideStatus } from "../../api/handlers/leader-reads.ts";
 import { rmSync } from "node:fs";
 import type { RequestListener } from "node:http";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { openApi, type ServerApi } from "../../api/handlers/engine-api.ts";
+import { clusterWideStatus } from "../../api/handlers/leader-reads.ts";
 import { createLocalCaller } from "../../api/handlers/local-caller.ts";
 import { clusterOf, type RuntimePhase, type ServedRuntime } from "../../api/handlers/served-runtime.ts";
 import type { Replay } from "../../api/telemetry/event-feeds.ts";
@@ -27,9 +27,9 @@ import { timings } from "../../raft/log/node.ts";
 import { AuditWriter, ThrottledAuditLog } from "../../server/audit/audit-writer.ts";
 import { TokenAuthenticator } from "../../server/auth/authenticator.ts";
 import { createRateLimiter } from "../../server/auth/rate-limit.ts";
-import { HttpServer } from "../../server/http/http-server.ts";
 import { checkTransportSecurity, isLoopback, resolveHost } from "../../server/http/addresses.ts";
 import { httpLimits } from "../../server/http/http-limits.ts";
+import { HttpServer } from "../../server/http/http-server.ts";
 import { readCredentials, watchCredentials } from "../../server/http/tls-credentials.ts";
 import { UnavailableServer } from "../../server/http/unavailable-server.ts";
 import { resolveListenHost } from "../../system/net/listen-host.ts";

@@ -14,13 +14,12 @@ import type {
   TaskDefinition,
   TaskList,
 } from "../../api/contract/define-task.ts";
-import type { ScheduleOptions } from "../../core/options/timer-options.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { type EnqueuedJob, type FinishedOptions, type RunResult, toEnqueuedJob } from "../../api/contract/finished.ts";
 import type { TaskChoice } from "../../config/schedule-call.ts";
 import type { OutboxSettings } from "../../config/store-options.ts";
 import { parseNewTimerId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import type { StandardSchema } from "../../core/model/payload-schema.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import {
   type EnqueueCall,
   extractSchema,
@@ -30,6 +29,7 @@ import {
 } from "../../core/options/job-options.ts";
 import { optionError, rejectOptions } from "../../core/options/option-parser.ts";
 import type { Storable } from "../../core/options/storable.ts";
+import type { ScheduleOptions } from "../../core/options/timer-options.ts";
 import { isOneShot, isSameRecurrence } from "../../core/plan/recurrence.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";

@@ -4,8 +4,8 @@
  */
 
 import type { InputOf, ResponseOf } from "../../api/contract/operations.ts";
-import type { QueryContext } from "../../api/handlers/query-context.ts";
 import { executeOperation, type HandlerName } from "../../api/handlers/handlers.ts";
+import type { QueryContext } from "../../api/handlers/query-context.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import type { StoreSettings } from "../../config/store-options.ts";
 import type { Entry } from "../../core/model/record.ts";

@@ -18,10 +18,10 @@ import { HttpError, toHttpError, WaitingCallers } from "./call.ts";
 import { admit, type GateDeps, OpenSessions } from "./gate.ts";
 import { type HttpLimits, httpLimits, limitConnectionsPerAddress } from "./http-limits.ts";
 import { createHttpServer } from "./node-server.ts";
-import { type Credentials, tlsOptions } from "./tls-credentials.ts";
 import { type RouteDeps, ServedRoute, sendError, Validator } from "./served-route.ts";
 import { RequestCounters, serverHandlers } from "./server-handlers.ts";
 import { timerHandlers } from "./timer-handlers.ts";
+import { type Credentials, tlsOptions } from "./tls-credentials.ts";
 import { workHandlers } from "./work-handlers.ts";
 
 /** Dependencies of `HttpServer`. */

@@ -11,9 +11,9 @@
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
 
-import { type Attachment, Failures, type AttemptRecord } from "../../core/model/failures.ts";
-import type { LoggedError } from "../../core/model/logged-error.ts";
+import { type Attachment, type AttemptRecord, Failures } from "../../core/model/failures.ts";
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
+import type { LoggedError } from "../../core/model/logged-error.ts";
 import { attemptOutcomeCode, attemptOutcomeOf, isTermination } from "../../core/model/outcome.ts";
 import type { CancelReason } from "../../core/model/record.ts";
 import type { Run, RunState } from "../../core/model/run.ts";

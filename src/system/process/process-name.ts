@@ -1,8 +1,8 @@
 /** Human-friendly names for this process, its host, and its user. See docs/guide/search.md for how to override them. */
 
 import { hostname, userInfo } from "node:os";
-import type { ProcessName } from "../../core/model/run-details.ts";
 import { basename, dirname, extname } from "node:path";
+import type { ProcessName } from "../../core/model/run-details.ts";
 
 /** The properties of `process` that we derive names from. */
 type ProcessInfo = Pick<NodeJS.Process, "env" | "argv" | "argv0" | "title" | "platform" | "pid">;

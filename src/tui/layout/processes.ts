@@ -1,7 +1,7 @@
 /** Renders the Apps view (the scheduler, attached apps, tasks, and module hosts) and the Cluster view. */
 
 import type { ProcessView, RuntimeStats, TaskView } from "../../api/contract/results.ts";
-import { nodeLabel, type NodeView } from "../../core/views/cluster-view.ts";
+import { type NodeView, nodeLabel } from "../../core/views/cluster-view.ts";
 import { formatBytes, formatClockSkew, formatCount, formatElapsed, pluralize } from "../../text/format.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
 import type { Model } from "../model/model.ts";

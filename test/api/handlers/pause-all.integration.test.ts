@@ -2,12 +2,12 @@
 
 import { join } from "node:path";
 import { equal, is, match } from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../../src/client.ts";
 import { kronAsync } from "../../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { listAll } from "../../support/list-all.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { codeOf, createKron } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

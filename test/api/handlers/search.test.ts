@@ -1,5 +1,4 @@
 import { mock } from "node:test";
-import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import * as assert from "uvu/assert";
 import type { InputOf } from "../../../src/api/contract/operations.ts";
 import { fillPage, parseSearchQuery, type SearchQuery } from "../../../src/api/contract/search-query.ts";
@@ -7,6 +6,7 @@ import { executeOperation, type HandlerName } from "../../../src/api/handlers/ha
 import { search } from "../../../src/api/handlers/search.ts";
 import { containsWord, createBytePrefilter } from "../../../src/api/handlers/search-text.ts";
 import { scopeToTenant } from "../../../src/core/model/ids.ts";
+import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import type { SearchPage } from "../../../src/core/views/views.ts";
 import { SnoozeError } from "../../../src/index.ts";
 import { packCopy } from "../../../src/journal/format/codec.ts";

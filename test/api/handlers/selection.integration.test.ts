@@ -1,7 +1,7 @@
 import { equal, instance, is, match, ok } from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
 import type { InputOf, OutputOf } from "../../../src/api/contract/operations.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { ServiceRig } from "../../support/service-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { assertLogVerifies } from "../../support/verify-log.ts";

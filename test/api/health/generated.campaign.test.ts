@@ -4,12 +4,12 @@
  */
 
 import * as assert from "uvu/assert";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import type { HealthIssue } from "../../../src/core/health/health.ts";
 import { dayMs, hourMs, minuteMs } from "../../../src/core/time/units.ts";
 import { Kron, SnoozeError } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { copyDirectory } from "../../support/copy-directory.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { freshDirectory } from "../../support/runtimes.ts";
 import { Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";

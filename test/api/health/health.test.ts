@@ -1,10 +1,10 @@
 /** `kron.health()` on a virtual clock. `test/core/health` covers the thresholds. */
 
 import * as assert from "uvu/assert";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import type { HealthIssue } from "../../../src/core/health/health.ts";
 import { Kron, type KronOptions, SnoozeError } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { assertHas, brokenHandler, jobs, type Lab, scenarios, summarize } from "./scenarios.ts";

@@ -2,11 +2,11 @@
 
 import { once } from "node:events";
 import * as assert from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { Client } from "../../../src/client.ts";
 import type { Health } from "../../../src/core/health/health.ts";
 import { kronAsync } from "../../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { allocatePeers, createNode, deploy, modes, skipReasonOf, stopAll } from "../../support/modes.ts";
 import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";

@@ -2,12 +2,12 @@
 
 import { mock } from "node:test";
 import * as assert from "uvu/assert";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { WorkloadScan } from "../../../src/api/health/workload-scan.ts";
 import { LogWriter } from "../../../src/engine/log-writer.ts";
 import { Starter } from "../../../src/engine/scheduling/starter.ts";
 import { Kron, type KronOptions, type Notification } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { assertHas, brokenHandler, jobs } from "./scenarios.ts";

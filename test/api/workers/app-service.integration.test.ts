@@ -1,6 +1,7 @@
 /** The requests that an attached app sends to the leader, both in and out of protocol order. */
 
 import * as assert from "uvu/assert";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import type { ServedRuntime } from "../../../src/api/handlers/served-runtime.ts";
 import { maxIdsPerRequest, packRegistration } from "../../../src/api/workers/app-requests.ts";
 import { parseRegistration } from "../../../src/engine/commands/registration.ts";
@@ -15,7 +16,6 @@ import { lazyMethods } from "../../../src/runtime/local/serve.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { codeOf } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

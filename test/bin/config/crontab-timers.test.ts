@@ -2,7 +2,6 @@
 
 import * as assert from "uvu/assert";
 import { parseCrontab } from "../../../bin/commands/config/crontab-lines.ts";
-import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import {
   type CrontabSettings,
   type CrontabTimers,
@@ -10,6 +9,7 @@ import {
   type ValidateTimer,
 } from "../../../bin/commands/config/crontab-timers.ts";
 import { crontabDifferences } from "../../../bin/commands/config/import-crontab.ts";
+import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";

@@ -1,12 +1,12 @@
 /** Backs up a runtime under heavy write load, then restores, verifies, and starts each backup. */
 
 import { type ChildProcess, spawn } from "node:child_process";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { once } from "node:events";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import { kron, kronJson, scratchDirectory } from "../command-line.ts";

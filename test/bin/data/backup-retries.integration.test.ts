@@ -3,11 +3,11 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { backUpDirectory } from "../../../src/admin/backup.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import type { Progress } from "../../../src/ports.ts";
 import { isKronError, type KronError } from "../../../src/primitives/errors.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import { kron, scratchDirectory } from "../command-line.ts";

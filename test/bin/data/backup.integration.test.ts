@@ -4,8 +4,8 @@ import { spawnSync } from "node:child_process";
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import * as assert from "uvu/assert";
-import { copyDirectory, filesUnder } from "../../support/copy-directory.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import { copyDirectory, filesUnder } from "../../support/copy-directory.ts";
 import { Kron, type KronOptions } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import {

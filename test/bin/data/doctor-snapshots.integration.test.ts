@@ -4,6 +4,7 @@ import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { createContext } from "../../../bin/context.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { examine } from "../../../src/admin/doctor/doctor.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import { readJournalInfo } from "../../../src/journal/inspect.ts";
@@ -16,7 +17,6 @@ import { encodeMeta, type SnapshotMeta } from "../../../src/snapshot/codec/meta.
 import { readMeta } from "../../../src/snapshot/load.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { copyDirectory } from "../../support/copy-directory.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import { fingerprint, kronJson, scratchDirectory } from "../command-line.ts";

@@ -1,10 +1,10 @@
 import { execFileSync } from "node:child_process";
-import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
 import { chmodSync, mkdirSync, rmSync, statfsSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { type Entry, Kind } from "../../../src/core/model/record.ts";
+import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
 import { listHistory } from "../../../src/history/history-files.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";

@@ -1,11 +1,11 @@
 /** Tests `kron journal compact`, and the other journal commands on a compacted directory. */
 
 import { spawn } from "node:child_process";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { appendFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import { fingerprint, kron, kronJson, scratchDirectory } from "../command-line.ts";

@@ -2,9 +2,9 @@ import { spawn } from "node:child_process";
 import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kron } from "../../../src/kron.ts";
 import { copyDirectory } from "../../support/copy-directory.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { suite } from "../../support/suite.ts";
 import { exampleDirectory, fingerprint, kron, kronJson, programPath, scratchDirectory } from "../command-line.ts";
 

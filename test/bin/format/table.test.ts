@@ -1,8 +1,8 @@
 import { readdirSync, readFileSync } from "node:fs";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import * as assert from "uvu/assert";
 import { printable } from "../../../bin/format/printable.ts";
 import { type Column, tableLines } from "../../../bin/format/table.ts";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { displayWidth, wrapText } from "../../../src/text/width.ts";
 import { suite } from "../../support/suite.ts";
 import { goldenPath, goldenText, tables } from "../tables.ts";

@@ -3,9 +3,9 @@
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { NotifyReceiver, receiverSkipReason } from "../../supervisor/notify-receiver.ts";
 import { libraryPath } from "../../support/library-path.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import { kron, kronJson, scratchDirectory } from "../command-line.ts";

@@ -1,10 +1,11 @@
 /** Tests `kron audit` against a golden audit log, both as is and while it grows. */
 
 import { appendFileSync, copyFileSync, readFileSync, renameSync, writeFileSync } from "node:fs";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { readRecordsAfter } from "../../../bin/commands/server/audit.ts";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import type { Disk } from "../../../src/ports.ts";
 import {
@@ -14,7 +15,6 @@ import {
   nextRecord,
 } from "../../../src/server/audit/audit-record.ts";
 import { eventOf } from "../../server/audit/audit-rig.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { scratchDirectory } from "../command-line.ts";
 import { KronBatch } from "../kron-batch.ts";

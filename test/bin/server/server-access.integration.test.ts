@@ -3,9 +3,9 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
 import type { AuditRecord } from "../../../src/server/audit/audit-record.ts";
 import { send } from "../../server/http/http-rig.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { scratchDirectory } from "../command-line.ts";
 import { KronBatch } from "../kron-batch.ts";

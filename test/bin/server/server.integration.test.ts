@@ -1,11 +1,11 @@
 /** Tests `kron server` as a real process: its output, files, and shutdown. */
 
 import { chmodSync, existsSync, readFileSync, writeFileSync } from "node:fs";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { follow, send } from "../../server/http/http-rig.ts";
 import { until } from "../../../scripts/harness/deadline.ts";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
+import { follow, send } from "../../server/http/http-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { kron, scratchDirectory } from "../command-line.ts";
 import { KronProcess, kronAsync } from "../kron-process.ts";

@@ -1,8 +1,8 @@
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { VirtualClock } from "../../../src/testing.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import { VirtualClock } from "../../../src/testing.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import {

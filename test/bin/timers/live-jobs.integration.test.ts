@@ -2,10 +2,10 @@
 
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
 import type { IpcMethod } from "../../../src/ipc/methods.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { serve } from "../../ipc/ipc-rig.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { kron, kronJson, scratchDirectory } from "../command-line.ts";
 import { KronProcess } from "../kron-process.ts";

@@ -1,6 +1,6 @@
 import { equal, is, match, not } from "uvu/assert";
-import { VirtualClock } from "../../../src/testing.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import { VirtualClock } from "../../../src/testing.ts";
 import { Kron } from "../../support/shipped.ts";
 import { suite } from "../../support/suite.ts";
 import { kron, kronJson, scratchDirectory } from "../command-line.ts";

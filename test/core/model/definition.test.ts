@@ -1,5 +1,4 @@
 import { Packr } from "msgpackr";
-import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
 import * as assert from "uvu/assert";
 import {
   backoffs,
@@ -18,6 +17,7 @@ import {
   ownDefinition,
 } from "../../../src/core/model/definition-codec.ts";
 import { allRetryInheritBits, defaultRetry } from "../../../src/core/model/retry.ts";
+import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";

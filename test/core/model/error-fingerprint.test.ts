@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import * as assert from "uvu/assert";
 import { z } from "zod";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { fingerprintOf, maskValues, summarizeMessage } from "../../../src/core/model/error-fingerprint.ts";
 import { toLoggedError } from "../../../src/core/model/logged-error.ts";
 import type { ErrorInfo } from "../../../src/core/views/views.ts";

@@ -1,12 +1,12 @@
 import { deepStrictEqual } from "node:assert";
 import * as assert from "uvu/assert";
 import {
-  Failures,
   type AttemptRecord,
+  Failures,
   maxStoredFailures,
   retainedFirstFailures,
 } from "../../../src/core/model/failures.ts";
-import { wellFormed, type LoggedError } from "../../../src/core/model/logged-error.ts";
+import { type LoggedError, wellFormed } from "../../../src/core/model/logged-error.ts";
 import { fc } from "../../support/fast-check.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -1,8 +1,8 @@
 import * as assert from "uvu/assert";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
-import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
 import { type ParsedScheduleOptions, parseScheduleOptions } from "../../../src/core/options/options.ts";
+import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { fc } from "../../support/fast-check.ts";
 import { targetOptions } from "../../support/random-targets.ts";
 import { suite } from "../../support/suite.ts";

@@ -5,8 +5,8 @@ import {
   encodeDefinition,
   ownDefinition,
 } from "../../../src/core/model/definition-codec.ts";
-import { renderNotification } from "../../../src/core/model/render-notification.ts";
 import { isNotifyRule } from "../../../src/core/model/record-shape.ts";
+import { renderNotification } from "../../../src/core/model/render-notification.ts";
 import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
 import { parseNotify } from "../../../src/core/options/notify-options.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";

@@ -1,6 +1,5 @@
 import * as assert from "uvu/assert";
 import { type CronSpec, defaultMisfire, type ScheduleSpec } from "../../../src/core/model/definition.ts";
-import type { ScheduleOptions, TimerOptions } from "../../../src/core/options/timer-options.ts";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { maxPayloadBytes } from "../../../src/core/model/payload.ts";
 import { defaultMaxInterruptions, defaultRetry, maxInterruptionsOf, noRetry } from "../../../src/core/model/retry.ts";
@@ -11,6 +10,7 @@ import {
   withTaskOptions,
 } from "../../../src/core/options/options.ts";
 import { parseRetention } from "../../../src/core/options/policy-options.ts";
+import type { ScheduleOptions, TimerOptions } from "../../../src/core/options/timer-options.ts";
 import { compileCron } from "../../../src/core/time/cron.ts";
 import { decodeValue } from "../../../src/core/values/encoded-value.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";

@@ -2,8 +2,8 @@
 
 import * as assert from "uvu/assert";
 import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
-import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
+import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import {
   type DeclaredTimer,
   fingerprint,

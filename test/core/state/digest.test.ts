@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { Failures, type AttemptRecord } from "../../../src/core/model/failures.ts";
+import { type AttemptRecord, Failures } from "../../../src/core/model/failures.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { Run } from "../../../src/core/model/run.ts";
 import { digest } from "../../../src/core/state/digest.ts";

@@ -1,10 +1,10 @@
 /** Attempts that a process keeps executing after its own engine has stopped leading. */
 
 import { equal, is } from "uvu/assert";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { parseResultMessage, resultMessage } from "../../../src/engine/execution/app-protocol.ts";
 import { AttemptTimeouts, killTimeoutMs, type StoppableSpec } from "../../../src/engine/execution/attempt.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("adopted attempts");

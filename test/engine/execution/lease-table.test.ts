@@ -1,4 +1,5 @@
 import { equal, is } from "uvu/assert";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import type { Run } from "../../../src/core/model/run.ts";
 import { BackPressure } from "../../../src/engine/commands/back-pressure.ts";
@@ -7,7 +8,6 @@ import { PayloadRejections } from "../../../src/engine/execution/payload-rejecti
 import { type LostKind, ResultRecorder, type ResultReport } from "../../../src/engine/execution/result-recorder.ts";
 import type { RunOutput } from "../../../src/engine/execution/run-output.ts";
 import { VirtualClock } from "../../../src/testing.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -5,14 +5,14 @@ import { join } from "node:path";
 import { SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import { equal, is, ok } from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../../src/client.ts";
 import { Kron } from "../../../src/index.ts";
 import type { PgPool } from "../../../src/ports.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
-import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { createKron, freshDirectory, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { encodePayload } from "../../../src/core/model/payload.ts";
-import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { Kind } from "../../../src/core/model/record.ts";
+import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
 import { suite } from "../../support/suite.ts";
 import { assertLogVerifies } from "../../support/verify-log.ts";

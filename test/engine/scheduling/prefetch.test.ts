@@ -1,6 +1,5 @@
 import * as assert from "uvu/assert";
 import { clearQueue } from "../../../src/api/jobs/change-jobs.ts";
-import { Pool, type Slot } from "../../../src/engine/scheduling/slot.ts";
 import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { kindName } from "../../../src/core/model/record.ts";
@@ -16,6 +15,7 @@ import {
   maxPrefetchWaitMs,
   PrefetchBuffer,
 } from "../../../src/engine/scheduling/prefetch.ts";
+import { Pool, type Slot } from "../../../src/engine/scheduling/slot.ts";
 import type { Slots } from "../../../src/engine/scheduling/slots.ts";
 import type { Clock } from "../../../src/ports.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";

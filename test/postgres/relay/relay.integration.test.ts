@@ -3,6 +3,8 @@
 import { once } from "node:events";
 import { buffer } from "node:stream/consumers";
 import { equal, is, ok } from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import { appLeaseMs } from "../../../src/core/state/worker-table.ts";
 import type { Clock, PgPool } from "../../../src/ports.ts";
 import { Database } from "../../../src/postgres/database.ts";
@@ -13,8 +15,6 @@ import { RelayTables } from "../../../src/postgres/tables/relay-tables.ts";
 import { migrate } from "../../../src/postgres/tables/schema.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
 import { VirtualClock } from "../../../src/testing.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
-import { postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import { Seeded, seedFromEnvironment } from "../../support/seeded.ts";
 import { suite } from "../../support/suite.ts";
 import { Stores } from "../stores.ts";

@@ -1,4 +1,5 @@
 import { equal, is, match, ok } from "uvu/assert";
+import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import { type HistoryFilter, unlimitedRetention } from "../../../src/core/model/history.ts";
 import { inspectHistory } from "../../../src/history/archive.ts";
 import { History } from "../../../src/history/history.ts";
@@ -6,7 +7,6 @@ import { HistoryWriter } from "../../../src/history/history-writer.ts";
 import { HistoryTable, readLastSeqs } from "../../../src/postgres/tables/history-table.ts";
 import type { LogTable } from "../../../src/postgres/tables/log-table.ts";
 import { HistoryLab, readAll, toExpectedRows } from "../../history/history-lab.ts";
-import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import { suite } from "../../support/suite.ts";
 import { faultyLogTable, freshLogTable } from "../log-tables.ts";
 

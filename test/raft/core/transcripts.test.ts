@@ -4,8 +4,8 @@
  */
 
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { suite } from "../../support/suite.ts";
 import { replay } from "./transcript.ts";
 

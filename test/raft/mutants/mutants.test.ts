@@ -1,8 +1,8 @@
 /** Keeps the mutants in sync with the core's source. */
 
 import { readFileSync } from "node:fs";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { equal } from "uvu/assert";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { suite } from "../../support/suite.ts";
 import { mutants } from "./mutants.ts";
 

@@ -1,8 +1,8 @@
 import { spawnSync } from "node:child_process";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { transformSync } from "esbuild";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import type { Mutant } from "./mutants.ts";
 
 /** What killed a mutant: the protocol tests, the simulation, or nothing. */

@@ -5,8 +5,8 @@
 
 import type { ReadState } from "../../../src/raft/core/message.ts";
 import type { Seeded } from "../../support/seeded.ts";
-import type { Timeline } from "./timeline.ts";
 import type { SimNode } from "./node.ts";
+import type { Timeline } from "./timeline.ts";
 
 const retryIntervalMs = 300;
 /** Longer than a client's read context, so the two can be told apart. */

@@ -3,11 +3,11 @@
 import { existsSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { parseTarget } from "../../../src/core/options/target-options.ts";
 import { killTimeoutMs } from "../../../src/engine/execution/attempt.ts";
 import type { AttemptResult, Clock } from "../../../src/ports.ts";
 import { systemClock } from "../../../src/system/system.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { formatResult, ModuleFiles, type RigPool, startAttempt, timeout } from "../module-rig.ts";
 

@@ -3,11 +3,11 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
 import type { TargetRunner } from "../../../src/ports.ts";
 import { type HostDeps, ModuleHosts } from "../../../src/runners/module/module-hosts.ts";
 import { Reaper } from "../../../src/system/process/reaper.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { formatResult, ModuleFiles, startAttempt, timeout } from "../module-rig.ts";
 import { resultOf } from "../target-rig.ts";

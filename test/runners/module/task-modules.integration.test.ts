@@ -3,14 +3,14 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../../src/client.ts";
 import { clusterTokenName, httpFileName } from "../../../src/runtime/storage/service-files.ts";
 import { createTestKron, runTask } from "../../../src/testing.ts";
 import { KronProcess } from "../../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { deploy } from "../../support/modes.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { createKron, freshDirectory, noop, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 import { module } from "./task-handlers.ts";

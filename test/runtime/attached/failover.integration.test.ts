@@ -6,11 +6,11 @@ import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { equal, is } from "uvu/assert";
-import type { Kron, KronOptions } from "../../../src/index.ts";
-import { programPath } from "../../bin/command-line.ts";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { freePort } from "../../../scripts/harness/free-port.ts";
 import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
+import type { Kron, KronOptions } from "../../../src/index.ts";
+import { programPath } from "../../bin/command-line.ts";
 import { codeOf, createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -2,12 +2,12 @@
 
 import { once } from "node:events";
 import { equal } from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
 import type { JournalEvent, Replay } from "../../../src/api/telemetry/event-feeds.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import type { IpcClient } from "../../../src/ipc/client.ts";
 import { RemoteEvents } from "../../../src/runtime/attached/remote-events.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { createKron, freshDirectory, noop, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

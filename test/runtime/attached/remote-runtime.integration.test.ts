@@ -5,12 +5,12 @@ import { chmodSync, renameSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { maxValueDepth, maxValueObjects } from "../../../src/core/values/plain-data.ts";
 import { isKronError, Kron, type RunEvent } from "../../../src/index.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { listAll } from "../../support/list-all.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { skewedClock } from "../../support/skewed-clock.ts";
 import { suite } from "../../support/suite.ts";
 

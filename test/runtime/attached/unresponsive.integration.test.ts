@@ -5,12 +5,12 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { equal, is } from "uvu/assert";
-import { appLeaseMs } from "../../../src/core/state/worker-table.ts";
-import type { Kron, KronOptions } from "../../../src/index.ts";
-import { LiveProcess } from "../../bin/live-process.ts";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import { appLeaseMs } from "../../../src/core/state/worker-table.ts";
+import type { Kron, KronOptions } from "../../../src/index.ts";
+import { LiveProcess } from "../../bin/live-process.ts";
 import { createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

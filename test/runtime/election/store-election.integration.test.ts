@@ -1,4 +1,7 @@
 import { is } from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { parseKronOptions } from "../../../src/config/kron-options.ts";
 import { parseStore } from "../../../src/config/store-options.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
@@ -10,9 +13,6 @@ import { ElectedRuntime } from "../../../src/runtime/election/elected-runtime.ts
 import { StoreElection } from "../../../src/runtime/election/store-election.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
-import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { codeOf, noop } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -3,13 +3,13 @@
 import { cpSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { equal, is } from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import type { KronOptions } from "../../../src/index.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { scratchDirectory } from "../../bin/command-line.ts";
 import { kronAsync } from "../../bin/kron-process.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { HookServer } from "../../support/hook-server.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { createKron } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

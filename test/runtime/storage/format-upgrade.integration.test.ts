@@ -3,6 +3,9 @@
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { appendFileSync, chmodSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { postgresMissing } from "../../../scripts/harness/postgres-server.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type * as Package from "../../../src/index.ts";
 import { Kron } from "../../../src/index.ts";
@@ -11,10 +14,7 @@ import { kron, scratchDirectory } from "../../bin/command-line.ts";
 import { open, rawEntry } from "../../journal/harness.ts";
 import { Stores } from "../../postgres/stores.ts";
 import { copyDirectory } from "../../support/copy-directory.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { importNext, nextFormat, steppableClock } from "../../support/next-version.ts";
-import { postgresMissing } from "../../../scripts/harness/postgres-server.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("format upgrades");

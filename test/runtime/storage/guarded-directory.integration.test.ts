@@ -11,13 +11,13 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { equal, is, match, ok, throws } from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { quiet } from "../../../scripts/harness/quiet.ts";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
 import type { FileJournal } from "../../../src/journal/journal.ts";
 import { type DirectoryEvent, GuardedDirectory } from "../../../src/runtime/storage/guarded-directory.ts";
 import { entryOf, TestClock, TestSink, testRandom } from "../../journal/harness.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { openJournal } from "../../support/open-journal.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

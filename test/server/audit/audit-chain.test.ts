@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { readFileSync } from "node:fs";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import {
   AuditChain,

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { auditBytes, auditPaths } from "../../../src/server/audit/audit-record.ts";
 import { verifyAudit } from "../../../src/server/audit/read-audit.ts";

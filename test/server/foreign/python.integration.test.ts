@@ -5,12 +5,12 @@
  */
 
 import { execFile } from "node:child_process";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { suite } from "../../support/suite.ts";
 import { startRig } from "../http/http-rig.ts";
 

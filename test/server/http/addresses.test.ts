@@ -3,8 +3,8 @@
 import * as assert from "uvu/assert";
 import { formatAddress, parseAddress } from "../../../src/core/options/option-parser.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
-import { isAllowedHostName, isOwnOrigin } from "../../../src/server/http/gate.ts";
 import { checkTransportSecurity, isLoopback, resolveHost } from "../../../src/server/http/addresses.ts";
+import { isAllowedHostName, isOwnOrigin } from "../../../src/server/http/gate.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("HTTP addresses");

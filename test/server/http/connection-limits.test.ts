@@ -3,9 +3,9 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import { equal, is, match } from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { maxPipelinedRequests } from "../../../src/server/http/connection-limits.ts";
 import { type HttpLimits, httpLimits } from "../../../src/server/http/http-limits.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { openIdleSockets } from "../../support/idle-sockets.ts";
 import { suite } from "../../support/suite.ts";
 import { follow, type HttpRig, startRig } from "./http-rig.ts";

@@ -1,9 +1,9 @@
 /** HTTP servers on a two-node cluster in which the first node is the leader. */
 
 import * as assert from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { TcpNode } from "../../cluster/tcp-rig.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
 

@@ -1,17 +1,17 @@
 /** Long polls and event streams, including callers that disconnect or lose their token while waiting. */
 
 import { once } from "node:events";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { readFileSync } from "node:fs";
 import { request } from "node:http";
 import { connect } from "node:net";
 import { connect as connectSecurely } from "node:tls";
 import * as assert from "uvu/assert";
+import { until } from "../../../scripts/harness/deadline.ts";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import type { ServerApi } from "../../../src/api/handlers/engine-api.ts";
 import type { Authenticator } from "../../../src/server/auth/identity.ts";
 import { WaitingCallers } from "../../../src/server/http/call.ts";
 import { VirtualClock } from "../../../src/testing.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { suite } from "../../support/suite.ts";
 import { byName, follow, type HttpResponse, type HttpRig, startRig } from "./http-rig.ts";
 

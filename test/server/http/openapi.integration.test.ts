@@ -1,9 +1,9 @@
 /** Checks the server against its own OpenAPI document, by generating requests from the document and validating the responses. */
 
 import { readFileSync } from "node:fs";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { Ajv, type ValidateFunction } from "ajv";
 import * as assert from "uvu/assert";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { type Operation as ListedOperation, operations } from "../../../src/api/contract/operations.ts";
 import { routes } from "../../../src/api/contract/routes.ts";
 import { roles } from "../../../src/core/state/tokens.ts";

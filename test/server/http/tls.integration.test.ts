@@ -1,16 +1,16 @@
 /** TLS versions, client certificates, and certificate renewal on a running server. */
 
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { request } from "node:https";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TLSSocket } from "node:tls";
 import * as assert from "uvu/assert";
+import { quiet } from "../../../scripts/harness/quiet.ts";
+import { repositoryPath } from "../../../scripts/harness/repository-path.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { type Credentials, readCredentials, watchCredentials } from "../../../src/server/http/tls-credentials.ts";
 import { VirtualClock } from "../../../src/testing.ts";
-import { quiet } from "../../../scripts/harness/quiet.ts";
 import { suite } from "../../support/suite.ts";
 import { type HttpRig, startRig } from "./http-rig.ts";
 

@@ -2,9 +2,9 @@
 
 import { connect, createServer } from "node:net";
 import * as assert from "uvu/assert";
+import { freePort } from "../../../scripts/harness/free-port.ts";
 import { UnavailableServer } from "../../../src/server/http/unavailable-server.ts";
 import { systemClock } from "../../../src/system/system.ts";
-import { freePort } from "../../../scripts/harness/free-port.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("unavailable server");

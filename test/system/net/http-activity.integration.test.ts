@@ -3,9 +3,9 @@ import { hasSubscribers } from "node:diagnostics_channel";
 import { once } from "node:events";
 import { createServer, type Server, type ServerResponse } from "node:http";
 import { type AddressInfo, connect, createServer as createTcpServer, type Socket } from "node:net";
+import { until } from "../../../scripts/harness/deadline.ts";
 import { createHttpServer } from "../../../src/server/http/node-server.ts";
 import { listeningServers, openRequests, trackHttpActivity } from "../../../src/system/net/http-activity.ts";
-import { until } from "../../../scripts/harness/deadline.ts";
 import { codeOf, createKron, freshDirectory } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 

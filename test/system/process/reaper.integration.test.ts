@@ -3,12 +3,12 @@
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import * as assert from "uvu/assert";
-import { Reaper } from "../../../src/system/process/reaper.ts";
-import { systemClock, systemRandom } from "../../../src/system/system.ts";
-import { VirtualClock } from "../../../src/testing.ts";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { isAlive } from "../../../scripts/harness/processes.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
+import { Reaper } from "../../../src/system/process/reaper.ts";
+import { systemClock, systemRandom } from "../../../src/system/system.ts";
+import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("reaper");
