@@ -1,13 +1,13 @@
 import type { Logger } from "../../ports.ts";
 import type { Apps } from "../execution/apps.ts";
 import type { PayloadRejections } from "../execution/payload-rejections.ts";
-import { Lanes } from "./lanes.ts";
-import { type OccurrenceDeps, Occurrences } from "./occurrences.ts";
+import type { Lanes } from "./lanes.ts";
+import type { OccurrenceDeps, Occurrences } from "./occurrences.ts";
 import type { OrphanDeadlines } from "./orphan-deadlines.ts";
 import type { PrefetchBuffer } from "./prefetch.ts";
-import { Slots, type SlotsDeps } from "./slots.ts";
-import { TaskRouter, type TaskRouterDeps } from "./task-router.ts";
-import { WaitReasons } from "./wait-reasons.ts";
+import type { Slots, SlotsDeps } from "./slots.ts";
+import type { TaskRouter, TaskRouterDeps } from "./task-router.ts";
+import type { WaitReasons } from "./wait-reasons.ts";
 
 /** The dependencies of `Scheduler`. */
 export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<SlotsDeps, "router" | "groupRates"> {
