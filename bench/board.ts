@@ -1,12 +1,13 @@
 /**
- * Measures what matters on a small board: RSS over bare Node.js, and the bytes written per day by 100 timers that each fire once a minute,
- * since writes wear out an SD card. The numbers in docs/operations/hardware.md come from here.
+ * Measures what matters on a small board: RSS over bare Node.js, and the bytes written per day by 100 timers that each
+ * fire once a minute, since writes wear out an SD card. The numbers in docs/operations/hardware.md come from here.
  *
  * Usage: `node dist/bench/board.js [--minutes N]`
  *
- * The timers are spread evenly over the minute. We count every 4 KiB block that each write touches, which overestimates with `everysec`,
- * where writes can share a sync. File system metadata isn't included. We don't use the kernel's counter, because it counts whole folios of
- * up to 64 KiB. The daily total is extrapolated from the measured minutes and one checkpoint.
+ * The timers are spread evenly over the minute. We count every 4 KiB block that each write touches, which overestimates
+ * with `everysec`, where writes can share a sync. File system metadata isn't included. We don't use the kernel's
+ * counter, because it counts whole folios of up to 64 KiB. The daily total is extrapolated from the measured minutes
+ * and one checkpoint.
  */
 
 import { execFileSync, fork } from "node:child_process";

@@ -1,4 +1,7 @@
-/** Measures one row, and prints its samples as JSON. `run.ts` starts it as `measure.js <workload> <row> <context as JSON>`. */
+/**
+ * Measures one row, and prints its samples as JSON. `run.ts` starts it as
+ * `measure.js <workload> <row> <context as JSON>`.
+ */
 
 import type { Workload } from "./workload.ts";
 

@@ -1,4 +1,7 @@
-/** An app process that shares a data directory or a database with others. This file is both the app and the handle that controls it. */
+/**
+ * An app process that shares a data directory or a database with others. This file is both the app and the handle that
+ * controls it.
+ */
 
 import { fork } from "node:child_process";
 import { once } from "node:events";

@@ -3,8 +3,8 @@
  *
  *     npm run bench -- [--quick] [--render] [workload …]
  *
- * Samples are saved in bench/results.json after each workload, so you can rerun some workloads by name, or just `--render` the report.
- * The report says when and where each workload was measured.
+ * Samples are saved in bench/results.json after each workload, so you can rerun some workloads by name, or just
+ * `--render` the report. The report says when and where each workload was measured.
  * `--quick` is a smoke test: it runs one small round, and writes to `.bench/` instead.
  */
 
@@ -109,7 +109,10 @@ async function run(selected: readonly Workload[]): Promise<void> {
   console.log(`Wrote ${join(root, "bench/RESULTS.md")} in ${Math.round((performance.now() - startMs) / 1_000)} s`);
 }
 
-/** Measures every row once per round, so that a slow spell on the machine affects them all. A row that times out isn't retried. */
+/**
+ * Measures every row once per round, so that a slow spell on the machine affects them all. A row that times out isn't
+ * retried.
+ */
 async function runRounds(
   workload: Workload,
   deadlineMs: number,

@@ -1,12 +1,12 @@
 /**
- * Measures the dashboard with a very large dataset: each screen's first render in Chromium, query latency, the longest event loop stall,
- * and a saturated runtime's throughput with and without a screen open.
+ * Measures the dashboard with a very large dataset: each screen's first render in Chromium, query latency, the longest
+ * event loop stall, and a saturated runtime's throughput with and without a screen open.
  *
- * Usage: `node dist/bench/ui.js [timers] [runs] [pairs] [directory]`. The defaults, 1,000,000 timers and 10,000,000 runs, take several
- * minutes. If you pass a directory, it's filled once and reused.
+ * Usage: `node dist/bench/ui.js [timers] [runs] [pairs] [directory]`. The defaults, 1,000,000 timers and 10,000,000
+ * runs, take several minutes. If you pass a directory, it's filled once and reused.
  *
- * All the runs finish within those minutes, which is the worst case for every screen, and 1% of them are dead. Each first render and first
- * query uses a fresh process and page, so nothing is cached or JIT-compiled.
+ * All the runs finish within those minutes, which is the worst case for every screen, and 1% of them are dead. Each
+ * first render and first query uses a fresh process and page, so nothing is cached or JIT-compiled.
  */
 
 import { fork } from "node:child_process";

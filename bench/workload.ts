@@ -1,4 +1,7 @@
-/** Types and helpers for workloads. Each workload is a table in the report, and each of its rows is measured in a fresh process. */
+/**
+ * Types and helpers for workloads. Each workload is a table in the report, and each of its rows is measured in a fresh
+ * process.
+ */
 
 import { median } from "./stats.ts";
 

@@ -13,7 +13,10 @@ export interface Example {
   readonly caption: string;
 }
 
-/** A command's handler. Receives the positional arguments, then the options. Resolving without an exit code means success. */
+/**
+ * A command's handler. Receives the positional arguments, then the options. Resolving without an exit code means
+ * success.
+ */
 export type CommandHandler = (context: CommandContext, ...args: never[]) => Promise<ExitCodeValue> | Promise<void>;
 
 type Words = readonly string[];
@@ -66,7 +69,10 @@ export class KronCommand extends Command {
     return this;
   }
 
-  /** Skips the search for an installed service's data directory. For commands that pick their own directory or don't use one. */
+  /**
+   * Skips the search for an installed service's data directory. For commands that pick their own directory or don't use
+   * one.
+   */
   withoutServiceDetection(): this {
     this.#detectsService = false;
     return this;
@@ -113,8 +119,8 @@ export class KronCommand extends Command {
   }
 
   /**
-   * Sets the handler to the export `name` of a lazily loaded module. It's called with the context, then `boundArgs`, then the positional
-   * arguments, then the options (including global ones).
+   * Sets the handler to the export `name` of a lazily loaded module. It's called with the context, then `boundArgs`,
+   * then the positional arguments, then the options (including global ones).
    */
   handler<Name extends string>(
     load: () => Promise<{ readonly [Key in Name]: CommandHandler }>,
@@ -139,7 +145,10 @@ export class KronCommand extends Command {
     );
   }
 
-  /** Warns about durations such as `--every 60`. A bare number is in milliseconds, as in the API, but the user probably meant seconds. */
+  /**
+   * Warns about durations such as `--every 60`. A bare number is in milliseconds, as in the API, but the user probably
+   * meant seconds.
+   */
   #durationUnitNotes(): string[] {
     return this.options.flatMap((option) => {
       const text = String(this.getOptionValue(option.attributeName()));

@@ -23,7 +23,10 @@ export interface GlobalOptions {
   readonly progress?: boolean;
 }
 
-/** A command's own options: `Text` names those that take a value, and `Flag` the booleans. They're defined in each `group.ts`. */
+/**
+ * A command's own options: `Text` names those that take a value, and `Flag` the booleans. They're defined in each
+ * `group.ts`.
+ */
 export type Options<Text extends string, Flag extends string = never> = {
   readonly [Name in Text]?: string;
 } & { readonly [Name in Flag]?: boolean };
@@ -106,7 +109,10 @@ export function createOutput(options: GlobalOptions): Output {
   });
 }
 
-/** Parses an integer from `min` to `max`, or returns `fallback` if the option wasn't given. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Parses an integer from `min` to `max`, or returns `fallback` if the option wasn't given. Throws
+ * `KRON_OPTION_INVALID`.
+ */
 export function parseCountOption(
   text: string | undefined,
   option: string,

@@ -19,9 +19,14 @@ export const ExitCode = {
   UNREACHABLE: 4,
   /** Another process has locked the directory or store. Nothing was changed. */
   LOCKED: 5,
-  /** `doctor`, `journal verify`, `store check` or `audit` found problems. For other commands, acknowledged data can't be read. */
+  /**
+   * `doctor`, `journal verify`, `store check` or `audit` found problems. For other commands, acknowledged data can't be
+   * read.
+   */
   PROBLEMS: 6,
-  /** A shutdown interrupted attempts that outlasted the drain timeout. By default, they run again after the next start. */
+  /**
+   * A shutdown interrupted attempts that outlasted the drain timeout. By default, they run again after the next start.
+   */
   INCOMPLETE: 7,
   /** `health` found a critical issue, or couldn't run every check. */
   UNHEALTHY: 8,

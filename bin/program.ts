@@ -72,7 +72,9 @@ export function createProgram(): KronCommand {
   return program;
 }
 
-/** Files the top-level commands under `helpGroups`. Commander lists commands in array order, so this also sorts them. */
+/**
+ * Files the top-level commands under `helpGroups`. Commander lists commands in array order, so this also sorts them.
+ */
 function groupCommands(program: KronCommand): void {
   const commands = program.commands as KronCommand[];
   const order = Object.values(helpGroups).flat();

@@ -16,7 +16,10 @@ interface ButtonProps extends WithChildren {
   readonly isBusy?: boolean;
 }
 
-/** An action button. While Kron is unreachable or stopped, it uses `aria-disabled` rather than `disabled`, so it keeps focus. */
+/**
+ * An action button. While Kron is unreachable or stopped, it uses `aria-disabled` rather than `disabled`, so it keeps
+ * focus.
+ */
 export function ActionButton({
   variant,
   isBusy = false,
@@ -131,7 +134,10 @@ export function CancelRunDialog(props: DialogProps & { readonly runId: string; r
   );
 }
 
-/** The "Run again" button, for when "Retry" doesn't apply. It asks for confirmation, because a second run may repeat side effects. */
+/**
+ * The "Run again" button, for when "Retry" doesn't apply. It asks for confirmation, because a second run may repeat
+ * side effects.
+ */
 export function RunAgainButton({
   id,
   isBusy,

@@ -1,8 +1,8 @@
 /**
  * The dashboard's root component: login, header, banners, and the screen selected by the URL.
  *
- * `connection.ts` receives a pulse (a status heartbeat) every second. When a pulse reports a change, `useLive` refetches the screen's data
- * and Preact patches the DOM. Times are formatted here, in the user's time zone.
+ * `connection.ts` receives a pulse (a status heartbeat) every second. When a pulse reports a change, `useLive`
+ * refetches the screen's data and Preact patches the DOM. Times are formatted here, in the user's time zone.
  */
 
 import type { VNode } from "preact";
@@ -199,7 +199,10 @@ function errorTitle({ code }: ApiError): string {
   return code.endsWith("_NOT_FOUND") ? "Not found" : "Couldn't load this page";
 }
 
-/** Scrolls to the top and moves focus on navigation. Going back restores the previous scroll position and the link that was clicked. */
+/**
+ * Scrolls to the top and moves focus on navigation. Going back restores the previous scroll position and the link that
+ * was clicked.
+ */
 function useScrollRestoration(
   main: { readonly current: HTMLElement | null },
   screenKey: string | undefined,
@@ -233,7 +236,10 @@ function useScrollRestoration(
   }, [hash, screenKey]);
 }
 
-/** Keyboard shortcuts: `1` to `6` switch tabs, `/` focuses the search box, and `j` and `k` move to the next and previous row. */
+/**
+ * Keyboard shortcuts: `1` to `6` switch tabs, `/` focuses the search box, and `j` and `k` move to the next and previous
+ * row.
+ */
 function handleKey(event: KeyboardEvent): void {
   const { key, target } = event;
   const isTyping = target instanceof Element && target.closest("input, textarea, select, dialog") !== null;

@@ -4,7 +4,10 @@ import type { FailureGroup, GroupKey, ProcessRow } from "../src/api/dashboard/re
 import { formatList, formatRoughDuration } from "../src/text/prose.ts";
 import { describeStart, type TimeFormatter, timerGroupName } from "./text.ts";
 
-/** Returns text like `First seen at 14:19, 17 min after shop-web started.`, or undefined if the error didn't follow a process start. */
+/**
+ * Returns text like `First seen at 14:19, 17 min after shop-web started.`, or undefined if the error didn't follow a
+ * process start.
+ */
 export function describeAfterStart({ afterStart, firstAtMs }: FailureGroup, times: TimeFormatter): string | undefined {
   return (
     afterStart &&

@@ -10,7 +10,8 @@ import { useForceUpdate, usePageState } from "./live.ts";
 import { currentRoute, hrefWithQuery, replaceQuery } from "./route.ts";
 
 /**
- * A loaded screen. Each screen is an async function that fetches its data and returns this, so the previous screen stays up while it loads.
+ * A loaded screen. Each screen is an async function that fetches its data and returns this, so the previous screen
+ * stays up while it loads.
  */
 export interface ScreenView {
   readonly title: string;
@@ -258,8 +259,8 @@ export function Filter({ label }: { readonly label: string }): VNode {
 }
 
 /**
- * Holds a list's rows in place while it's hovered or focused. Values still update, but removed rows stay and new rows are held behind a
- * button. Give it a `key` that changes with the filters.
+ * Holds a list's rows in place while it's hovered or focused. Values still update, but removed rows stay and new rows
+ * are held behind a button. Give it a `key` that changes with the filters.
  */
 export function StableList<Row>(props: {
   readonly rows: readonly Row[];

@@ -1,4 +1,7 @@
-/** All communication with the server: login, API calls, and the pulse stream. The protocol is defined in `src/ui/browser-protocol.ts`. */
+/**
+ * All communication with the server: login, API calls, and the pulse stream. The protocol is defined in
+ * `src/ui/browser-protocol.ts`.
+ */
 
 import type { InputOf, MethodName, OutputOf } from "../src/api/contract/operations.ts";
 import type { ErrorBody, Login, Pulse, Session } from "../src/ui/browser-protocol.ts";
@@ -42,10 +45,15 @@ const pulseTimeoutMs = 8_000;
 /** If the stream's first line takes longer than this, we assume that a proxy is buffering it, and poll instead. */
 const streamTimeoutMs = 3_000;
 const pollMs = 1_000;
-/** There's no backoff, because this is no more often than a visible tab may poll anyway, and a hidden tab doesn't reconnect. */
+/**
+ * There's no backoff, because this is no more often than a visible tab may poll anyway, and a hidden tab doesn't
+ * reconnect.
+ */
 const retryMs = 1_000;
 
-/** Emits `change` on each pulse, disconnection, or login prompt. `refreshAfter()` also dispatches `useraction` on it. */
+/**
+ * Emits `change` on each pulse, disconnection, or login prompt. `refreshAfter()` also dispatches `useraction` on it.
+ */
 class Connection extends EventTarget {
   session: Session | undefined;
   /** The most recent pulse. Retained while offline. */
@@ -185,7 +193,8 @@ export function callApi<Name extends CallableName>(name: Name, input: InputOf<Na
     post(`call=${name}`, withFirstWait(name, input), AbortSignal.timeout(callTimeoutMs))
       .then((response) => response.json())
       .catch((error: unknown) => {
-        // The host app loads the session only when the stream opens, so a stream can outlive its login. Reopen it to find out.
+        // The host app loads the session only when the stream opens, so a stream can outlive its login. Reopen it to
+        // find out.
         if (toApiError(error).login !== undefined) connection.open();
         throw toApiError(error);
       })
@@ -194,7 +203,10 @@ export function callApi<Name extends CallableName>(name: Name, input: InputOf<Na
   return pending as Promise<CallResult<Name>>;
 }
 
-/** Returns a random request ID, which makes an action safe to retry. `crypto.randomUUID()` isn't available without HTTPS. */
+/**
+ * Returns a random request ID, which makes an action safe to retry. `crypto.randomUUID()` isn't available without
+ * HTTPS.
+ */
 export function newRequestId(): string {
   return crypto.getRandomValues(new Uint32Array(4)).join("-");
 }

@@ -36,15 +36,15 @@ export interface Live<Value> {
 /** Refetch after this long even if nothing changed, since some results depend on the current time. */
 const maxResultAgeMs = 5_000;
 /**
- * After a load, wait this multiple of its duration before the next, so open dashboards can't overload the scheduler. The factor drops to 1
- * while results are still partial.
+ * After a load, wait this multiple of its duration before the next, so open dashboards can't overload the scheduler.
+ * The factor drops to 1 while results are still partial.
  */
 const cooldownFactor = 4;
 const maxCooldownMs = 20_000;
 
 /**
- * Calls `load` when `key` changes, after a user action, and on any pulse that finds the data stale. Pulse-driven loads are at least
- * `minIntervalMs` apart. Loads nothing while `key` is undefined.
+ * Calls `load` when `key` changes, after a user action, and on any pulse that finds the data stale. Pulse-driven loads
+ * are at least `minIntervalMs` apart. Loads nothing while `key` is undefined.
  */
 export function useLive<Value extends object>(
   key: string | undefined,

@@ -1,8 +1,13 @@
-/** Hash-based routing. The URL fragment fully determines what a screen shows, so links are shareable and work under any mount path. */
+/**
+ * Hash-based routing. The URL fragment fully determines what a screen shows, so links are shareable and work under any
+ * mount path.
+ */
 
 import type { GroupKey } from "../src/api/dashboard/responses.ts";
 
-/** A parsed URL fragment. `#/timer/report?zone=UTC` has the screen `timer`, the ID `report`, and one query parameter. */
+/**
+ * A parsed URL fragment. `#/timer/report?zone=UTC` has the screen `timer`, the ID `report`, and one query parameter.
+ */
 export interface Route {
   /** The fragment as it appears in the URL. */
   readonly hash: string;
@@ -63,7 +68,10 @@ export function jobHref(id: string, runId?: string): string {
   return href("job", { shown: runId }, id);
 }
 
-/** Replaces a route that's loading, unless the user has already left it. Never settles, so the wrong screen doesn't flash by. */
+/**
+ * Replaces a route that's loading, unless the user has already left it. Never settles, so the wrong screen doesn't
+ * flash by.
+ */
 export function redirect(from: Route, to: string): Promise<never> {
   if (location.hash === from.hash) location.replace(to);
   return new Promise(() => undefined);

@@ -48,7 +48,10 @@ const abbreviations: readonly (readonly [RegExp, string])[] = [
   [/^At ([\d:]+), only on (\w+day)$/, "Every $2 at $1"],
 ];
 
-/** Returns text like `Every day at 02:00`. Appends the schedule's time zone if it matters and differs from `displayZone`. */
+/**
+ * Returns text like `Every day at 02:00`. Appends the schedule's time zone if it matters and differs from
+ * `displayZone`.
+ */
 export function describeSchedule(schedule: ScheduleSpec, id: string, displayZone = ""): string {
   if (schedule.kind === "every") return `Every ${formatExactDuration(schedule.everyMs).replace(/^1 /, "")}`;
   if (schedule.kind !== "cron") return "Once";
@@ -91,7 +94,9 @@ const overlapLabels = {
   replace: "cancel the current run and start the new one",
 } as const;
 
-/** Returns a label and description for each of a timer's policies. The description is false if the policy doesn't apply. */
+/**
+ * Returns a label and description for each of a timer's policies. The description is false if the policy doesn't apply.
+ */
 export function describePolicies(definition: TimerDefinition): (readonly [string, string | false])[] {
   const { schedule, timeoutMs, overlap, startsMs, times } = definition;
   const isRecurring = schedule.kind === "cron" || schedule.kind === "every";

@@ -136,8 +136,8 @@ export interface Attempt {
 const minAttemptWidth = 20;
 
 /**
- * A run's attempts on a time axis, drawn to scale but with a minimum width. The backoff between attempts is hatched. Only a dead run's last
- * attempt is red.
+ * A run's attempts on a time axis, drawn to scale but with a minimum width. The backoff between attempts is hatched.
+ * Only a dead run's last attempt is red.
  */
 export function Attempts({
   attempts,

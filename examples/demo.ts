@@ -1,6 +1,6 @@
 /**
- * The demo behind `npm start`: a shop (see shop.ts) with simulated customers and a dashboard. Kill it at any point, and the next start
- * picks up where it left off.
+ * The demo behind `npm start`: a shop (see shop.ts) with simulated customers and a dashboard. Kill it at any point, and
+ * the next start picks up where it left off.
  *
  * Data is stored in `.kron/`, or in `KRON_HOME` if set. Set `PORT` to choose the dashboard's port.
  */

@@ -1,4 +1,6 @@
-/** The queues, tasks, and timers of a small online shop. The handlers only pretend to work, and one of them has a bug. */
+/**
+ * The queues, tasks, and timers of a small online shop. The handlers only pretend to work, and one of them has a bug.
+ */
 
 import { type Kron, NonRetriableError } from "kron-scheduler";
 
@@ -41,7 +43,8 @@ export async function defineShop(kron: Kron, work: Work): Promise<void> {
     return { file: `invoice-${payload.number}.pdf` };
   });
 
-  // Cursors: after a crash or Ctrl-C, an export resumes from its last page. See `publishCatalog` for the rest of the pipeline.
+  // Cursors: after a crash or Ctrl-C, an export resumes from its last page. See `publishCatalog` for the rest of the
+  // pipeline.
   kron.queue("catalog", { concurrency: 2 });
   kron.task<{ pageCount: number }>("export-products", { queue: "catalog" }, async (context) => {
     const { payload, cursor = { page: 1 }, saveCursor, progress, signal } = context;

@@ -1,4 +1,7 @@
-/** Runs the shop for a day on a virtual clock, so the demo has some history on its first start. Your tests can skip time the same way. */
+/**
+ * Runs the shop for a day on a virtual clock, so the demo has some history on its first start. Your tests can skip time
+ * the same way.
+ */
 
 import { Kron } from "kron-scheduler";
 import { VirtualClock } from "kron-scheduler/testing";

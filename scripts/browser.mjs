@@ -1,4 +1,5 @@
-// Builds the dashboard in browser/ into dist/src/ui/assets.js (see src/ui/assets.d.ts), and lists the packages that it contains.
+// Builds the dashboard in browser/ into dist/src/ui/assets.js (see src/ui/assets.d.ts), and lists the packages that it
+// contains.
 
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, relative, resolve } from "node:path";
@@ -17,8 +18,9 @@ const compiledCommonJs = {
 };
 
 /**
- * Kron only uses cron-parser for parsing, and computes due times itself, so we stub out its date arithmetic, which would be a quarter of
- * the bundle. cron-parser is pinned, and the cron tester's browser test fails if an upgrade needs the stubbed modules.
+ * Kron only uses cron-parser for parsing, and computes due times itself, so we stub out its date arithmetic, which
+ * would be a quarter of the bundle. cron-parser is pinned, and the cron tester's browser test fails if an upgrade needs
+ * the stubbed modules.
  */
 const stubs = {
   CronDate: "exports.DAYS_IN_MONTH = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];",

@@ -1,5 +1,5 @@
-// Bundles Kron's compiled code into dist/lib, which is what ships. Node.js loads a few files much faster than several hundred.
-// Dependencies stay external, so the installed packages are the ones that run.
+// Bundles Kron's compiled code into dist/lib, which is what ships. Node.js loads a few files much faster than several
+// hundred. Dependencies stay external, so the installed packages are the ones that run.
 
 import { appendFileSync, chmodSync, copyFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename } from "node:path";
@@ -55,7 +55,8 @@ await build({
   sourcemap: true,
 });
 
-// For a `require()` that can't load ES modules, such as Jest's. All entries share one file, so that they share one copy of each class.
+// For a `require()` that can't load ES modules, such as Jest's. All entries share one file, so that they share one copy
+// of each class.
 await build({
   ...options,
   stdin: {
@@ -73,11 +74,13 @@ for (const name of publicEntries) {
 
 for (const path of commonJsFiles) copyFileSync(path, `lib/${basename(path)}`);
 
-// File tracers, such as the one behind Next.js's standalone output, only copy what they can find statically. Kron starts its threads and
-// processes by path and resolves lmdb and pg at run time, so we list them in a file that the main entry refers to but never loads.
-// `require.resolve` is the one form that both Turbopack and @vercel/nft follow into a file's own dependencies.
+// File tracers, such as the one behind Next.js's standalone output, only copy what they can find statically. Kron
+// starts its threads and processes by path and resolves lmdb and pg at run time, so we list them in a file that the
+// main entry refers to but never loads. `require.resolve` is the one form that both Turbopack and @vercel/nft follow
+// into a file's own dependencies.
 const tracedFiles = [...programEntries, ...commonJsFiles].map((path) => `./${basename(path)}`);
-// lmdb computes the name of its native binary. Only the package for the build machine's platform is installed, so only that one is copied.
+// lmdb computes the name of its native binary. Only the package for the build machine's platform is installed, so only
+// that one is copied.
 const { optionalDependencies } = JSON.parse(readFileSync("../node_modules/lmdb/package.json", "utf8"));
 const lmdbBinaries = Object.keys(optionalDependencies).flatMap((name) => {
   const variants = name.includes("linux") ? ["napi.glibc", "napi.musl"] : ["napi"];
@@ -90,7 +93,8 @@ writeFileSync(
   "lib/traced-files.cjs",
   `// Never loaded. Tells file tracers what Kron needs at run time.\n${traceHints.join("")}`,
 );
-// Tracers ignore `webpackIgnore`, but it stops a bundler from pulling the CLI and native binaries into an app that bundles Kron.
+// Tracers ignore `webpackIgnore`, but it stops a bundler from pulling the CLI and native binaries into an app that
+// bundles Kron.
 appendFileSync(
   "lib/index.js",
   'const forFileTracers = () => import(/* webpackIgnore: true */ "./traced-files.cjs");\n',

@@ -3,8 +3,8 @@
 //
 //   node scripts/coverage.mjs [--no-thresholds] [arguments for dist/test/run.js …]
 //
-// Child processes and worker threads inherit NODE_V8_COVERAGE, but a killed process writes no coverage. Reports go to coverage/, and the
-// suite's summary is repeated as the last line of output.
+// Child processes and worker threads inherit NODE_V8_COVERAGE, but a killed process writes no coverage. Reports go to
+// coverage/, and the suite's summary is repeated as the last line of output.
 
 import { spawn, spawnSync } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from "node:fs";
@@ -22,8 +22,8 @@ const hasThresholds = !process.argv.includes("--no-thresholds");
 
 rmSync(join(root, "coverage"), { recursive: true, force: true });
 mkdirSync(rawDirectory, { recursive: true });
-// Hide the source maps while the suite runs. Otherwise every Node.js process copies them into its coverage file, which takes longer than
-// collecting the coverage.
+// Hide the source maps while the suite runs. Otherwise every Node.js process copies them into its coverage file, which
+// takes longer than collecting the coverage.
 process.on("exit", () => renameInDist(".js.map-aside", ".js.map"));
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
 renameInDist(".js.map", ".js.map-aside");

@@ -1,6 +1,8 @@
-// Bundles the public type declarations into dist/types. They aren't in dist/lib, where Next.js would try to parse them as code.
+// Bundles the public type declarations into dist/types. They aren't in dist/lib, where Next.js would try to parse them
+// as code.
 //
-// Each entry gets a .d.ts for `import` and a .d.cts for `require()`. What they share is in types.d.cts, which both can import.
+// Each entry gets a .d.ts for `import` and a .d.cts for `require()`. What they share is in types.d.cts, which both can
+// import.
 
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";

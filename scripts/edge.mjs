@@ -1,13 +1,15 @@
 /**
- * Runs the quick start, a three-node failover, and the journal, snapshot, and runner tests on other architectures and C libraries.
+ * Runs the quick start, a three-node failover, and the journal, snapshot, and runner tests on other architectures and C
+ * libraries.
  *
  * Usage: `npm run test:edge -- [riscv64 | armhf | musl …] [--tests PATTERN,…]`
  *
- * This needs Linux, root, and `mmdebstrap`. riscv64 and armhf also need QEMU user emulation (`qemu-user-static`, registered in
- * binfmt_misc). musl, Alpine's C library, needs x64 and `pip`. A system with a missing prerequisite is skipped.
+ * This needs Linux, root, and `mmdebstrap`. riscv64 and armhf also need QEMU user emulation (`qemu-user-static`,
+ * registered in binfmt_misc). musl, Alpine's C library, needs x64 and `pip`. A system with a missing prerequisite is
+ * skipped.
  *
- * The first run takes about a minute per system to unpack a minimal Debian, which is cached in KRON_EDGE_DIR (default: `kron-edge` in the
- * temporary directory).
+ * The first run takes about a minute per system to unpack a minimal Debian, which is cached in KRON_EDGE_DIR (default:
+ * `kron-edge` in the temporary directory).
  */
 
 import { spawnSync } from "node:child_process";
@@ -122,7 +124,10 @@ function testsFor({ lmdbSkipReason }) {
   ];
 }
 
-/** Unpacks Debian and Node.js, unless they're cached. We don't configure the packages, which would take minutes under emulation. */
+/**
+ * Unpacks Debian and Node.js, unless they're cached. We don't configure the packages, which would take minutes under
+ * emulation.
+ */
 function prepareRoot(name) {
   const { debian, libc } = systems[name];
   const root = join(cacheDirectory, name);
@@ -212,7 +217,8 @@ function runTests(name, tests) {
     "--propagation",
     "private",
   ];
-  // The `exit` keeps the shell as PID 1. PID 1 ignores fatal signals, so if Node.js were PID 1, a crash would look like a hang.
+  // The `exit` keeps the shell as PID 1. PID 1 ignores fatal signals, so if Node.js were PID 1, a crash would look like
+  // a hang.
   return run("setpriv", [...namespaceArgs, "bash", "-c", `${script}\nexit $?`, root, root, repository, ...tests]);
 }
 

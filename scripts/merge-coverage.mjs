@@ -1,5 +1,5 @@
-// Merges the thousands of V8 coverage files from a test run into one. c8 is several times slower at this, because it merges them one by
-// one, and most of their content is Node.js internals and source maps.
+// Merges the thousands of V8 coverage files from a test run into one. c8 is several times slower at this, because it
+// merges them one by one, and most of their content is Node.js internals and source maps.
 
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,7 +8,10 @@ import { mergeProcessCovs } from "@bcoe/v8-coverage";
 /** How many files to hold in memory at once. */
 const batchSize = 100;
 
-/** Replaces the coverage files in `directory` with one merged file, keeping only scripts whose URL starts with one of `prefixes`. */
+/**
+ * Replaces the coverage files in `directory` with one merged file, keeping only scripts whose URL starts with one of
+ * `prefixes`.
+ */
 export function mergeCoverage(directory, prefixes) {
   const names = readdirSync(directory);
   let merged = { result: [] };

@@ -61,7 +61,10 @@ function filesIn(path) {
   return names.map((name) => statSync(join(path, name))).filter((stats) => stats.isFile());
 }
 
-/** Checks that the installed package can find its other entry points: worker threads, host processes, and the LMDB writer. */
+/**
+ * Checks that the installed package can find its other entry points: worker threads, host processes, and the LMDB
+ * writer.
+ */
 function checkThreads() {
   writeFileSync(join(directory, "job.mjs"), "export default ({ payload }) => payload.n + 1;\n");
   const script = `

@@ -3,11 +3,12 @@
  *
  * Usage: `node scripts/platforms.mjs <bun | deno | windows> … [--tests PATTERN,…]`
  *
- * Each platform installs the packed tarball and runs `test/platforms/tour.ts`. Windows also runs the journal, snapshot, and runner tests.
- * Outside Windows, `windows` needs x64 and Wine: `apt-get install --no-install-recommends wine wine64`.
+ * Each platform installs the packed tarball and runs `test/platforms/tour.ts`. Windows also runs the journal, snapshot,
+ * and runner tests. Outside Windows, `windows` needs x64 and Wine:
+ * `apt-get install --no-install-recommends wine wine64`.
  *
- * The runtimes aren't project dependencies. The first run downloads them from npm and caches them in KRON_PLATFORMS_DIR (default:
- * `kron-platforms` in the temporary directory).
+ * The runtimes aren't project dependencies. The first run downloads them from npm and caches them in KRON_PLATFORMS_DIR
+ * (default: `kron-platforms` in the temporary directory).
  */
 
 import { spawn, spawnSync } from "node:child_process";

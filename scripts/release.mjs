@@ -1,8 +1,9 @@
 /**
  * Publishes a release: `npm run release -- <version> [--dry-run]`. See CONTRIBUTING.md.
  *
- * It prepares and tests the release in a fresh clone, then pushes the commit and tag together, so a failure up to then changes nothing. The
- * tag starts `.github/workflows/publish.yml`, which runs the checks that need Linux and root, and publishes the package with provenance.
+ * It prepares and tests the release in a fresh clone, then pushes the commit and tag together, so a failure up to then
+ * changes nothing. The tag starts `.github/workflows/publish.yml`, which runs the checks that need Linux and root, and
+ * publishes the package with provenance.
  */
 
 import { spawnSync } from "node:child_process";

@@ -1,5 +1,5 @@
-// Deletes files in dist/ whose source no longer exists, so that stale output can't be imported or run as a test. Everything else stays, to
-// keep builds incremental. `--all` deletes all of dist/.
+// Deletes files in dist/ whose source no longer exists, so that stale output can't be imported or run as a test.
+// Everything else stays, to keep builds incremental. `--all` deletes all of dist/.
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";

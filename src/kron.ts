@@ -1,6 +1,7 @@
 /**
- * The public API. `Kron` validates each call and passes it to `Lifecycle`, which routes it to the engine, either in this process or over a
- * connection to another. Before `start()`, changes are queued in memory and reads go to the files (`runtime/before-start.ts`).
+ * The public API. `Kron` validates each call and passes it to `Lifecycle`, which routes it to the engine, either in
+ * this process or over a connection to another. Before `start()`, changes are queued in memory and reads go to the
+ * files (`runtime/before-start.ts`).
  */
 
 import { EventEmitter } from "node:events";
@@ -206,20 +207,20 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Creates or updates a timer, and resolves once it's durable or, before `start()`, queued. Scheduling an identical definition again is
-   * a no-op, so it's safe to call on every boot. Pass the handler as the third argument, or set exactly one of `fn`, `module`, `command`,
-   * `http`, or `task` in `options`.
+   * Creates or updates a timer, and resolves once it's durable or, before `start()`, queued. Scheduling an identical
+   * definition again is a no-op, so it's safe to call on every boot. Pass the handler as the third argument, or set
+   * exactly one of `fn`, `module`, `command`, `http`, or `task` in `options`.
    *
-   * With `after` or `at`, it schedules a job. For an existing job, it requests a run only if the due time is new, and otherwise just edits
-   * the job. `after` counts from each call, so it acts as a debounce, and `at` is new if it differs from the job's current `at`. Rejects
-   * with `KRON_ID_TAKEN` if the ID belongs to another task, unless the call is a declaration.
+   * With `after` or `at`, it schedules a job. For an existing job, it requests a run only if the due time is new, and
+   * otherwise just edits the job. `after` counts from each call, so it acts as a debounce, and `at` is new if it
+   * differs from the job's current `at`. Rejects with `KRON_ID_TAKEN` if the ID belongs to another task, unless the
+   * call is a declaration.
    *
-   * A call before `start()`, or with `declare: true`, is a **declaration**: an unchanged `after` or `at` doesn't count as a new time, so it
-   * doesn't request another run. See the [job lifecycle](docs/guide/lifecycle.md).
+   * A call before `start()`, or with `declare: true`, is a **declaration**: an unchanged `after` or `at` doesn't count
+   * as a new time, so it doesn't request another run. See the [job lifecycle](docs/guide/lifecycle.md).
    *
-   * @throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_CRON_INVALID`, `KRON_ZONE_INVALID`,
-   * `KRON_PAYLOAD_INVALID`, `KRON_QUEUE_FULL`, `KRON_TIMERS_FULL`
-   * @example
+   * @throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_CRON_INVALID`,
+   *   `KRON_ZONE_INVALID`, `KRON_PAYLOAD_INVALID`, `KRON_QUEUE_FULL`, `KRON_TIMERS_FULL` @example
    * ```ts
    * await kron.schedule("daily-report", { cron: "0 8 * * *", timezone: "America/New_York" }, sendReport);
    * await kron.schedule("remind:bob", { task: "remind", after: "2d", payload: { to: "bob" } });
@@ -277,16 +278,17 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Defines a task: a named handler that runs every job and timer with `task: name`, including those created by an earlier process.
-   * Handlers aren't stored, so define your tasks every time your app starts.
+   * Defines a task: a named handler that runs every job and timer with `task: name`, including those created by an
+   * earlier process. Handlers aren't stored, so define your tasks every time your app starts.
    *
-   * Pass a Standard Schema as `schema` to validate payloads and infer their type. `retry`, `maxAttempts`, `timeout`, `grace`, `expect`,
-   * `onDead`, `severity`, and `priority` become the defaults for the task's jobs and timers, including existing ones. See [Background
-   * jobs](docs/guide/background-jobs.md).
+   * Pass a Standard Schema as `schema` to validate payloads and infer their type. `retry`, `maxAttempts`, `timeout`,
+   * `grace`, `expect`, `onDead`, `severity`, and `priority` become the defaults for the task's jobs and timers,
+   * including existing ones. See [Background jobs](docs/guide/background-jobs.md).
    *
-   * Pass `module` instead of a handler to [run the task in a thread or process](docs/guide/background-jobs.md#isolate-a-task) that Kron can
-   * terminate. A missing file throws `KRON_MODULE_UNUSABLE`. If the module doesn't load, `start()` rejects with that code, or Kron logs the
-   * error if it has already started.
+   * Pass `module` instead of a handler to
+   * [run the task in a thread or process](docs/guide/background-jobs.md#isolate-a-task) that Kron can terminate. A
+   * missing file throws `KRON_MODULE_UNUSABLE`. If the module doesn't load, `start()` rejects with that code, or Kron
+   * logs the error if it has already started.
    *
    * @example
    * ```ts
@@ -350,9 +352,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Returns a handle for inspecting and operating a queue. With `options`, it also defines the queue: the limits that its tasks share, and
-   * their defaults. Define it once, before those tasks, every time your app starts. A task that doesn't name a queue has one of its own,
-   * with the same name. See [Queues, priorities, and fairness](docs/guide/queues.md).
+   * Returns a handle for inspecting and operating a queue. With `options`, it also defines the queue: the limits that
+   * its tasks share, and their defaults. Define it once, before those tasks, every time your app starts. A task that
+   * doesn't name a queue has one of its own, with the same name. See
+   * [Queues, priorities, and fairness](docs/guide/queues.md).
    *
    * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`
    * @example
@@ -377,16 +380,18 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return createQueueHandle(queue, call);
   }
 
-  /** Lists every queue, sorted by name, with its job counts, limits, and pause state. The counts include tenants' jobs. */
+  /**
+   * Lists every queue, sorted by name, with its job counts, limits, and pause state. The counts include tenants' jobs.
+   */
   async queues(): Promise<readonly QueueView[]> {
     return this.#lifecycle.read("queue.list", {});
   }
 
   /**
-   * Enqueues a job, which runs as soon as a process with the task's handler has a free slot. Resolves once the job is durable, not when it
-   * has run. Pass an `id` to deduplicate: enqueuing the same ID again does nothing, unless that job was cancelled, removed, or pruned from
-   * the history, or you pass `unique: "waiting"`. Pass `after` or `at` to run the job later. `task` is a name, or a
-   * definition from `defineTask`, which types the payload and result.
+   * Enqueues a job, which runs as soon as a process with the task's handler has a free slot. Resolves once the job is
+   * durable, not when it has run. Pass an `id` to deduplicate: enqueuing the same ID again does nothing, unless that
+   * job was cancelled, removed, or pruned from the history, or you pass `unique: "waiting"`. Pass `after` or `at` to
+   * run the job later. `task` is a name, or a definition from `defineTask`, which types the payload and result.
    *
    * @throws The same errors as `schedule`.
    * @example
@@ -409,8 +414,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Enqueues up to 10,000 jobs atomically: Kron creates either all of them or none. Each has a `task`, a `payload`, and any of `enqueue`'s
-   * options. Returns the jobs in the same order.
+   * Enqueues up to 10,000 jobs atomically: Kron creates either all of them or none. Each has a `task`, a `payload`, and
+   * any of `enqueue`'s options. Returns the jobs in the same order.
    *
    * @throws The same errors as `enqueue`.
    * @example
@@ -497,8 +502,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Enqueues jobs and schedules timers as part of your own database transaction. They're created if it commits, and never if it rolls back.
-   * Requires the `outbox` or `store` option.
+   * Enqueues jobs and schedules timers as part of your own database transaction. They're created if it commits, and
+   * never if it rolls back. Requires the `outbox` or `store` option.
    *
    * @throws `KRON_OPTION_INVALID`
    * @example
@@ -538,9 +543,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Changes the given options and leaves the rest, including secrets, as they are. Pass null to remove an option. It never adds a run: the
-   * next attempt uses the new payload and options, and a new `after` or `at` moves a job's pending run. You can edit a job that didn't
-   * succeed before you retry it.
+   * Changes the given options and leaves the rest, including secrets, as they are. Pass null to remove an option. It
+   * never adds a run: the next attempt uses the new payload and options, and a new `after` or `at` moves a job's
+   * pending run. You can edit a job that didn't succeed before you retry it.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`, and the same errors as `schedule`.
    * @example
@@ -575,8 +580,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Cancels a timer or job. Its runs start no more attempts, even after a crash. A running attempt is allowed to finish unless `abort` is
-   * true, and a job whose attempt succeeds is `completed`. Cancelling a finished job changes nothing.
+   * Cancels a timer or job. Its runs start no more attempts, even after a crash. A running attempt is allowed to finish
+   * unless `abort` is true, and a job whose attempt succeeds is `completed`. Cancelling a finished job changes nothing.
    *
    * @throws `KRON_TIMER_NOT_FOUND`
    * @example
@@ -589,8 +594,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Pauses a timer or job until you call `resume`. A running attempt continues. A paused job starts no further attempts, and a paused
-   * recurring timer creates no further runs.
+   * Pauses a timer or job until you call `resume`. A running attempt continues. A paused job starts no further
+   * attempts, and a paused recurring timer creates no further runs.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
@@ -601,8 +606,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Resumes a paused timer. Occurrences that fell due during the pause are recorded as missed. Pass `catchUp` to apply the timer's misfire
-   * policy to them instead. An overdue job is due immediately.
+   * Resumes a paused timer. Occurrences that fell due during the pause are recorded as missed. Pass `catchUp` to apply
+   * the timer's misfire policy to them instead. An overdue job is due immediately.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
@@ -620,8 +625,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Acknowledges a dead or missed job, so that it stops counting as dead and is no longer a health issue. The job becomes `dismissed`, and
-   * you can still retry it. For a recurring timer, this acknowledges its dead, missed, or late run, until the next one.
+   * Acknowledges a dead or missed job, so that it stops counting as dead and is no longer a health issue. The job
+   * becomes `dismissed`, and you can still retry it. For a recurring timer, this acknowledges its dead, missed, or late
+   * run, until the next one.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, or `KRON_TIMER_STATE` for a job in any other state.
    */
@@ -630,29 +636,31 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Deletes a timer or job, and frees its ID. Its pending runs are cancelled. `search` still finds a recurring timer's finished
-   * runs until they expire.
+   * Deletes a timer or job, and frees its ID. Its pending runs are cancelled. `search` still finds a recurring timer's
+   * finished runs until they expire.
    *
-   * @throws `KRON_TIMER_NOT_FOUND`, or `KRON_TIMER_STATE` if it's running and hasn't outlived its timeout and grace period.
+   * @throws `KRON_TIMER_NOT_FOUND`, or `KRON_TIMER_STATE` if it's running and hasn't outlived its timeout and grace
+   *   period.
    */
   async remove(id: string): Promise<ChangeResult> {
     return this.#change("timer.remove", id);
   }
 
   /**
-   * Pauses all timers and jobs. Once this resolves, no attempt starts in any process, even after a restart. Running attempts continue,
-   * while new jobs and triggered runs wait. Calling it again can only extend the pause. The result describes what will happen to
-   * occurrences that fall due in the meantime.
+   * Pauses all timers and jobs. Once this resolves, no attempt starts in any process, even after a restart. Running
+   * attempts continue, while new jobs and triggered runs wait. Calling it again can only extend the pause. The result
+   * describes what will happen to occurrences that fall due in the meantime.
    *
-   * To pause a single tenant, call it on `tenant(name)`. See [Pausing everything](docs/operations/production.md#pausing-everything).
+   * To pause a single tenant, call it on `tenant(name)`. See
+   * [Pausing everything](docs/operations/production.md#pausing-everything).
    */
   async pauseAll(options: PauseAllOptions = {}): Promise<PauseResult> {
     return this.#changePause("all.pause", undefined, options);
   }
 
   /**
-   * Undoes `pauseAll`. Each timer's misfire policy applies to the occurrences that fell due during the pause. Timers that were paused
-   * individually stay paused.
+   * Undoes `pauseAll`. Each timer's misfire policy applies to the occurrences that fell due during the pause. Timers
+   * that were paused individually stay paused.
    */
   async resumeAll(options: ResumeAllOptions = {}): Promise<PauseResult> {
     return this.#changePause("all.resume", undefined, options);
@@ -664,8 +672,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Runs the health checks, and returns the issues that need attention. If this process can't reach a leader, that's reported as a
-   * critical issue. See docs/operations/health.md.
+   * Runs the health checks, and returns the issues that need attention. If this process can't reach a leader, that's
+   * reported as a critical issue. See docs/operations/health.md.
    *
    * @example
    * ```ts
@@ -683,9 +691,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Runs a recurring timer now, without affecting its schedule, or gives a finished job a new run with a new idempotency key. A job that
-   * hasn't finished is promoted instead. Resolves once the run is durable, not when it finishes. `by` identifies the caller, and is
-   * recorded as the run's `startedBy`.
+   * Runs a recurring timer now, without affecting its schedule, or gives a finished job a new run with a new
+   * idempotency key. A job that hasn't finished is promoted instead. Resolves once the run is durable, not when it
+   * finishes. `by` identifies the caller, and is recorded as the run's `startedBy`.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`, `KRON_QUEUE_FULL`, `KRON_PAYLOAD_INVALID`
    * @example
@@ -712,13 +720,13 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Waits for a run to finish in any process, and resolves immediately if it already has. It doesn't reject when the run fails, so check
-   * `state`. `id` is a run ID or a timer ID. With a timer ID, it waits until a job has finished, or a recurring timer has no due or
-   * unfinished run, then returns the most recent result. A handler that's waiting here doesn't count toward the process's `concurrency`,
-   * but it still counts toward its queue's limits.
+   * Waits for a run to finish in any process, and resolves immediately if it already has. It doesn't reject when the
+   * run fails, so check `state`. `id` is a run ID or a timer ID. With a timer ID, it waits until a job has finished, or
+   * a recurring timer has no due or unfinished run, then returns the most recent result. A handler that's waiting here
+   * doesn't count toward the process's `concurrency`, but it still counts toward its queue's limits.
    *
-   * @throws `KRON_TIMER_NOT_FOUND`, `KRON_RUN_NOT_FOUND` if the history has no such run (it may have been pruned), or the signal's reason
-   * if `signal` is aborted.
+   * @throws `KRON_TIMER_NOT_FOUND`, `KRON_RUN_NOT_FOUND` if the history has no such run (it may have been pruned), or
+   *   the signal's reason if `signal` is aborted.
    * @example
    * ```ts
    * const { state, result, error } = await kron.finished("ship:42", { signal: AbortSignal.timeout(60_000) });
@@ -743,8 +751,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Cancels a single run. A waiting or retrying run is `cancelled` by the time this resolves. For a running attempt, Kron aborts its signal
-   * and resolves with `stopping`, then records the result once it stops.
+   * Cancels a single run. A waiting or retrying run is `cancelled` by the time this resolves. For a running attempt,
+   * Kron aborts its signal and resolves with `stopping`, then records the result once it stops.
    *
    * @throws `KRON_RUN_NOT_FOUND` if the run is unknown or has finished.
    */
@@ -753,9 +761,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Retries a failed run. If it's waiting for its next attempt, that attempt is due now. A dead, missed, or cancelled job, or a recurring
-   * timer's dead last run, is reopened with a full set of attempts and the same `idempotencyKey` and `scheduledAt`, except that a job
-   * cancelled before it was due gets new ones. Rejects with `KRON_TIMER_STATE` if there's nothing to retry.
+   * Retries a failed run. If it's waiting for its next attempt, that attempt is due now. A dead, missed, or cancelled
+   * job, or a recurring timer's dead last run, is reopened with a full set of attempts and the same `idempotencyKey`
+   * and `scheduledAt`, except that a job cancelled before it was due gets new ones. Rejects with `KRON_TIMER_STATE` if
+   * there's nothing to retry.
    *
    * @throws `KRON_TIMER_NOT_FOUND`, `KRON_TIMER_STATE`
    */
@@ -797,8 +806,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Makes a retrying run's next attempt due now, skipping its backoff. Rejects with `KRON_TIMER_STATE` if the run isn't waiting for a
-   * retry.
+   * Makes a retrying run's next attempt due now, skipping its backoff. Rejects with `KRON_TIMER_STATE` if the run isn't
+   * waiting for a retry.
    *
    * @throws `KRON_RUN_NOT_FOUND`, `KRON_TIMER_STATE`
    */
@@ -852,8 +861,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Lists the timers that `schedule` created, sorted by ID. For enqueued jobs, use `jobs.list()`, and for a tenant's timers,
-   * `tenant(name).list()`. Without a filter, it leaves out one-time timers that finished long ago, unless they're dead.
+   * Lists the timers that `schedule` created, sorted by ID. For enqueued jobs, use `jobs.list()`, and for a tenant's
+   * timers, `tenant(name).list()`. Without a filter, it leaves out one-time timers that finished long ago, unless
+   * they're dead.
    */
   async list(filter: TimersFilter = {}): Promise<TimerView[]> {
     return this.#listFor(null, filter);
@@ -869,8 +879,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Searches runs and jobs, excluding those of tenants. Returns unfinished ones first, then finished ones from newest to oldest. A string
-   * query uses the same syntax as `kron search`.
+   * Searches runs and jobs, excluding those of tenants. Returns unfinished ones first, then finished ones from newest
+   * to oldest. A string query uses the same syntax as `kron search`.
    *
    * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_ZONE_INVALID`
    * @example
@@ -897,8 +907,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Writes a checkpoint now, so that the next startup has less of the journal to replay. Kron also does this automatically (see the
-   * `checkpoint` option). Rejects with the underlying error if the checkpoint fails.
+   * Writes a checkpoint now, so that the next startup has less of the journal to replay. Kron also does this
+   * automatically (see the `checkpoint` option). Rejects with the underlying error if the checkpoint fails.
    */
   async checkpoint(): Promise<void> {
     await this.#lifecycle.call((runtime) => runtime.checkpoint());
@@ -928,8 +938,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Returns metrics for all timers and tasks in the Prometheus text format. Event counters start counting from the first call. `maxTimers`
-   * (default 1,000) limits how many recurring timers get their own series.
+   * Returns metrics for all timers and tasks in the Prometheus text format. Event counters start counting from the
+   * first call. `maxTimers` (default 1,000) limits how many recurring timers get their own series.
    */
   async metrics(options: { readonly maxTimers?: number | undefined } = {}): Promise<string> {
     const known = validateOptions(options, "the metrics() options", "", new Set(["maxTimers"]));
@@ -937,11 +947,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Opens the data directory or store and starts running timers and jobs. With `attach`, it connects to the process that already holds the
-   * directory instead. Resolves once every timer scheduled so far is durable.
+   * Opens the data directory or store and starts running timers and jobs. With `attach`, it connects to the process
+   * that already holds the directory instead. Resolves once every timer scheduled so far is durable.
    *
-   * Calling it while Kron is starting or running has no effect, so modules that share an instance can each call it. If it rejects, you can
-   * call it again.
+   * Calling it while Kron is starting or running has no effect, so modules that share an instance can each call it. If
+   * it rejects, you can call it again.
    *
    * @throws `KRON_ALREADY_STARTED`, `KRON_DIR_LOCKED`, `KRON_DIR_UNUSABLE`, `KRON_DISK_FULL`, `KRON_JOURNAL_CORRUPT`,
    * `KRON_SNAPSHOT_CORRUPT`, `KRON_UNREACHABLE`
@@ -961,8 +971,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Like `task.stop()`, for every task and timer callback in this process. Call it before you close anything that your handlers use. All
-   * methods keep working until `shutdown()`, and other processes keep running jobs.
+   * Like `task.stop()`, for every task and timer callback in this process. Call it before you close anything that your
+   * handlers use. All methods keep working until `shutdown()`, and other processes keep running jobs.
    *
    * @throws `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs.
    * @example
@@ -975,9 +985,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   /**
-   * Shuts down gracefully. Kron stops starting runs, then waits for running attempts and for in-flight requests to this process's HTTP
-   * servers. All methods keep working in the meantime. After the `drain` timeout, it aborts the remaining attempts' signals, and gives
-   * them up to 2 more seconds before terminating or abandoning them. The data directory is always closed.
+   * Shuts down gracefully. Kron stops starting runs, then waits for running attempts and for in-flight requests to this
+   * process's HTTP servers. All methods keep working in the meantime. After the `drain` timeout, it aborts the
+   * remaining attempts' signals, and gives them up to 2 more seconds before terminating or abandoning them. The data
+   * directory is always closed.
    *
    * Don't await this from a handler or an HTTP request, because the shutdown is waiting for them.
    *

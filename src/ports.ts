@@ -24,31 +24,34 @@ export interface Clock {
   /** Fractional milliseconds since an arbitrary origin, which all processes on the machine share. Never decreases. */
   monotonicMs(): number;
   /**
-   * Milliseconds since the machine booted, including any time that it was suspended. Without this, setting the wall clock forward looks
-   * like a suspend, and shortens delays.
+   * Milliseconds since the machine booted, including any time that it was suspended. Without this, setting the wall
+   * clock forward looks like a suspend, and shortens delays.
    */
   uptimeMs?(): number;
   /**
-   * Calls `wake` once after `delayMs` (0 to 2^31 - 1) of monotonic time. If `keepAlive` is false, the timeout doesn't keep the process
-   * alive.
+   * Calls `wake` once after `delayMs` (0 to 2^31 - 1) of monotonic time. If `keepAlive` is false, the timeout doesn't
+   * keep the process alive.
    */
   wakeAfter(delayMs: number, wake: () => void, keepAlive?: boolean): CancelWait;
   /**
-   * Virtual clocks only. The clock advances only when `check` returns true, meaning that no real-time work, such as a disk write, is
-   * pending. Returns a function that removes the check.
+   * Virtual clocks only. The clock advances only when `check` returns true, meaning that no real-time work, such as a
+   * disk write, is pending. Returns a function that removes the check.
    */
   onIdle?(check: () => boolean): () => void;
   /**
-   * Virtual clocks only. Calls `listener` when the wall clock is set or the machine resumes from suspend. With a real clock, callers have
-   * to poll for this. Returns a function that removes the listener.
+   * Virtual clocks only. Calls `listener` when the wall clock is set or the machine resumes from suspend. With a real
+   * clock, callers have to poll for this. Returns a function that removes the listener.
    */
   onJump?(listener: () => void): () => void;
   /**
-   * Virtual clocks only. Calls `fetch` when no work is pending, just before the clock advances. `fetch` resolves to whether it found more
-   * work. Returns a function that removes it.
+   * Virtual clocks only. Calls `fetch` when no work is pending, just before the clock advances. `fetch` resolves to
+   * whether it found more work. Returns a function that removes it.
    */
   beforeAdvance?(fetch: () => Promise<boolean>): () => void;
-  /** Virtual clocks only. Calls `start`, and returns a function that reports whether anything it started is still waiting on real time. */
+  /**
+   * Virtual clocks only. Calls `start`, and returns a function that reports whether anything it started is still
+   * waiting on real time.
+   */
   watch?(start: () => void): () => boolean;
   /** Virtual clocks only. How long to wait for an attempt that's doing real work, in real milliseconds. */
   readonly workMs?: number;
@@ -77,8 +80,8 @@ export interface Logger {
 export type FileHandle = number;
 
 /**
- * The file system operations that the journal needs. Failures throw a Node `ErrnoException` (`code`, `errno`). Only `syncData` is
- * asynchronous, because an fsync must not block the event loop.
+ * The file system operations that the journal needs. Failures throw a Node `ErrnoException` (`code`, `errno`). Only
+ * `syncData` is asynchronous, because an fsync must not block the event loop.
  */
 export interface Disk {
   /** Opens an existing file for reading. */
@@ -86,7 +89,10 @@ export interface Disk {
   /** Opens a file for positional reads and writes. With `create`, creates it (mode 0600) if it doesn't exist. */
   openWrite(path: string, options: { readonly create: boolean; readonly exclusive?: boolean }): FileHandle;
   close(file: FileHandle): void;
-  /** Reads from `position` into `into`. Returns the number of bytes read, which may be short, or 0 at the end of the file. */
+  /**
+   * Reads from `position` into `into`. Returns the number of bytes read, which may be short, or 0 at the end of the
+   * file.
+   */
   read(file: FileHandle, into: Uint8Array, position: number): number;
   /** Writes `from` at `position`. Returns the number of bytes written, which may be short. */
   write(file: FileHandle, from: Uint8Array, position: number): number;
@@ -118,7 +124,10 @@ export interface Disk {
     | undefined;
 }
 
-/** Receives progress updates from a long-running operation. Calls are cheap, so report as often as you like. Must not throw. */
+/**
+ * Receives progress updates from a long-running operation. Calls are cheap, so report as often as you like. Must not
+ * throw.
+ */
 export interface Progress {
   /** Starts a phase, with its name, its unit (`bytes`, `pages`, `timers`), and the total if known. */
   begin(phase: string, unit: string, total?: number): void;
@@ -126,7 +135,10 @@ export interface Progress {
   add(count: number, unit: string): void;
 }
 
-/** When a write is acknowledged: after an fsync, after an fsync that may be delayed by `ms`, or ahead of a once-per-second fsync. */
+/**
+ * When a write is acknowledged: after an fsync, after an fsync that may be delayed by `ms`, or ahead of a
+ * once-per-second fsync.
+ */
 export type Durability =
   | { readonly kind: "always" }
   | { readonly kind: "group"; readonly ms: number }
@@ -135,13 +147,16 @@ export type Durability =
 /** Receives the results of proposed entries. Calls never overlap, and never happen during `propose`. */
 export interface LogSink {
   /**
-   * `entry` is as durable as the durability policy guarantees. Called once per entry, in index order. If this process proposed the entry,
-   * it's the same object.
+   * `entry` is as durable as the durability policy guarantees. Called once per entry, in index order. If this process
+   * proposed the entry, it's the same object.
    */
   committed(index: number, term: number, entry: Entry): void;
   /** Marks the end of a batch of `committed` calls. */
   settled(): void;
-  /** These entries weren't written and never will be, unless `error` is `KRON_OUTCOME_UNKNOWN`. Later entries may still succeed. */
+  /**
+   * These entries weren't written and never will be, unless `error` is `KRON_OUTCOME_UNKNOWN`. Later entries may still
+   * succeed.
+   */
   rejected(entries: readonly Entry[], error: KronError): void;
   /** The log has failed. The outcome of every uncommitted entry is unknown. */
   failed(error: KronError): void;
@@ -164,7 +179,9 @@ export interface ReplicaEntry {
   readonly index: number;
   readonly term: number;
   readonly type: "EntryNormal" | "EntryConfChange";
-  /** For a proposal, a msgpack-encoded `Entry`, or empty if it has no records. For a membership change, opaque bytes. */
+  /**
+   * For a proposal, a msgpack-encoded `Entry`, or empty if it has no records. For a membership change, opaque bytes.
+   */
   readonly data: Uint8Array;
 }
 
@@ -184,16 +201,19 @@ export interface ReplicaJournal {
   readonly lastIndex: number;
   /** The indexes of all membership changes in the journal, in order. */
   readonly membershipChanges: readonly number[];
-  /** Returns an entry's term, for indexes from `firstIndex - 1` on. Entries written before the cluster was formed have term 0. */
+  /**
+   * Returns an entry's term, for indexes from `firstIndex - 1` on. Entries written before the cluster was formed have
+   * term 0.
+   */
   term(index: number): number;
   /**
-   * Returns entries in `[from, to)`: at least one, and otherwise at most `maxBytes`, counting each as its data plus 24 bytes. Throws
-   * `KRON_JOURNAL_CORRUPT` or a disk error.
+   * Returns entries in `[from, to)`: at least one, and otherwise at most `maxBytes`, counting each as its data plus 24
+   * bytes. Throws `KRON_JOURNAL_CORRUPT` or a disk error.
    */
   read(from: number, to: number, maxBytes: number): ReplicaEntry[];
   /**
-   * Writes `state` and `entries`, replacing any existing entries from the first one's index onward. Calls `done` after the fsync, never
-   * synchronously. Only one write may be in flight. A failed write is retried until it succeeds.
+   * Writes `state` and `entries`, replacing any existing entries from the first one's index onward. Calls `done` after
+   * the fsync, never synchronously. Only one write may be in flight. A failed write is retried until it succeeds.
    */
   write(state: ReplicaState, entries: readonly ReplicaEntry[], done: () => void): void;
   /** Whether the current write has failed and is being retried, usually because the disk is full. */
@@ -233,8 +253,8 @@ export interface SnapshotRange {
 }
 
 /**
- * Stores the state as of a log index: a sorted key-value store with per-value checksums and atomic writes. Only one process may write at a
- * time.
+ * Stores the state as of a log index: a sorted key-value store with per-value checksums and atomic writes. Only one
+ * process may write at a time.
  */
 export interface SnapshotBackend {
   readonly kind: "lmdb" | "file";
@@ -245,16 +265,20 @@ export interface SnapshotBackend {
   /** Returns a copy of the value at `key`, or undefined. Throws `KRON_SNAPSHOT_CORRUPT` on a checksum mismatch. */
   get(key: Uint8Array): Uint8Array | undefined;
   /**
-   * Calls `visit` for each pair in the range until it returns false. The key and value are only valid during the call. Throws
-   * `KRON_SNAPSHOT_CORRUPT`.
+   * Calls `visit` for each pair in the range until it returns false. The key and value are only valid during the call.
+   * Throws `KRON_SNAPSHOT_CORRUPT`.
    */
   visit(range: SnapshotRange, visit: (key: Uint8Array, value: Uint8Array) => boolean): void;
   /**
-   * Applies one atomic batch, and resolves once it's durable. `fill` may span many event loop iterations. Rejects with `fill`'s error,
-   * `KRON_DISK_FULL`, or `KRON_SNAPSHOT_FAILED`. After a disk error, the batch may have been applied. Only one write may be in flight.
+   * Applies one atomic batch, and resolves once it's durable. `fill` may span many event loop iterations. Rejects with
+   * `fill`'s error, `KRON_DISK_FULL`, or `KRON_SNAPSHOT_FAILED`. After a disk error, the batch may have been applied.
+   * Only one write may be in flight.
    */
   write(fill: (batch: SnapshotBatch) => Promise<void>): Promise<void>;
-  /** Copies the latest write to a single file without blocking the event loop. The copy is verified, and is either complete or absent. */
+  /**
+   * Copies the latest write to a single file without blocking the event loop. The copy is verified, and is either
+   * complete or absent.
+   */
   copyTo(path: string): Promise<void>;
   close(): Promise<void>;
 }
@@ -309,7 +333,10 @@ export interface AttemptSpec {
   readonly cursor?: EncodedValue | undefined;
   /** Unique to the occurrence, and the same for all of its attempts. */
   readonly idempotencyKey: string;
-  /** Increases with every attempt, across all timers. A system that tracks the highest token can reject late writes from stale attempts. */
+  /**
+   * Increases with every attempt, across all timers. A system that tracks the highest token can reject late writes from
+   * stale attempts.
+   */
   readonly fencingToken: number;
   /** The W3C Trace Context of the span that enqueued the work. */
   readonly traceparent?: string | undefined;
@@ -349,13 +376,14 @@ export interface AttemptHandle {
   /** Signals the attempt to stop, which it may ignore. Called at most once. */
   abort(reason: Error): void;
   /**
-   * Forcibly terminates the attempt once its grace period is over. A result with `termination` follows. Absent if the attempt can't be
-   * terminated, as with an in-process handler.
+   * Forcibly terminates the attempt once its grace period is over. A result with `termination` follows. Absent if the
+   * attempt can't be terminated, as with an in-process handler.
    */
   terminate?(): void;
   /**
-   * Returns how long the attempt has been executing, in milliseconds: undefined while it's queued (for a thread, say), or Infinity to
-   * count the timeout from the start. Absent for runners that never queue. Called once the timeout has elapsed since the start.
+   * Returns how long the attempt has been executing, in milliseconds: undefined while it's queued (for a thread, say),
+   * or Infinity to count the timeout from the start. Absent for runners that never queue. Called once the timeout has
+   * elapsed since the start.
    */
   executingMs?(): number | undefined;
 }
@@ -363,15 +391,15 @@ export interface AttemptHandle {
 /** Executes attempts. */
 export interface Runner {
   /**
-   * Whether this runner can execute the timer's target. When that changes, notify the engine in the same event loop iteration
-   * (`onCallbackRegistered`, `onRunnersChanged`).
+   * Whether this runner can execute the timer's target. When that changes, notify the engine in the same event loop
+   * iteration (`onCallbackRegistered`, `onRunnersChanged`).
    */
   canRun(timerIndex: number): boolean;
   /** The tasks it can currently execute, if any. Notify the engine (`onTasksChanged`) when one is added. */
   readonly tasks?: readonly string[];
   /**
-   * Executes an attempt whose start is already committed. Must call `done` exactly once, synchronously or later. That includes an attempt
-   * that can't start because its process or thread is gone, whose result is `lost`.
+   * Executes an attempt whose start is already committed. Must call `done` exactly once, synchronously or later. That
+   * includes an attempt that can't start because its process or thread is gone, whose result is `lost`.
    */
   start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle;
   /** Releases a finished timer's callback. */
@@ -402,16 +430,19 @@ export interface OutputFiles {
 /** A message channel between two processes. Each message is a `[type, …fields]` tuple of plain data. */
 export interface Link {
   /**
-   * Queues a message. Messages sent in the same event loop iteration are batched into as few frames as possible. Does nothing once the link
-   * is closed. Throws `KRON_PAYLOAD_INVALID` if the message can't be encoded.
+   * Queues a message. Messages sent in the same event loop iteration are batched into as few frames as possible. Does
+   * nothing once the link is closed. Throws `KRON_PAYLOAD_INVALID` if the message can't be encoded.
    */
   send(message: readonly unknown[]): void;
   /**
-   * Sets the sole listener for incoming messages. It's called once per frame, with the messages in order. Messages that arrived earlier are
-   * buffered, up to a limit, and delivered first.
+   * Sets the sole listener for incoming messages. It's called once per frame, with the messages in order. Messages that
+   * arrived earlier are buffered, up to a limit, and delivered first.
    */
   onMessages(listener: (messages: readonly (readonly unknown[])[]) => void): void;
-  /** Calls `listener` once when the link or its connection closes. `error` is undefined if either side closed it normally. */
+  /**
+   * Calls `listener` once when the link or its connection closes. `error` is undefined if either side closed it
+   * normally.
+   */
   onClose(listener: (error: KronError | undefined) => void): void;
   /** Bytes queued but not yet accepted by the socket. Senders that can wait use this for backpressure. */
   readonly queuedBytes: number;

@@ -1,6 +1,6 @@
 /**
- * `kron-scheduler/testing`: `createTestKron` for a disposable scheduler, `runTask` for a single handler, and a virtual clock, so that
- * tests can skip ahead instead of sleeping.
+ * `kron-scheduler/testing`: `createTestKron` for a disposable scheduler, `runTask` for a single handler, and a virtual
+ * clock, so that tests can skip ahead instead of sleeping.
  *
  * ```ts
  * const clock = new VirtualClock("2026-03-29T00:00:00Z");
@@ -42,22 +42,26 @@ export interface TestKronOptions extends Omit<KronOptions, "dataDir" | "store" |
   readonly clock?: VirtualClock | undefined;
 }
 
-/** A started `Kron` for one test. Its `shutdown()` aborts running attempts unless you pass `drain`, and deletes its data. */
+/**
+ * A started `Kron` for one test. Its `shutdown()` aborts running attempts unless you pass `drain`, and deletes its
+ * data.
+ */
 export interface TestKron extends Kron {
   readonly clock: VirtualClock;
   /**
-   * Resolves once the jobs that are due have run, including any that they enqueue. It doesn't reject if a job fails, and doesn't wait for
-   * jobs that are paused, rate limited, or without a handler.
+   * Resolves once the jobs that are due have run, including any that they enqueue. It doesn't reject if a job fails,
+   * and doesn't wait for jobs that are paused, rate limited, or without a handler.
    *
-   * With `delayed: true`, it also advances the clock through delays, retries, snoozes, and rate limits. Timers that come due on the way
-   * run too. Rejects with `KRON_CONFLICT` if jobs are still delayed after 1,000 steps, as when a job always enqueues another.
+   * With `delayed: true`, it also advances the clock through delays, retries, snoozes, and rate limits. Timers that
+   * come due on the way run too. Rejects with `KRON_CONFLICT` if jobs are still delayed after 1,000 steps, as when a
+   * job always enqueues another.
    */
   runJobs(options?: { readonly delayed?: boolean | undefined }): Promise<void>;
 }
 
 /**
- * Starts a real scheduler with its own temporary directory and a virtual clock. Call `shutdown()` at the end of the test. See
- * [Testing](docs/guide/testing.md).
+ * Starts a real scheduler with its own temporary directory and a virtual clock. Call `shutdown()` at the end of the
+ * test. See [Testing](docs/guide/testing.md).
  *
  * @throws `KRON_OPTION_INVALID`
  * @example
@@ -101,13 +105,14 @@ export async function createTestKron(options: TestKronOptions = {}): Promise<Tes
 }
 
 /**
- * Calls a task's handler once, through its schema and middleware, and resolves to its result or rejects with its error. Nothing is stored,
- * retried, or timed out, and Kron doesn't have to be started. `task` can also be a plain handler, such as a module's or a `Worker`'s.
+ * Calls a task's handler once, through its schema and middleware, and resolves to its result or rejects with its error.
+ * Nothing is stored, retried, or timed out, and Kron doesn't have to be started. `task` can also be a plain handler,
+ * such as a module's or a `Worker`'s.
  *
  * `context` replaces properties of the handler's context, such as `attempt`, `signal`, or `progress`.
  *
- * @throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` if the payload fails the schema, or it or the result can't be stored
- * @example
+ * @throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` if the payload fails the schema, or it or the result can't
+ *   be stored @example
  * ```ts
  * const receipt = await runTask(charge, { cents: 500 }, { attempt: 3 });
  * ```
@@ -127,7 +132,10 @@ export type ContextOverrides = Partial<Omit<RunContext, "payload">>;
 
 const maxDelaySteps = 1_000;
 
-/** Returns the clock to use. Rejects the options that could point a test at real data, and leaves the rest for `Kron` to validate. */
+/**
+ * Returns the clock to use. Rejects the options that could point a test at real data, and leaves the rest for `Kron` to
+ * validate.
+ */
 function parseTestClock(options: TestKronOptions): VirtualClock {
   if (typeof options !== "object" || options === null)
     throw optionError("options", "Expected the options to be an object");
@@ -183,7 +191,10 @@ async function longestDelayMs(kron: Kron, nowMs: number): Promise<number> {
   return untilMs - nowMs;
 }
 
-/** If only rate limits and its group's timed pause are blocking a job, returns a time by which one has opened. Otherwise returns 0. */
+/**
+ * If only rate limits and its group's timed pause are blocking a job, returns a time by which one has opened. Otherwise
+ * returns 0.
+ */
 function gatesOpenAtMs(delayedBy: string | undefined, nowMs: number): number {
   const timesMs = (delayedBy ?? "").split("; ").map((reason) => {
     const [, window] = /^(?:rate|groupRate) \d+\/(\w+)$/.exec(reason) ?? [];
@@ -196,14 +207,17 @@ function gatesOpenAtMs(delayedBy: string | undefined, nowMs: number): number {
 }
 
 /**
- * Reports whether the program is idle. Return `true` if it is, `false` to be polled again on the next event loop iteration, or a promise to
- * wait for. Count only work that finishes without virtual time passing, such as a disk write. Otherwise the clock could never advance.
+ * Reports whether the program is idle. Return `true` if it is, `false` to be polled again on the next event loop
+ * iteration, or a promise to wait for. Count only work that finishes without virtual time passing, such as a disk
+ * write. Otherwise the clock could never advance.
  */
 export type IdleCheck = () => boolean | Promise<void>;
 
 /** Controls how long a `VirtualClock` waits for the program to settle after each step. */
 export interface VirtualClockOptions {
-  /** The program counts as idle after this many event loop iterations with no timeout added or cancelled. Default: 8. */
+  /**
+   * The program counts as idle after this many event loop iterations with no timeout added or cancelled. Default: 8.
+   */
   readonly idleTurns?: number | undefined;
   /** `advance` rejects if the program is still busy after this much real time. Default: 1 minute. */
   readonly timeout?: DurationInput | undefined;
@@ -224,8 +238,8 @@ const optionNames: ReadonlySet<string> = new Set(["idleTurns", "timeout", "workT
 const defaultStart = "2026-01-01T00:00:00Z";
 
 /**
- * A clock that moves only when your test advances it. Timeouts fire in order of due time, and after each one the clock lets the program
- * settle: promises, I/O, and anything registered with `onIdle`.
+ * A clock that moves only when your test advances it. Timeouts fire in order of due time, and after each one the clock
+ * lets the program settle: promises, I/O, and anything registered with `onIdle`.
  *
  * As on Linux, timeouts use monotonic time, which stops while the machine is suspended.
  */
@@ -252,7 +266,9 @@ export class VirtualClock implements Clock {
   #isAdvancing = false;
   #suspendedMs = 0;
 
-  /** Creates a clock set to `start`: an ISO 8601 string, epoch milliseconds, or a `Date`. Default: 2026-01-01T00:00Z. */
+  /**
+   * Creates a clock set to `start`: an ISO 8601 string, epoch milliseconds, or a `Date`. Default: 2026-01-01T00:00Z.
+   */
   constructor(start: string | number | { getTime(): number } = defaultStart, options: VirtualClockOptions = {}) {
     try {
       this.#wallOffsetMs = parseInstant(start, "start");
@@ -292,8 +308,8 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Calls `wake` once virtual time has advanced by `delayMs`, rounded up to a whole millisecond. Timeouts that are due at the same time
-   * fire in the order they were created.
+   * Calls `wake` once virtual time has advanced by `delayMs`, rounded up to a whole millisecond. Timeouts that are due
+   * at the same time fire in the order they were created.
    */
   wakeAfter(delayMs: number, wake: () => void): CancelWait {
     assert(delayMs >= 0 && delayMs <= maxWaitMs, "the delay is between 0 and 2^31 - 1 ms");
@@ -313,8 +329,8 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Registers a check that the clock calls after each step to find out whether the program is idle. Kron registers one when it starts.
-   * Returns a function that removes the check.
+   * Registers a check that the clock calls after each step to find out whether the program is idle. Kron registers one
+   * when it starts. Returns a function that removes the check.
    */
   onIdle(check: IdleCheck): () => void {
     this.#idleChecks.add(check);
@@ -325,8 +341,8 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Registers a function that the clock calls when the program is idle, just before advancing. It resolves to whether it found more work.
-   * Kron uses this to poll its outbox. Returns a function that removes it.
+   * Registers a function that the clock calls when the program is idle, just before advancing. It resolves to whether
+   * it found more work. Kron uses this to poll its outbox. Returns a function that removes it.
    */
   beforeAdvance(fetch: () => Promise<boolean>): () => void {
     this.#fetchers.add(fetch);
@@ -336,8 +352,8 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Calls `start`, and returns a function that reports whether anything it started is still waiting on real time. Kron calls handlers this
-   * way.
+   * Calls `start`, and returns a function that reports whether anything it started is still waiting on real time. Kron
+   * calls handlers this way.
    */
   watch(start: () => void): () => boolean {
     if (this.#idleChecks.size > 0) return this.#realWork.watch(start);
@@ -345,7 +361,10 @@ export class VirtualClock implements Clock {
     return () => false;
   }
 
-  /** Calls `listener` whenever the wall clock is set or stepped, or a suspend is simulated. Kron registers one when it starts. */
+  /**
+   * Calls `listener` whenever the wall clock is set or stepped, or a suspend is simulated. Kron registers one when it
+   * starts.
+   */
   onJump(listener: () => void): () => void {
     this.#jumpListeners.add(listener);
     return () => {
@@ -354,11 +373,12 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Advances the clock by `duration` (a string such as `"1h30m"`, or milliseconds), firing each timeout along the way at its due time.
-   * Resolves once the program is idle.
+   * Advances the clock by `duration` (a string such as `"1h30m"`, or milliseconds), firing each timeout along the way
+   * at its due time. Resolves once the program is idle.
    *
-   * Rejects with `KRON_CONFLICT` if another `advance` is in progress, or with whatever a `wake` callback throws. Rejects with a plain
-   * `Error` if the program is still busy after `timeout`, or keeps scheduling zero-length timeouts.
+   * Rejects with `KRON_CONFLICT` if another `advance` is in progress, or with whatever a `wake` callback throws.
+   * Rejects with a plain `Error` if the program is still busy after `timeout`, or keeps scheduling zero-length
+   * timeouts.
    */
   async advance(duration: string | number): Promise<void> {
     const ms = parseDuration(duration, "duration");
@@ -403,8 +423,8 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Steps the wall clock, as NTP might, by milliseconds or a string such as `"2m"` or `"-2m"`. Doesn't affect monotonic time or pending
-   * timeouts. No time passes, so a step forward doesn't shorten a job's delay.
+   * Steps the wall clock, as NTP might, by milliseconds or a string such as `"2m"` or `"-2m"`. Doesn't affect monotonic
+   * time or pending timeouts. No time passes, so a step forward doesn't shorten a job's delay.
    */
   stepWallClock(by: string | number): void {
     const isBack = typeof by === "string" ? by.startsWith("-") : by < 0;
@@ -414,8 +434,8 @@ export class VirtualClock implements Clock {
   }
 
   /**
-   * Simulates the machine sleeping for `duration`. The wall clock moves forward, but monotonic time and pending timeouts don't. Kron
-   * notices overdue timers on the next `advance`.
+   * Simulates the machine sleeping for `duration`. The wall clock moves forward, but monotonic time and pending
+   * timeouts don't. Kron notices overdue timers on the next `advance`.
    */
   suspend(duration: string | number): void {
     this.set(this.nowMs() + parseDuration(duration, "duration"));
@@ -514,12 +534,12 @@ interface Resource {
 type ResourceTypes = Map<Resource, string>;
 
 /**
- * Detects whether a handler is waiting on something that takes real time. The virtual clock should wait for such a handler, but not for one
- * that's waiting on virtual time, its abort signal, or the test.
+ * Detects whether a handler is waiting on something that takes real time. The virtual clock should wait for such a
+ * handler, but not for one that's waiting on virtual time, its abort signal, or the test.
  *
- * An async hook tracks everything the handler starts: timeouts, file operations, child processes, hashing, and native addons. A request
- * over an existing connection creates nothing that the hook can see, so a connection also counts if it has sent bytes since the handler
- * started and hasn't received any since.
+ * An async hook tracks everything the handler starts: timeouts, file operations, child processes, hashing, and native
+ * addons. A request over an existing connection creates nothing that the hook can see, so a connection also counts if
+ * it has sent bytes since the handler started and hasn't received any since.
  */
 class RealWorkTracker {
   readonly #maxTimeoutMs: number;
@@ -549,7 +569,10 @@ class RealWorkTracker {
     this.#maxTimeoutMs = maxTimeoutMs;
   }
 
-  /** Calls `start`, and returns a function that reports whether anything it started, directly or indirectly, is waiting on real time. */
+  /**
+   * Calls `start`, and returns a function that reports whether anything it started, directly or indirectly, is waiting
+   * on real time.
+   */
   watch(start: () => void): () => boolean {
     const resources: ResourceTypes = new Map();
     const sentBefore = new Map(connections().map((connection) => [connection, connection.bytesWritten ?? 0]));
@@ -593,8 +616,8 @@ class RealWorkTracker {
 }
 
 /**
- * Returns the handles of this process's outgoing connections. There's no public way to list them: on Node 20, the `net.client.socket`
- * channel misses TLS and `new Socket().connect()`, which pg uses.
+ * Returns the handles of this process's outgoing connections. There's no public way to list them: on Node 20, the
+ * `net.client.socket` channel misses TLS and `new Socket().connect()`, which pg uses.
  */
 function connections(): Resource[] {
   const handles = (process as { _getActiveHandles?(): readonly unknown[] })._getActiveHandles?.() ?? [];

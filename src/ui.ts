@@ -1,4 +1,7 @@
-/** `kron-scheduler/ui`: mount the dashboard in your own app. See docs/operations/dashboard.md for an example with each framework. */
+/**
+ * `kron-scheduler/ui`: mount the dashboard in your own app. See docs/operations/dashboard.md for an example with each
+ * framework.
+ */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { parseName } from "./core/model/ids.ts";
@@ -18,16 +21,25 @@ import { systemClock } from "./system/system.ts";
 import { handleFetchRequest, handleNodeRequest } from "./ui/adapters.ts";
 import { Handler, type Viewer } from "./ui/handler.ts";
 
-/** A `reader` has read-only access. An `operator` can also act on timers, jobs, and queues, such as pausing or retrying them. */
+/**
+ * A `reader` has read-only access. An `operator` can also act on timers, jobs, and queues, such as pausing or retrying
+ * them.
+ */
 export type DashboardRole = "reader" | "operator";
 
 /** A user who's allowed to see the dashboard. */
 export interface DashboardUser {
-  /** If you omit this property, a user with a `name` or `tenant` is a `reader`. An explicit undefined or null denies access. */
+  /**
+   * If you omit this property, a user with a `name` or `tenant` is a `reader`. An explicit undefined or null denies
+   * access.
+   */
   readonly role?: DashboardRole;
   /** Recorded with the runs that this user triggers. */
   readonly name?: string | undefined;
-  /** Restricts the user to one tenant. Omit the property to allow all tenants. An explicit undefined or null denies access. */
+  /**
+   * Restricts the user to one tenant. Omit the property to allow all tenants. An explicit undefined or null denies
+   * access.
+   */
   readonly tenant?: string;
 }
 
@@ -36,7 +48,10 @@ export type DashboardAccess = boolean | null | undefined | DashboardRole | Dashb
 
 /** Options for `dashboard()`. */
 export interface DashboardOptions<FrameworkRequest> {
-  /** Decides who gets access. Called with your framework's request object on every API call, and every 5 seconds while a page is open. */
+  /**
+   * Decides who gets access. Called with your framework's request object on every API call, and every 5 seconds while a
+   * page is open.
+   */
   readonly authorize: (request: FrameworkRequest) => DashboardAccess | Promise<DashboardAccess>;
   /** Host names that may serve the page over plain HTTP. IP addresses and localhost are always allowed. */
   readonly hostNames?: readonly string[] | undefined;
@@ -50,8 +65,8 @@ interface Wrapped<Raw> {
 }
 
 /**
- * A request handler for `node:http`, Express, Fastify, and NestJS. You can mount it at any path. It responds to every request it receives,
- * and never rejects.
+ * A request handler for `node:http`, Express, Fastify, and NestJS. You can mount it at any path. It responds to every
+ * request it receives, and never rejects.
  */
 export interface Dashboard {
   (
@@ -133,7 +148,8 @@ function toViewer(access: DashboardAccess): Viewer {
   try {
     const rawUser = isPlainObject(access) ? access : { role: access === true ? "reader" : access };
     const user = validateOptions(rawUser, "the result", "", new Set(["role", "name", "tenant"]));
-    // For an anonymous user, `{ role: user?.role }` and `{ name: user?.name }` hold undefined, and must not grant access.
+    // For an anonymous user, `{ role: user?.role }` and `{ name: user?.name }` hold undefined, and must not grant
+    // access.
     const isReader = !("role" in rawUser) && (user.name !== undefined || "tenant" in rawUser);
     return {
       canChange: parseChoice(isReader ? "reader" : user.role, "role", ["reader", "operator"]) === "operator",

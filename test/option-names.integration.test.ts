@@ -1,6 +1,7 @@
 /**
- * Enforces the conventions for options and flags: shared duration and size parsers, no units in names, `max` as a prefix, one name per
- * setting, and a suggestion for unknown names. Options come from the package's type declarations, and flags from the command tree.
+ * Enforces the conventions for options and flags: shared duration and size parsers, no units in names, `max` as a
+ * prefix, one name per setting, and a suggestion for unknown names. Options come from the package's type declarations,
+ * and flags from the command tree.
  */
 
 import { writeFileSync } from "node:fs";
@@ -165,7 +166,8 @@ test("every duration and size flag uses the shared parser and is named in its er
     "token create": ["t", "--role", "admin"],
   };
   for (const { path, flag, value } of flags) {
-    // `timer update` shares `timer add`'s flags, but the runtime validates them after merging in the timer's current options.
+    // `timer update` shares `timer add`'s flags, but the runtime validates them after merging in the timer's current
+    // options.
     if ((value !== "duration" && value !== "size") || path === "timer update") continue;
     const schedule = path === "timer add" && flag !== "--every" && flag !== "--after" ? ["--every", "1h"] : [];
     const words = [
@@ -196,8 +198,8 @@ test("a flag takes the same kind of value in every command, and no placeholder i
     assert.not.match(value ?? "", /^(ms|seconds|time|bytes|mb)$/, flag);
   }
   const mixed = [...values].filter(([, kinds]) => kinds.size > 1).map(([flag]) => flag);
-  // `kron events --after` takes an entry index, and `kron server start --http` takes a listen address. As in the library, a pause's
-  // `--until` is in the future, so unlike a filter's, it can't be a duration ago.
+  // `kron events --after` takes an entry index, and `kron server start --http` takes a listen address. As in the
+  // library, a pause's `--until` is in the future, so unlike a filter's, it can't be a duration ago.
   assert.equal(mixed.sort(), ["--after", "--http", "--until"]);
 });
 
@@ -273,7 +275,8 @@ test("no exported field is named for seconds, minutes, KB, MB or GB, and only a 
 
 test("the HTTP API uses ID aliases and seconds only for Kron for Python compatibility", () => {
   const found = JSON.stringify(routes).matchAll(/"(name|timer|\w+Seconds)":\{[^{}]*"description":"([^"]*)"/g);
-  // A cluster node's `name` isn't an alias: it's a separate field from the integer `id`, set by options that have "id" in their names.
+  // A cluster node's `name` isn't an alias: it's a separate field from the integer `id`, set by options that have "id"
+  // in their names.
   const nodeName = "The node's `--node-id` or `cluster.id`, if it has one";
   const described = [...found].filter(
     ([, name, text = ""]) => name !== "name" || (/\bid\b/.test(text) && text !== nodeName),

@@ -3,12 +3,13 @@
  *
  *     node dist/test/run.js [--tier NAME …] [--all] [--no-skips] [--jobs N] [--root DIR] [--idle-timeout-ms N] [pattern …]
  *
- * Runs the unit tier by default (see `find-test-files.ts`). A pattern matches part of a file's path under the root, `dist/test`, in any
- * tier. `--all` runs every tier, with full campaigns and a fresh seed. `--no-skips` fails the run if any test is skipped.
+ * Runs the unit tier by default (see `find-test-files.ts`). A pattern matches part of a file's path under the root,
+ * `dist/test`, in any tier. `--all` runs every tier, with full campaigns and a fresh seed. `--no-skips` fails the run
+ * if any test is skipped.
  *
- * A file passes if its process exits with 0 on its own, leaves no child holding its output open, and reports that every registered test
- * finished and passed. A pattern that matches nothing is a failure. The exit code is 0 only if at least one test passed and nothing failed.
- * The last line is always `N passed, N failed, N skipped`.
+ * A file passes if its process exits with 0 on its own, leaves no child holding its output open, and reports that every
+ * registered test finished and passed. A pattern that matches nothing is a failure. The exit code is 0 only if at least
+ * one test passed and nothing failed. The last line is always `N passed, N failed, N skipped`.
  */
 
 import { availableParallelism } from "node:os";
@@ -19,7 +20,10 @@ import { findTestFiles, type Tier, tiers } from "./support/find-test-files.ts";
 import { type FileResult, killTestProcesses, runTestFile } from "./support/run-test-file.ts";
 import { freshSeed } from "./support/seeded.ts";
 
-/** How long a file may go without reporting. A test's own deadline fires first, because `suite.ts` can say more about what hung. */
+/**
+ * How long a file may go without reporting. A test's own deadline fires first, because `suite.ts` can say more about
+ * what hung.
+ */
 const defaultIdleTimeoutMs = 60_000;
 const maxOutputTailChars = 64 * 1024;
 /** Four per core, up to eight, because most files spend their time waiting on child processes and real time. */

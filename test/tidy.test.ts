@@ -1,6 +1,6 @@
 /**
- * Enforces the CONTRIBUTING.md rules that the linter can't express. The rest (layers, `any`, clocks, cycles, and so on) are
- * configured in `biome.json` and tested in `tooling/lint.integration.test.ts`.
+ * Enforces the CONTRIBUTING.md rules that the linter can't express. The rest (layers, `any`, clocks, cycles, and so on)
+ * are configured in `biome.json` and tested in `tooling/lint.integration.test.ts`.
  */
 
 import { existsSync, readFileSync } from "node:fs";
@@ -22,7 +22,10 @@ const manifest = JSON.parse(readFileSync(repositoryPath("package.json"), "utf8")
   readonly peerDependencies: Readonly<Record<string, string>>;
 };
 
-/** The files, or directories ending in `/`, that may import each package. An unlisted package may be imported by only one file. */
+/**
+ * The files, or directories ending in `/`, that may import each package. An unlisted package may be imported by only
+ * one file.
+ */
 const allowedImporters: Readonly<Record<string, readonly string[]>> = {
   blessed: ["src/tui/blessed-screen.ts"],
   commander: ["bin/"],
@@ -273,7 +276,9 @@ function ignoredReachableLines(text: string): number[] {
   );
 }
 
-/** Returns a file's top-level directory in `src`, or undefined for entry points and the CLI, which may import anything. */
+/**
+ * Returns a file's top-level directory in `src`, or undefined for entry points and the CLI, which may import anything.
+ */
 function layerOf(path: string): string | undefined {
   return /^src\/([^/]+)\//.exec(path)?.[1];
 }

@@ -1,4 +1,7 @@
-/** The job queues that we compare. Their packages are installed in a temporary directory, so they aren't dependencies of this project. */
+/**
+ * The job queues that we compare. Their packages are installed in a temporary directory, so they aren't dependencies of
+ * this project.
+ */
 
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
@@ -108,7 +111,10 @@ export function peerRows(...omitted: readonly string[]): Record<string, string> 
   );
 }
 
-/** Installs a peer's packages unless they're cached. Returns the executable to use instead of Node.js, if any, or the install error. */
+/**
+ * Installs a peer's packages unless they're cached. Returns the executable to use instead of Node.js, if any, or the
+ * install error.
+ */
 export function preparePeer(id: string): string | Error | undefined {
   const packages = peers[id]?.packages ?? [];
   const directory = directoryOf(packages);

@@ -20,7 +20,10 @@ export class Services {
     this.#postgres = postgres;
   }
 
-  /** Starts PostgreSQL, and a Redis server for each fsync policy. If a program is missing, the error says what to install. */
+  /**
+   * Starts PostgreSQL, and a Redis server for each fsync policy. If a program is missing, the error says what to
+   * install.
+   */
   static async start(directory: string): Promise<Services> {
     if (findProgram("redis-server") === undefined)
       throw new Error("Redis isn't installed (on Debian: apt-get install redis-server)");

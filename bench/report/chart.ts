@@ -1,4 +1,6 @@
-/** Draws peers as rows of bars, in side-by-side panels. The SVG paints its own background, so it's legible on any page. */
+/**
+ * Draws peers as rows of bars, in side-by-side panels. The SVG paints its own background, so it's legible on any page.
+ */
 
 import { peers } from "../peers/peers.ts";
 import type { Column } from "../workload.ts";

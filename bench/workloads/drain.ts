@@ -56,8 +56,8 @@ export class DrainMeter {
 
   /** Measures the next `maxJobs` calls, or fewer if that takes longer than `maxMs`. */
   async measure(maxJobs: number, maxMs: number): Promise<DrainResult> {
-    // plainjob never yields to the event loop while it has work. A timer couldn't end the measurement, and `monitorEventLoopDelay` would
-    // have no samples.
+    // plainjob never yields to the event loop while it has work. A timer couldn't end the measurement, and
+    // `monitorEventLoopDelay` would have no samples.
     const startMs = performance.now();
     const delaysMs: number[] = [];
     let lastTickMs = startMs;

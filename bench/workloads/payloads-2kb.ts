@@ -31,7 +31,8 @@ reads the payload. There's no warm-up, and we measure each phase for up to ${max
       const enqueued = await measureEnqueue(peer, { callers: concurrency, maxMs, maxJobs, kilobytes });
       await fill(peer, maxJobs - enqueued.count, { kilobytes });
 
-      // The clock starts once the worker has, so that analyzing tables doesn't count, but fetching the first batch does.
+      // The clock starts once the worker has, so that analyzing tables doesn't count, but fetching the first batch
+      // does.
       const meter = new DrainMeter();
       let drained: Promise<DrainResult> | undefined;
       await peer.work(async ({ items }) => {

@@ -1,9 +1,9 @@
 /**
- * Shell completion: the scripts for bash, zsh and fish, and the `kron __complete` command that they call. Completion has to be fast, so it
- * skips large data directories. On any error it offers nothing.
+ * Shell completion: the scripts for bash, zsh and fish, and the `kron __complete` command that they call. Completion
+ * has to be fast, so it skips large data directories. On any error it offers nothing.
  *
- * We can't use @bomb.sh/tab (0.0.23) here. It doesn't complete paths or support asynchronous lookups, and its bash script evaluates any
- * `$(…)` in the command line or in a candidate.
+ * We can't use @bomb.sh/tab (0.0.23) here. It doesn't complete paths or support asynchronous lookups, and its bash
+ * script evaluates any `$(…)` in the command line or in a candidate.
  */
 
 import { statSync } from "node:fs";
@@ -34,8 +34,8 @@ export async function completionScript({ output }: CommandContext, shell: string
 }
 
 /**
- * Prints completion candidates for the scripts below. For zsh and fish, `args` holds every word up to the cursor. For bash, it holds the
- * line and the word-break characters.
+ * Prints completion candidates for the scripts below. For zsh and fish, `args` holds every word up to the cursor. For
+ * bash, it holds the line and the word-break characters.
  */
 export async function complete(
   context: CommandContext,
@@ -210,7 +210,10 @@ interface BashLine {
   readonly formatCandidate: (word: string) => string;
 }
 
-/** Splits `line` into words. `breaks` is bash's `COMP_WORDBREAKS`: the characters at which it splits a word for completion. */
+/**
+ * Splits `line` into words. `breaks` is bash's `COMP_WORDBREAKS`: the characters at which it splits a word for
+ * completion.
+ */
 function parseBashLine(line: string, breaks: string): BashLine {
   const words: string[] = [];
   let word = "";
@@ -356,11 +359,12 @@ function analyzeLine(program: KronCommand, words: readonly string[], typed: stri
 }
 
 /**
- * Completion scripts, keyed by shell. Each one calls `kron __complete`, whose first line of output is a directive: `files` and
- * `directories` tell the shell to list paths itself, and `more` suppresses the trailing space.
+ * Completion scripts, keyed by shell. Each one calls `kron __complete`, whose first line of output is a directive:
+ * `files` and `directories` tell the shell to list paths itself, and `more` suppresses the trailing space.
  */
 const scripts: Readonly<Record<string, string>> = {
-  // Requires bash 3.2. Bash splits words at `:` and `=` and keeps their quotes, so Kron parses the whole line and quotes the candidates.
+  // Requires bash 3.2. Bash splits words at `:` and `=` and keeps their quotes, so Kron parses the whole line and
+  // quotes the candidates.
   bash: `# bash completion for kron. To enable it, run: source <(kron completion bash)
 _kron() {
   local kind typed line found=-f

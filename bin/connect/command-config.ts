@@ -27,7 +27,9 @@ export function configRequest(options: ConfigOptions): ConfigRequest {
   return { path, flags, environment: process.env, directory: process.cwd(), clock: systemClock() };
 }
 
-/** Loads the configuration. Rejects with `KRON_CONFIG_INVALID`, or with a `CommandError` after printing the problems. */
+/**
+ * Loads the configuration. Rejects with `KRON_CONFIG_INVALID`, or with a `CommandError` after printing the problems.
+ */
 export async function loadCommandConfig({ output }: CommandContext, options: ConfigOptions): Promise<Config> {
   try {
     return await readConfig(configRequest(options));

@@ -1,6 +1,6 @@
 /**
- * How commands reach the timers. `connect()` returns the same client whether it talks to a runtime, to the files in a data directory or
- * to PostgreSQL. It prefers the runtime, and falls back to the stored data if none is running.
+ * How commands reach the timers. `connect()` returns the same client whether it talks to a runtime, to the files in a
+ * data directory or to PostgreSQL. It prefers the runtime, and falls back to the stored data if none is running.
  */
 
 import { DirectoryStorage } from "../../src/admin/directory-storage.ts";
@@ -20,8 +20,8 @@ import { printable } from "../format/printable.ts";
 import { formatLocation, lockOptions, reportDamage } from "./notes.ts";
 
 /**
- * The access that a command needs. `runtime` requires a running runtime. The other two fall back to the stored data, without running any
- * timers: `read` takes no lock, and `write` does.
+ * The access that a command needs. `runtime` requires a running runtime. The other two fall back to the stored data,
+ * without running any timers: `read` takes no lock, and `write` does.
  */
 export type Access = "runtime" | "read" | "write";
 
@@ -59,7 +59,10 @@ type ConnectionFor<A extends Access> = A extends "runtime" ? RuntimeConnection :
 
 const pollMs = 250;
 
-/** Connects to the data directory or store. With `runtime` access, rejects with `KRON_UNREACHABLE` if no runtime is running. */
+/**
+ * Connects to the data directory or store. With `runtime` access, rejects with `KRON_UNREACHABLE` if no runtime is
+ * running.
+ */
 export async function connect<A extends Access>(context: CommandContext, access: A): Promise<ConnectionFor<A>>;
 export async function connect(context: CommandContext, access: Access): Promise<Connection> {
   if (access === "runtime") {
@@ -83,10 +86,12 @@ export async function connect(context: CommandContext, access: Access): Promise<
 }
 
 /**
- * Runs `work` with a connection, and closes it. Unless `access` is `runtime`, `work` may run more than once: again on the stored data if
- * the runtime exits, and again if a writer replaces the files that it's reading. It must not print its result.
+ * Runs `work` with a connection, and closes it. Unless `access` is `runtime`, `work` may run more than once: again on
+ * the stored data if the runtime exits, and again if a writer replaces the files that it's reading. It must not print
+ * its result.
  *
- * The runtime may have committed a write before it exited. Pass `isIdempotent: false` to reject instead of applying that write again.
+ * The runtime may have committed a write before it exited. Pass `isIdempotent: false` to reject instead of applying
+ * that write again.
  */
 export async function withConnection<A extends Access, T>(
   context: CommandContext,
@@ -134,7 +139,9 @@ export function query<T extends object>(
   return withProvenance(context, "read", read);
 }
 
-/** Like `query`, but with any access. Use it for a change that may be a dry run, which can read from a damaged journal. */
+/**
+ * Like `query`, but with any access. Use it for a change that may be a dry run, which can read from a damaged journal.
+ */
 export function withProvenance<T extends object>(
   context: CommandContext,
   access: Access,
@@ -171,7 +178,10 @@ export async function tryRuntime<T>(
   }
 }
 
-/** Polls until a runtime responds. `onAbsent` is called after each failed attempt. Rejects with `KRON_DEADLINE` after `timeoutMs`. */
+/**
+ * Polls until a runtime responds. `onAbsent` is called after each failed attempt. Rejects with `KRON_DEADLINE` after
+ * `timeoutMs`.
+ */
 export async function waitForRuntime(
   context: CommandContext,
   { onAbsent, timeoutMs = Number.POSITIVE_INFINITY }: { readonly onAbsent?: () => void; readonly timeoutMs?: number },
@@ -206,7 +216,10 @@ export async function requireStorage(context: CommandContext): Promise<void> {
   else await (await openStorage(context)).close();
 }
 
-/** Runs `work` with the data directory or store itself, for commands that aren't API calls, such as `backup` and `doctor`. */
+/**
+ * Runs `work` with the data directory or store itself, for commands that aren't API calls, such as `backup` and
+ * `doctor`.
+ */
 export async function withStorage<T>(context: CommandContext, work: (storage: Storage) => Promise<T>): Promise<T> {
   const storage = await openStorage(context);
   return work(storage).finally(() => storage.close());

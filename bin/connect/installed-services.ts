@@ -1,6 +1,6 @@
 /**
- * Finds the data directory of a service installed by `kron install-service`, for commands that don't specify one. Without this, they would
- * create a new directory that no runtime is using.
+ * Finds the data directory of a service installed by `kron install-service`, for commands that don't specify one.
+ * Without this, they would create a new directory that no runtime is using.
  */
 
 import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync } from "node:fs";
@@ -32,13 +32,19 @@ export function unitDirectory(isUser: boolean): string {
   return join(process.env.XDG_CONFIG_HOME || join(hostPath(homedir()), ".config"), "systemd", "user");
 }
 
-/** Switches `context` to the configuration's data directory. If none is configured, an installed service's may be used instead. */
+/**
+ * Switches `context` to the configuration's data directory. If none is configured, an installed service's may be used
+ * instead.
+ */
 export function withConfiguredDirectory(context: CommandContext, { dataDir, layers }: Config): CommandContext {
   const configured = { ...context, dataDir };
   return layers.has("dataDir") || context.store !== undefined ? configured : withServiceDirectory(configured);
 }
 
-/** Switches `context` from the default data directory to a service's, if `chooseService` finds one. Prints which directory is in use. */
+/**
+ * Switches `context` from the default data directory to a service's, if `chooseService` finds one. Prints which
+ * directory is in use.
+ */
 export function withServiceDirectory(context: CommandContext, { isQuiet = false } = {}): CommandContext {
   const { dataDir, output } = context;
   if (hasEndpoint(dataDir)) return context;
@@ -61,8 +67,9 @@ export function withServiceDirectory(context: CommandContext, { isQuiet = false 
 }
 
 /**
- * Picks the service whose working directory is `directory`. If `directory` has no data directory of its own, falls back to the service in
- * the nearest ancestor, and then to any service. A tie goes to the one named `kron`. Returns undefined if it's still ambiguous.
+ * Picks the service whose working directory is `directory`. If `directory` has no data directory of its own, falls back
+ * to the service in the nearest ancestor, and then to any service. A tie goes to the one named `kron`. Returns
+ * undefined if it's still ambiguous.
  */
 export function chooseService(
   services: readonly InstalledService[],
@@ -109,7 +116,10 @@ function readServices(isUser: boolean): InstalledService[] {
   }
 }
 
-/** Parses a unit written by `renderSystemdUnit`. The data directory comes from the settings themselves, since users may edit them. */
+/**
+ * Parses a unit written by `renderSystemdUnit`. The data directory comes from the settings themselves, since users may
+ * edit them.
+ */
 function readService(directory: string, file: string, isUser: boolean): InstalledService | undefined {
   try {
     const text = readFileSync(join(directory, file), "utf8").replaceAll("%%", "%");

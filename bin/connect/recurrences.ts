@@ -1,6 +1,6 @@
 /**
- * Computes due times using this machine's time zone data. This is a separate module so that commands that don't need the scheduling code
- * don't load it.
+ * Computes due times using this machine's time zone data. This is a separate module so that commands that don't need
+ * the scheduling code don't load it.
  */
 
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";

@@ -11,8 +11,8 @@ interface BulkCommand<Result> {
 }
 
 /**
- * Sends a bulk change. In a terminal, it asks first, and rejects if the user declines. No connection or lock is held while the user
- * decides, and jobs that arrive in the meantime are left alone.
+ * Sends a bulk change. In a terminal, it asks first, and rejects if the user declines. No connection or lock is held
+ * while the user decides, and jobs that arrive in the meantime are left alone.
  */
 export async function sendIfConfirmed<Result extends { readonly changedCount: number; readonly isDryRun: boolean }>(
   { output }: CommandContext,

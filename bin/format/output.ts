@@ -1,8 +1,8 @@
 /**
  * Command output: data goes to standard output, and messages go to standard error.
  *
- * Data is buffered and written synchronously in chunks, so large dumps use little memory and nothing is lost on exit. If the reader closes
- * the pipe (`| head`), `OutputClosed` ends the command silently.
+ * Data is buffered and written synchronously in chunks, so large dumps use little memory and nothing is lost on exit.
+ * If the reader closes the pipe (`| head`), `OutputClosed` ends the command silently.
  */
 
 import { type StdioFd, writeStdio } from "../../src/system/process/standard-streams.ts";
@@ -66,7 +66,10 @@ export class Output {
     else this.line(printableJson(formatIndentedJson(value, jsonReplacer)));
   }
 
-  /** Buffers `head` with a final field that lists one item per line. With `isJsonLines`, prints only the items. Throws `OutputClosed`. */
+  /**
+   * Buffers `head` with a final field that lists one item per line. With `isJsonLines`, prints only the items. Throws
+   * `OutputClosed`.
+   */
   jsonList(
     head: { readonly version: number; readonly [name: string]: unknown },
     name: string,

@@ -11,8 +11,8 @@ export function printResult(context: CommandContext, fields: object, printText: 
 }
 
 /**
- * Like `printResult`, for a list. In JSON, the items follow `fields` under the key `field`. As text, they're a table, or
- * `emptyMessage` if there are no items.
+ * Like `printResult`, for a list. In JSON, the items follow `fields` under the key `field`. As text, they're a table,
+ * or `emptyMessage` if there are no items.
  */
 export function printList(
   context: CommandContext,

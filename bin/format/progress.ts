@@ -1,9 +1,9 @@
 /**
- * Shows the progress of long operations on standard error. A terminal gets a single line that is redrawn. With `--progress`, a file or pipe
- * gets a new line every few seconds.
+ * Shows the progress of long operations on standard error. A terminal gets a single line that is redrawn. With
+ * `--progress`, a file or pipe gets a new line every few seconds.
  *
- * These operations often block the event loop, so we can't clean up in a signal handler. The cursor stays below the line, which leaves the
- * terminal usable if the process is killed.
+ * These operations often block the event loop, so we can't clean up in a signal handler. The cursor stays below the
+ * line, which leaves the terminal usable if the process is killed.
  */
 
 import type { CancelWait, Clock, Progress } from "../../src/ports.ts";
@@ -149,7 +149,9 @@ const gap = "  ";
 const minBarWidth = 10;
 const maxBarWidth = 40;
 
-/** Formats a progress line to fit in `width` columns. To make room, it drops the amount, then the bar, then the rate. */
+/**
+ * Formats a progress line to fit in `width` columns. To make room, it drops the amount, then the bar, then the rate.
+ */
 export function formatProgressLine(state: ProgressState, width: number, isUnicode: boolean): string {
   const prefix = [state.what, formatPercent(state)].filter((part) => part !== "");
   const amount = formatAmount(state);

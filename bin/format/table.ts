@@ -1,6 +1,6 @@
 /**
- * Tables and labeled lists. To fit a terminal, columns shrink and then the least important ones are dropped. Files and pipes get
- * everything.
+ * Tables and labeled lists. To fit a terminal, columns shrink and then the least important ones are dropped. Files and
+ * pipes get everything.
  *
  * IDs are never truncated, because users copy them. A row with a long ID continues on the next line.
  */
@@ -13,7 +13,9 @@ import { printable } from "./printable.ts";
 /** A column's heading, and how it adapts to a narrow terminal. */
 export interface Column {
   readonly heading: string;
-  /** How far the column may shrink before other columns are dropped. Columns without this shrink only as a last resort. */
+  /**
+   * How far the column may shrink before other columns are dropped. Columns without this shrink only as a last resort.
+   */
   readonly minWidth?: number;
   /** Columns with the highest number are dropped first. Omit it, or use 0, for an essential column. */
   readonly priority?: number;
@@ -51,7 +53,10 @@ export function printTable(output: Output, table: Table, indent = ""): void {
   for (const line of tableLines(table, available, colorize)) output.line(indent + line);
 }
 
-/** Yields a table's lines, at most `width` columns wide unless an ID is longer. If `width` is undefined, nothing is truncated. */
+/**
+ * Yields a table's lines, at most `width` columns wide unless an ID is longer. If `width` is undefined, nothing is
+ * truncated.
+ */
 export function* tableLines(
   { columns, rows }: Table,
   width: number | undefined,

@@ -1,6 +1,6 @@
 /**
- * Output, signal handling and logging for long-running commands. They never block on a slow terminal or pipe, and they shut down when their
- * terminal closes.
+ * Output, signal handling and logging for long-running commands. They never block on a slow terminal or pipe, and they
+ * shut down when their terminal closes.
  */
 
 import type { EventEmitter } from "node:events";
@@ -32,8 +32,8 @@ import { type DisplayZone, formatLocalTime } from "./times.ts";
 type Stream = NodeJS.WriteStream & { readonly _handle?: { setBlocking?(isBlocking: boolean): void } };
 
 /**
- * Makes all later writes to standard output and standard error non-blocking, including a handler's `console.log()`. `onDropped` is called
- * with the number of lines that a slow reader missed. Writes still block on Windows.
+ * Makes all later writes to standard output and standard error non-blocking, including a handler's `console.log()`.
+ * `onDropped` is called with the number of lines that a slow reader missed. Writes still block on Windows.
  */
 export function enableNonBlockingOutput(onDropped: (lineCount: number) => void): void {
   // Keep running if the reader goes away.
@@ -65,8 +65,8 @@ export interface CommandSignalActions extends Omit<SignalActions, "stop"> {
 }
 
 /**
- * Like `listenForSignals`, but in a terminal, SIGHUP means that the terminal was closed, so it stops the command. Returns a function that
- * removes the handlers.
+ * Like `listenForSignals`, but in a terminal, SIGHUP means that the terminal was closed, so it stops the command.
+ * Returns a function that removes the handlers.
  */
 export function listenToCommandSignals({ reload, ...actions }: CommandSignalActions): () => void {
   let isStopping = false;
@@ -96,7 +96,8 @@ export function listenToCommandSignals({ reload, ...actions }: CommandSignalActi
 }
 
 /**
- * Other processes may share this file and its blocking mode, so we set the mode before each write and restore it afterward for terminals.
+ * Other processes may share this file and its blocking mode, so we set the mode before each write and restore it
+ * afterward for terminals.
  */
 function writeNonBlocking(file: StdioFd, stream: Stream, bytes: Uint8Array): number {
   stream._handle?.setBlocking?.(false);
@@ -118,7 +119,10 @@ function redirectStream(stream: Stream, queue: OutputQueue): void {
 
 /** The dependencies of an `OutputQueue`. */
 export interface OutputQueueDeps {
-  /** Writes as much as possible without blocking, and returns the byte count. Throws if the write fails, as it does on a closed pipe. */
+  /**
+   * Writes as much as possible without blocking, and returns the byte count. Throws if the write fails, as it does on a
+   * closed pipe.
+   */
   readonly write: (bytes: Uint8Array) => number;
   readonly clock: Clock;
   /** Called when the reader has caught up after lines were dropped. */
@@ -248,7 +252,10 @@ const runLevels: Readonly<Record<RunEventType, LogLine["level"]>> = {
   RUN_CANCELLED: "info",
 };
 
-/** Creates the logger for a runtime, server or worker, and makes output non-blocking. `zone` applies to the timestamps in text logs. */
+/**
+ * Creates the logger for a runtime, server or worker, and makes output non-blocking. `zone` applies to the timestamps
+ * in text logs.
+ */
 export function createServiceLogger(level: LogLevel, zone: DisplayZone): Logger {
   const logger = createFormattedLogger(level, zone);
   enableNonBlockingOutput((lines) => logger.warn({ lines }, "Dropped output that wasn't read fast enough"));
@@ -304,7 +311,10 @@ export function logEvents(kron: EventEmitter<KronEvents>, logger: Logger): void 
   });
 }
 
-/** Waits for `shutdown`, which resolves to the number of interrupted attempts. Logs the result and returns the exit code. */
+/**
+ * Waits for `shutdown`, which resolves to the number of interrupted attempts. Logs the result and returns the exit
+ * code.
+ */
 export async function logShutdown(logger: Logger, name: string, shutdown: Promise<number>): Promise<ExitCodeValue> {
   const retryNote = "by default, they're retried on the next start";
   try {

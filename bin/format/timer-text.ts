@@ -28,7 +28,9 @@ import { printable, truncateText } from "./printable.ts";
 import type { LabeledValue } from "./table.ts";
 import { type DisplayZone, formatLocalTime } from "./times.ts";
 
-/** For example: `0 9 * * MON-FRI Europe/Rome`, `every 10s`, `after 1h`, `immediately` or `at 2026-11-24 07:00:00 CET`. */
+/**
+ * For example: `0 9 * * MON-FRI Europe/Rome`, `every 10s`, `after 1h`, `immediately` or `at 2026-11-24 07:00:00 CET`.
+ */
 export function formatSchedule(
   { schedule }: Pick<TimerDefinition, "schedule">,
   anchorMs: number,
@@ -84,7 +86,10 @@ export function formatReason(reason: string): string {
   return outcomeReasons[reason] ?? printable(reason);
 }
 
-/** For example: `module ./report.js (export run, process)`, `command pg_dump "a b"` or `POST https://…`. Undefined for a callback. */
+/**
+ * For example: `module ./report.js (export run, process)`, `command pg_dump "a b"` or `POST https://…`. Undefined for a
+ * callback.
+ */
 export function formatTarget(target: TargetSpec): string | undefined {
   switch (target.kind) {
     case "module": {
@@ -180,7 +185,10 @@ export function formatEventDetail(fields: Readonly<Record<string, unknown>>): st
   return parts.join(" ");
 }
 
-/** Formats a run's result as JSON or, for a command, as its exit code and last line of output: `exit code 0: 118 files copied`. */
+/**
+ * Formats a run's result as JSON or, for a command, as its exit code and last line of output:
+ * `exit code 0: 118 files copied`.
+ */
 export function formatResult(result: unknown, maxLength: number): string {
   if (!isPlainObject(result) || typeof result.exitCode !== "number" || typeof result.stdout !== "string") {
     return truncateText(formatJson(result), maxLength);
@@ -190,7 +198,8 @@ export function formatResult(result: unknown, maxLength: number): string {
   return truncateText(`exit code ${result.exitCode}${last === "" ? "" : `: ${last}`}`, maxLength);
 }
 
-// Run formatting for `kron search`, the history commands and the dashboard. Payload fields that may be secrets are redacted.
+// Run formatting for `kron search`, the history commands and the dashboard. Payload fields that may be secrets are
+// redacted.
 
 const maxPreviewLength = 80;
 const maxDetailLength = 120;
@@ -317,7 +326,10 @@ function formatProcessName({ name, host, pid }: ProcessName): string {
   return printable(`${name} on ${host} (pid ${pid})`);
 }
 
-/** For example, `50%, half of the files`. Progress from workers in other languages can have any shape, and is shown as JSON. */
+/**
+ * For example, `50%, half of the files`. Progress from workers in other languages can have any shape, and is shown as
+ * JSON.
+ */
 function formatProgress(progress: unknown): string | undefined {
   const { fraction, note } = (progress ?? {}) as { readonly fraction?: unknown; readonly note?: unknown };
   if (typeof fraction !== "number") return payloadPreview(progress);

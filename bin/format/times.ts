@@ -60,7 +60,9 @@ export function formatTimeInline(ms: number, zone: DisplayZone, nowMs: number): 
   return `${formatLocalTime(ms, zone)} (${formatRelativeTime(ms, nowMs)})`;
 }
 
-/** Throws `KRON_ZONE_INVALID` if `name` isn't a time zone. `source` names the flag or environment variable in the error. */
+/**
+ * Throws `KRON_ZONE_INVALID` if `name` isn't a time zone. `source` names the flag or environment variable in the error.
+ */
 export function checkZone(name: string, source: string): void {
   systemZones().get(name, source);
 }

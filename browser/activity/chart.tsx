@@ -1,6 +1,6 @@
 /**
- * The activity chart: completed runs, failed attempts, and backlog on one time axis. Each lane has its own scale, so that throughput can't
- * hide failures.
+ * The activity chart: completed runs, failed attempts, and backlog on one time axis. Each lane has its own scale, so
+ * that throughput can't hide failures.
  */
 
 import type { ComponentChildren, VNode } from "preact";
@@ -42,7 +42,10 @@ const characterWidth = 6.4;
 /** Below this share of attempts, failures are drawn in gray. */
 const notableFailureShare = 0.05;
 
-/** The Activity section, for one queue or for everything. It loads its own data, for the range in the URL's `range` parameter. */
+/**
+ * The Activity section, for one queue or for everything. It loads its own data, for the range in the URL's `range`
+ * parameter.
+ */
 export function ActivityChart({ queue }: { readonly queue?: string | undefined }): VNode {
   const { query } = currentRoute();
   const ranges = Object.keys(activityRanges) as ActivityRange[];
@@ -364,7 +367,10 @@ function FailureBars(props: {
   );
 }
 
-/** Returns per-minute rates. The bucket in progress is topped up from the previous one, so it's neither a dip nor a spike. */
+/**
+ * Returns per-minute rates. The bucket in progress is topped up from the previous one, so it's neither a dip nor a
+ * spike.
+ */
 function ratesOf(activity: Activity, countOf: (bucket: ActivityBucket) => number): readonly (number | undefined)[] {
   const { buckets, stepMs, atMs } = activity;
   const counts = countsOf(buckets, countOf);

@@ -25,8 +25,8 @@ export function countsOf(
 }
 
 /**
- * Returns SVG paths for a stepped line and the area under it. Bucket `i` spans `edges[i]` to `edges[i + 1]`, at the height `ys[i]`. Both
- * paths break where that's undefined.
+ * Returns SVG paths for a stepped line and the area under it. Bucket `i` spans `edges[i]` to `edges[i + 1]`, at the
+ * height `ys[i]`. Both paths break where that's undefined.
  */
 export function stepPaths(
   edges: readonly number[],

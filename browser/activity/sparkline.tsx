@@ -9,7 +9,10 @@ const height = 22;
 /** Buckets are drawn in pairs, since a single one would be narrower than two pixels. */
 const bucketsPerStep = 2;
 
-/** Completed jobs, with failed attempts stacked on top. `series` is undefined for a queue without activity, which gets a flat line. */
+/**
+ * Completed jobs, with failed attempts stacked on top. `series` is undefined for a queue without activity, which gets a
+ * flat line.
+ */
 export function ActivitySparkline({ series }: { readonly series: ActivitySeries | undefined }): VNode {
   const all = series?.buckets ?? [];
   const steps = Array.from({ length: all.length / bucketsPerStep }, (_, index) => {

@@ -16,7 +16,10 @@ import { DescriptionList, formatApiError } from "../components.tsx";
 import { callApi, connection, newRequestId, toApiError } from "../connection.ts";
 import { useLive, usePageState } from "../live.ts";
 
-/** The jobs to act on: those in `ids`, or else all that match. Jobs that have left `state` by the time of the change are skipped. */
+/**
+ * The jobs to act on: those in `ids`, or else all that match. Jobs that have left `state` by the time of the change are
+ * skipped.
+ */
 export interface JobSelection {
   readonly queue: string | undefined;
   readonly state: JobState;
@@ -49,7 +52,8 @@ export function JobActionDialog(
   const { action, close, onResult } = props;
   const { times } = usePageState();
   const timezone = times.zone.name;
-  // Capture the request when the dialog opens, so we apply exactly what the user confirmed and can safely resubmit after an error.
+  // Capture the request when the dialog opens, so we apply exactly what the user confirmed and can safely resubmit
+  // after an error.
   const [{ selection, requestId }] = useState(() => ({
     selection: { ...props.selection, asOfMs: props.selection.asOfMs ?? connection.nowMs() },
     requestId: newRequestId(),

@@ -1,4 +1,7 @@
-/** The job list: a tab for each state, a filter, paging, and bulk actions. The URL has the `state`, filter (`q`), and page (`after`). */
+/**
+ * The job list: a tab for each state, a filter, paging, and bulk actions. The URL has the `state`, filter (`q`), and
+ * page (`after`).
+ */
 
 import type { VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
@@ -19,7 +22,9 @@ import { useLive, usePageState } from "../live.ts";
 import { currentRoute, hrefWithQuery, jobHref, queueHref, timerHref } from "../route.ts";
 import { JobActionDialog, type JobSelection, ResultMessage } from "./job-actions.tsx";
 
-/** A page of jobs, and the request for it. While a new request is loading or invalid, the previous page stays on screen. */
+/**
+ * A page of jobs, and the request for it. While a new request is loading or invalid, the previous page stays on screen.
+ */
 interface LoadedPage extends JobPage {
   readonly queue: string | undefined;
   readonly state: JobState;
@@ -187,7 +192,9 @@ function SelectionSummary({ page, selected, select }: SelectionProps): VNode {
   );
 }
 
-/** Rows have checkboxes if `select` is set. Recurring timers can't be selected, and link to the Timer screen instead. */
+/**
+ * Rows have checkboxes if `select` is set. Recurring timers can't be selected, and link to the Timer screen instead.
+ */
 function JobTable(props: {
   readonly page: LoadedPage;
   readonly rows: readonly JobRow[];
@@ -301,7 +308,10 @@ function EmptyList({ page: { state, query, cursor, next } }: { readonly page: Lo
   );
 }
 
-/** Cursors are forward-only, so this tracks visited pages for "Previous". After a reload or from a shared link, it offers "First page". */
+/**
+ * Cursors are forward-only, so this tracks visited pages for "Previous". After a reload or from a shared link, it
+ * offers "First page".
+ */
 function Pager({ page }: { readonly page: LoadedPage }): VNode | null {
   const { state, cursor, next, rows } = page;
   const [visited] = useState(() => new Map<string, { readonly previous: string; readonly offset: number }>());

@@ -1,4 +1,7 @@
-/** The Failures screen: dead runs from the last 24 hours, plus recurring timers that are still failing, grouped by error. */
+/**
+ * The Failures screen: dead runs from the last 24 hours, plus recurring timers that are still failing, grouped by
+ * error.
+ */
 
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
@@ -23,7 +26,8 @@ export async function failuresScreen(): Promise<ScreenView> {
 
 function Failures({ list }: { readonly list: FailureList }): VNode {
   const { fromMs, count, groupCount, groups, isComplete } = list;
-  // Earlier errors are only listed while they're unresolved, and `count` excludes their runs. Some may be among the omitted groups.
+  // Earlier errors are only listed while they're unresolved, and `count` excludes their runs. Some may be among the
+  // omitted groups.
   const earlierCount = groups.filter((group) => group.lastAtMs < fromMs).length;
   const recentCount = Math.min(count, groupCount - earlierCount);
   const openCount = groups.filter((group) => group.openCount > 0).length;

@@ -239,7 +239,8 @@ function Actions({ job, payload, onResult }: ActionProps & { readonly payload: u
   const { times } = usePageState();
   const { id, queue, state, task } = job;
   const [isBusy, setBusy] = useState(false);
-  // This state lives here rather than in the button, which disappears if the job's state changes while the dialog is open.
+  // This state lives here rather than in the button, which disappears if the job's state changes while the dialog is
+  // open.
   const [request, setRequest] = useState<{ readonly action: JobAction; readonly selection: JobSelection }>();
   const [isEditing, setEditing] = useState(false);
 

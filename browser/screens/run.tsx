@@ -51,7 +51,10 @@ import { type Attempt, Attempts } from "../small-charts.tsx";
 import { outcomeLabels, type TimeFormatter, timerGroupName } from "../text.ts";
 import { groupHref } from "./failures.tsx";
 
-/** Route: `#/run/report?run=…`. Without `run`, shows the oldest unfinished run, or else the latest one. A job's run redirects to the job. */
+/**
+ * Route: `#/run/report?run=…`. Without `run`, shows the oldest unfinished run, or else the latest one. A job's run
+ * redirects to the job.
+ */
 export async function runScreen(route: Route): Promise<ScreenView> {
   const { id, query } = route;
   const runId = query.get("run") ?? query.get("shown");
@@ -185,16 +188,16 @@ function Actions({
 }
 
 /**
- * Pins the current run in the URL, which would otherwise switch to the new run. Uses `shown` because changing `run` remounts the screen and
- * would lose the action's result.
+ * Pins the current run in the URL, which would otherwise switch to the new run. Uses `shown` because changing `run`
+ * remounts the screen and would lose the action's result.
  */
 function pinRunInUrl({ entry }: RunExplanation): void {
   if (!currentRoute().query.has("run")) replaceQuery({ shown: entry?.runId });
 }
 
 /**
- * Whether `timer.retry` applies. It's preferable to a trigger because it reuses the stored payload with its types intact, but works only
- * for the latest run.
+ * Whether `timer.retry` applies. It's preferable to a trigger because it reuses the stored payload with its types
+ * intact, but works only for the latest run.
  */
 function canRetry({ entry, latest, timer }: RunExplanation): boolean {
   const isBusy = timer?.state === "running" || timer?.state === "retrying" || timer?.state === "waiting";
@@ -305,7 +308,10 @@ export function RunOutput({
   );
 }
 
-/** Shows the last error with its stack trace, plus any earlier errors with a different message. `children` extend the summary line. */
+/**
+ * Shows the last error with its stack trace, plus any earlier errors with a different message. `children` extend the
+ * summary line.
+ */
 export function Errors({
   failures,
   hasRecovered,

@@ -16,7 +16,10 @@ import { outcomeLabels } from "../text.ts";
 import { stateIcons } from "./job.tsx";
 
 const pageSize = 50;
-/** Each search call has a time budget and returns a cursor. This limits how many calls the screen makes to fill one page. */
+/**
+ * Each search call has a time budget and returns a cursor. This limits how many calls the screen makes to fill one
+ * page.
+ */
 const maxCallsPerPage = 8;
 const excerptChars = 140;
 

@@ -1,4 +1,7 @@
-/** The parts of the timeline that span all rows: the time axis, run totals, downtime, restarts, DST changes, and the "now" line. */
+/**
+ * The parts of the timeline that span all rows: the time axis, run totals, downtime, restarts, DST changes, and the
+ * "now" line.
+ */
 
 import type { VNode } from "preact";
 import type { TimelineView } from "../../src/api/dashboard/responses.ts";
@@ -169,7 +172,10 @@ function dayLabels(context: ChartContext): Label[] {
   });
 }
 
-/** Places each annotation to the right or left of its column, falling back to the short text. Annotations that don't fit are dropped. */
+/**
+ * Places each annotation to the right or left of its column, falling back to the short text. Annotations that don't fit
+ * are dropped.
+ */
 function placeAnnotations({ view, scale, times }: ChartContext): Label[] {
   const candidates: { readonly fromMs: number; readonly toMs: number; readonly texts: readonly string[] }[] = [];
   for (const { kind, atMs, offsetBeforeMs, offsetAfterMs, zone } of zoneChangesInView(

@@ -1,4 +1,6 @@
-/** Draws one timeline row and builds its tooltips. A single timer gets one mark per run, and a group gets an area chart. */
+/**
+ * Draws one timeline row and builds its tooltips. A single timer gets one mark per run, and a group gets an area chart.
+ */
 
 import type { VNode } from "preact";
 import type { Mark, TimelineRow, TimelineView } from "../../src/api/dashboard/responses.ts";
@@ -411,7 +413,10 @@ function widen({ left, right }: Span, minWidth: number, { scale }: Drawing): Pic
   return { left: from, right: from + width };
 }
 
-/** Returns the median gap between neighbors, or Infinity if there are so few that they should always be drawn individually. */
+/**
+ * Returns the median gap between neighbors, or Infinity if there are so few that they should always be drawn
+ * individually.
+ */
 function medianGap(positions: readonly number[]): number {
   const gaps = positions.slice(1).map((x, index) => x - (positions[index] ?? 0));
   return gaps.length < 4 ? Number.POSITIVE_INFINITY : (gaps.sort((a, b) => a - b)[gaps.length >> 1] ?? 0);
@@ -426,7 +431,10 @@ function formatSpan({ fromMs, toMs }: Span, times: TimeFormatter): string {
   return `${times.when(fromMs, { hasSeconds })} to ${times.clock(toMs, { hasSeconds })}`;
 }
 
-/** Links to a search for a span's runs. Buckets use a run's start time and search uses its finish time, so the range is extended. */
+/**
+ * Links to a search for a span's runs. Buckets use a run's start time and search uses its finish time, so the range is
+ * extended.
+ */
 function spanSearchHref({ row, view }: Drawing, { fromMs, toMs }: Span, term = ""): string {
   const instant = (atMs: number): string => `${new Date(atMs).toISOString().slice(0, 19)}Z`;
   return searchHref(

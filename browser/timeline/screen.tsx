@@ -1,4 +1,7 @@
-/** The Timeline screen: past, upcoming, and missed runs. Each row pairs an SVG chart with a link that handles keyboard navigation. */
+/**
+ * The Timeline screen: past, upcoming, and missed runs. Each row pairs an SVG chart with a link that handles keyboard
+ * navigation.
+ */
 
 import { Fragment, type TargetedPointerEvent, type VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";

@@ -62,7 +62,10 @@ export interface Area {
   readonly height: number;
 }
 
-/** Draws counts as a stepped line with a light fill. The outline is left open at the chart's edges and at the "now" line. */
+/**
+ * Draws counts as a stepped line with a light fill. The outline is left open at the chart's edges and at the "now"
+ * line.
+ */
 export function steppedArea({ className, steps, maxCount, bottom, height }: Area, scale: Scale): VNode | null {
   if (steps.length === 0) return null;
   const isAtEdge = (x: number): boolean =>

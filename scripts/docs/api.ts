@@ -95,8 +95,8 @@ function renderInterface(symbol: ts.Symbol, node: ts.InterfaceDeclaration): stri
 }
 
 /**
- * A union of objects is listed one variant at a time. The definition of a computed or deeply nested type is unreadable, so only the names
- * of its members are shown.
+ * A union of objects is listed one variant at a time. The definition of a computed or deeply nested type is unreadable,
+ * so only the names of its members are shown.
  */
 function renderAlias(symbol: ts.Symbol, node: ts.TypeAliasDeclaration): string {
   const head = `type ${symbol.name}${typeParametersOf(node)} =`;

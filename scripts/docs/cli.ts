@@ -85,7 +85,9 @@ function prose(helpText: string): string {
   return sentence(inline(helpText));
 }
 
-/** Converts plain help text to Markdown: flags and environment variables become code, and markup characters are escaped. */
+/**
+ * Converts plain help text to Markdown: flags and environment variables become code, and markup characters are escaped.
+ */
 function inline(helpText: string): string {
   return helpText.replace(
     /`[^`]*`|(?<![\w-])--?[a-z][\w-]*|\$\{[^}]*\}|\$?\b[A-Z]+_[A-Z_]+(?:=\w+)?|[<*]/g,

@@ -1,4 +1,7 @@
-/** `npm run docs`: writes docs/reference/ from the code. With `--check`, it writes nothing and fails if a page is out of date. */
+/**
+ * `npm run docs`: writes docs/reference/ from the code. With `--check`, it writes nothing and fails if a page is out of
+ * date.
+ */
 
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";

@@ -41,7 +41,9 @@ export function sentence(phrase: string): string {
     .replace(/(?<=[^.])$/, ".");
 }
 
-/** Converts repository paths such as `docs/limits.md`, bare or in a Markdown link, to links relative to docs/reference/. */
+/**
+ * Converts repository paths such as `docs/limits.md`, bare or in a Markdown link, to links relative to docs/reference/.
+ */
 export function resolvePageLinks(text: string): string {
   return text
     .replace(/(?<!\]\()\bdocs\/([\w/-]+\.md)(#[\w-]+)?/g, "[$1]($&)")

@@ -1,7 +1,7 @@
 /**
- * Test deadlines that catch hangs without failing on a slow machine. At least every 20 seconds, a deadline times a fixed workload and
- * scales the elapsed time to match: if the workload takes five times as long as usual, only a fifth of the time counts. Tests that wait in
- * real time should use `until`.
+ * Test deadlines that catch hangs without failing on a slow machine. At least every 20 seconds, a deadline times a
+ * fixed workload and scales the elapsed time to match: if the workload takes five times as long as usual, only a fifth
+ * of the time counts. Tests that wait in real time should use `until`.
  */
 
 import { pbkdf2 } from "node:crypto";
@@ -65,8 +65,8 @@ async function measureSlowness(): Promise<number> {
 }
 
 /**
- * Polls `poll` until it returns something other than `undefined` or `false`, and resolves to that value. On timeout, rejects with
- * `description` in the message.
+ * Polls `poll` until it returns something other than `undefined` or `false`, and resolves to that value. On timeout,
+ * rejects with `description` in the message.
  */
 export async function until<Result>(
   poll: () => Result | Promise<Result>,

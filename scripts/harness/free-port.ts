@@ -2,8 +2,8 @@ import { createSocket } from "node:dgram";
 import { createServer } from "node:net";
 
 /**
- * Returns a free port below the ephemeral range, so an outgoing connection can't take it first. This process holds the UDP port with the
- * same number, which reserves it against other test processes.
+ * Returns a free port below the ephemeral range, so an outgoing connection can't take it first. This process holds the
+ * UDP port with the same number, which reserves it against other test processes.
  */
 export async function freePort(): Promise<number> {
   for (;;) {

@@ -68,7 +68,10 @@ export class PostgresServer {
     this.#settings = settings;
   }
 
-  /** Creates a database and starts its server, with `settings` such as `fsync=off`. Throws if PostgreSQL isn't installed. */
+  /**
+   * Creates a database and starts its server, with `settings` such as `fsync=off`. Throws if PostgreSQL isn't
+   * installed.
+   */
   static async start(...settings: readonly string[]): Promise<PostgresServer> {
     const initdb = findPostgres("initdb");
     if (initdb === undefined) throw new Error(postgresMissing);
@@ -133,7 +136,9 @@ export class PostgresServer {
     });
   }
 
-  /** Opens a repeatable-read transaction and exports its snapshot. Pass the result to `dump` to dump that point in time. */
+  /**
+   * Opens a repeatable-read transaction and exports its snapshot. Pass the result to `dump` to dump that point in time.
+   */
   async openSnapshot(): Promise<OpenSnapshot> {
     const child = spawn(findPostgres("psql") ?? "", ["-XAtq", this.url], { stdio: ["pipe", "pipe", "ignore"] });
     const closed = once(child, "close");
@@ -182,7 +187,9 @@ export class PostgresServer {
     await until(isReady, `PostgreSQL on port ${this.port}`);
   }
 
-  /** Stops the server. `SIGINT` is a clean shutdown, `SIGQUIT` skips the checkpoint, and `SIGKILL` simulates a crash. */
+  /**
+   * Stops the server. `SIGINT` is a clean shutdown, `SIGQUIT` skips the checkpoint, and `SIGKILL` simulates a crash.
+   */
   async stop(signal: "SIGINT" | "SIGQUIT" | "SIGKILL" = "SIGINT"): Promise<void> {
     const child = this.#process;
     this.#process = undefined;
@@ -199,7 +206,10 @@ export class PostgresServer {
   }
 }
 
-/** Creates the cluster in `directory`/data. `initdb` takes a second of CPU time, so the first test caches its output for the rest. */
+/**
+ * Creates the cluster in `directory`/data. `initdb` takes a second of CPU time, so the first test caches its output for
+ * the rest.
+ */
 function createData(initdb: string, directory: string): void {
   const user = unprivilegedUser(directory);
   if (existsSync(emptyData)) {
@@ -214,7 +224,10 @@ function createData(initdb: string, directory: string): void {
   renameSync(unfinished, emptyData);
 }
 
-/** PostgreSQL won't run as root. Under root, this hands `directory` to the `postgres` user and returns that user's spawn options. */
+/**
+ * PostgreSQL won't run as root. Under root, this hands `directory` to the `postgres` user and returns that user's spawn
+ * options.
+ */
 export function unprivilegedUser(directory: string): { uid?: number; gid?: number } {
   if (process.getuid?.() !== 0) return {};
   const idOf = (option: string): number => Number(execFileSync("id", [option, "postgres"], { encoding: "utf8" }));

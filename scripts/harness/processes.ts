@@ -9,8 +9,8 @@ import { quiet } from "./quiet.ts";
 let reaper: Reaper | undefined;
 
 /**
- * Kills the process group led by `child` when this process exits, for any reason. The runner can't, because it doesn't know about that
- * group.
+ * Kills the process group led by `child` when this process exits, for any reason. The runner can't, because it doesn't
+ * know about that group.
  */
 export function killOnExit(child: ChildProcess): void {
   reaper ??= new Reaper({ clock: systemClock(), random: systemRandom(), logger: quiet, graceMs: 1_000 });

@@ -62,7 +62,10 @@ interface Source extends Pick<WrittenBackup, "snapshotCause" | "isHistoryDamaged
   readonly digest: string;
 }
 
-/** Bounds the retries, since a concurrent writer can keep replacing the snapshot or pruning segments before we read them. */
+/**
+ * Bounds the retries, since a concurrent writer can keep replacing the snapshot or pruning segments before we read
+ * them.
+ */
 const maxAttempts = 10;
 /** Attempts that use the newest snapshot before falling back to the older one. Each attempt also retries internally. */
 const attemptsWithNewest = 1;
@@ -142,7 +145,10 @@ async function writeOnce(
   }
 }
 
-/** Whether a read failed because a writer changed or removed the file, rather than for a lasting reason such as its permissions. */
+/**
+ * Whether a read failed because a writer changed or removed the file, rather than for a lasting reason such as its
+ * permissions.
+ */
 function isConcurrentChange({ cause, details }: KronError): boolean {
   if (details?.keptChanging === true) return true;
   // The missing path could also be the temporary directory.
@@ -218,7 +224,8 @@ async function putHistory(history: History, batch: SnapshotBatch, progress: Prog
   for (const block of recent.waiting) put(deflateBlockSync(block));
 
   const pruneRecord = await readPruneRecord(archive);
-  // A running scheduler may have pruned rows newer than the backup. Clip those ranges, since a restored directory will reuse the numbers.
+  // A running scheduler may have pruned rows newer than the backup. Clip those ranges, since a restored directory will
+  // reuse the numbers.
   const ranges = pruneRecord.ranges
     .filter(({ firstSeq }) => firstSeq <= count)
     .map((range) => ({ ...range, lastSeq: Math.min(range.lastSeq, count) }));
@@ -252,8 +259,8 @@ async function verifyBackup(path: string, source: Source, progress: Progress): P
   }
 }
 
-// A snapshot backend for backups. It reads through to the source, and a checkpoint into it writes a standalone file containing the source's
-// data plus the new changes. The source isn't modified.
+// A snapshot backend for backups. It reads through to the source, and a checkpoint into it writes a standalone file
+// containing the source's data plus the new changes. The source isn't modified.
 
 interface BackupBackendOptions {
   readonly disk: Disk;
@@ -314,8 +321,8 @@ export interface OpenedBackup {
 }
 
 /**
- * Opens and verifies a backup. Rejects with `KRON_PATH_NOT_FOUND` if the file doesn't exist, `KRON_OPTION_INVALID` if it's an export, or a
- * `KRON_SNAPSHOT_…` code if it's unusable.
+ * Opens and verifies a backup. Rejects with `KRON_PATH_NOT_FOUND` if the file doesn't exist, `KRON_OPTION_INVALID` if
+ * it's an export, or a `KRON_SNAPSHOT_…` code if it's unusable.
  */
 export async function openBackup(path: string, progress: Progress): Promise<OpenedBackup> {
   const stats = nodeDisk.stat(path);

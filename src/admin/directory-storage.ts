@@ -1,4 +1,7 @@
-/** Implements `Storage` for a data directory. Most commands only use the socket, so the code that reads files is loaded on demand. */
+/**
+ * Implements `Storage` for a data directory. Most commands only use the socket, so the code that reads files is loaded
+ * on demand.
+ */
 
 import { existsSync, realpathSync } from "node:fs";
 import type { RuntimeClient } from "../api/contract/operations.ts";

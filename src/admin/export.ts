@@ -1,4 +1,7 @@
-/** The `kron export` format: a header line, then the queues, the timers, and the run history. See docs/operations/backup.md. */
+/**
+ * The `kron export` format: a header line, then the queues, the timers, and the run history. See
+ * docs/operations/backup.md.
+ */
 
 import type { FinishedRun } from "../core/model/history.ts";
 import { Status } from "../core/model/outcome.ts";
@@ -32,7 +35,9 @@ export interface ExportSource {
   /** The journal's ID. */
   readonly uuid: Uint8Array | undefined;
   readonly nowMs: number;
-  /** The number of timer lines that follow. `kron import` rejects the file as incomplete if it finds a different number. */
+  /**
+   * The number of timer lines that follow. `kron import` rejects the file as incomplete if it finds a different number.
+   */
   readonly timerCount: number;
   readonly hasHistory: boolean;
 }
@@ -48,7 +53,10 @@ export interface TimerLine {
 export interface ExportSelection {
   /** Timers by ID, then tasks' jobs in queue order, which an import recreates from the order of the lines. */
   readonly timerIndexes: readonly number[];
-  /** Unfinished jobs that have a run or dependencies. `schedule` can't recreate their attempts, their keys, or the results they need. */
+  /**
+   * Unfinished jobs that have a run or dependencies. `schedule` can't recreate their attempts, their keys, or the
+   * results they need.
+   */
   readonly omittedIds: readonly string[];
 }
 
@@ -90,7 +98,10 @@ export function headerLine(state: State, { version, uuid, nowMs, timerCount, has
   };
 }
 
-/** Builds a line for each queue that has a pause or overridden limits. Queues themselves are declared in code, so they aren't exported. */
+/**
+ * Builds a line for each queue that has a pause or overridden limits. Queues themselves are declared in code, so they
+ * aren't exported.
+ */
 export function queueLines({ queues }: State): object[] {
   const keys = new Set([...queues.pauses.keys(), ...queues.overrides.keys(), ...queues.groupPauses.byQueue.keys()]);
   return [...keys].sort().map((key) => {
@@ -111,7 +122,9 @@ export function queueLines({ queues }: State): object[] {
   });
 }
 
-/** Builds a timer's line. Unless `withSecrets` is set, secrets are replaced with `[redacted]` and listed in `redacted`. */
+/**
+ * Builds a timer's line. Unless `withSecrets` is set, secrets are replaced with `[redacted]` and listed in `redacted`.
+ */
 export function timerLine(state: State, timerIndex: number, withSecrets: boolean): TimerLine {
   const { timers, definitions } = state;
   const unredacted = definitions.get(timers.definition.get(timerIndex));
@@ -142,7 +155,10 @@ export function timerLine(state: State, timerIndex: number, withSecrets: boolean
   };
 }
 
-/** Moves a single attempt out of `retry` if the job inherits `maxInterruptions`. An import would otherwise read that as at most once. */
+/**
+ * Moves a single attempt out of `retry` if the job inherits `maxInterruptions`. An import would otherwise read that as
+ * at most once.
+ */
 function withCrashRecovery(options: { readonly retry?: unknown }): object {
   if (!isPlainObject(options.retry)) return options;
 

@@ -1,4 +1,7 @@
-/** Parses an export, validating each timer the same way `schedule` does. Collects errors instead of stopping at the first. */
+/**
+ * Parses an export, validating each timer the same way `schedule` does. Collects errors instead of stopping at the
+ * first.
+ */
 
 import type { InputOf } from "../api/contract/operations.ts";
 import { parseInput } from "../api/contract/params.ts";
@@ -30,7 +33,9 @@ export interface ImportedTimer {
   readonly id: string;
   /** The options to pass to `schedule`. */
   readonly options: RawOptions;
-  /** The time to compute the schedule from, chosen so that the next due time matches the export's. Undefined means now. */
+  /**
+   * The time to compute the schedule from, chosen so that the next due time matches the export's. Undefined means now.
+   */
   readonly fromMs: number | undefined;
   readonly isPaused: boolean;
   /** How many runs have already counted toward the timer's `times` limit. */

@@ -76,7 +76,10 @@ const maxScanAttempts = 20;
 
 class ScanStopped extends Error {}
 
-/** Visits the entries starting at index `from`. Returns undefined if `visit` stopped the scan. Throws `KRON_PATH_NOT_FOUND`. */
+/**
+ * Visits the entries starting at index `from`. Returns undefined if `visit` stopped the scan. Throws
+ * `KRON_PATH_NOT_FOUND`.
+ */
 export function scanJournal(dataDir: string, from: number, visit: EntryVisitor): JournalReadResult | undefined {
   checkDirectory(dataDir);
   let next = from;
@@ -114,7 +117,10 @@ export function recordJson(record: LogRecord): object {
   return { kind: kindName(kind), ...Object.fromEntries(namedFields) };
 }
 
-/** Decodes a payload or result. A dump can start anywhere, so it doesn't know whether the field is an inline value from format 1. */
+/**
+ * Decodes a payload or result. A dump can start anywhere, so it doesn't know whether the field is an inline value from
+ * format 1.
+ */
 function valueJson(field: unknown): unknown {
   const isEncoded = field instanceof Uint8Array && scanMsgpack(field, 0, field.length) === undefined;
   return isEncoded ? decodeValue(field as EncodedValue) : field;
@@ -145,7 +151,8 @@ export async function repairDirectory(
   const clock = systemClock();
   const base = await readReplayBase(dataDir, nodeDisk, clock);
 
-  // Read first, so we don't create a lock file in a directory with no journal, or truncate data written by a newer version.
+  // Read first, so we don't create a lock file in a directory with no journal, or truncate data written by a newer
+  // version.
   const journalResult = readJournal(dataDir, nodeDisk, rejectNewerVersion, { base });
   if (base === undefined) checkHasJournal(dataDir, journalResult);
   return { ...repairJournal(dataDir, nodeDisk, { acceptLoss, clock, base }), snapshotIndex: base?.index ?? 0 };
@@ -164,7 +171,10 @@ export interface CompactOptions extends LockOptions {
   readonly onHistoryRestored: (restoredRows: number, lostRows: number) => void;
 }
 
-/** Locks and compacts a directory, repairing damaged history where possible. Rejects with `KRON_DIR_LOCKED` if Kron is running there. */
+/**
+ * Locks and compacts a directory, repairing damaged history where possible. Rejects with `KRON_DIR_LOCKED` if Kron is
+ * running there.
+ */
 export async function compactDirectory(options: CompactOptions): Promise<CompactResult> {
   const { dataDir } = options;
   const snapshots = backendKinds.flatMap((kind) => [snapshotPath(dataDir, kind), olderSnapshotPath(dataDir, kind)]);
@@ -216,8 +226,8 @@ async function compact(options: CompactOptions, { mayRepair = true } = {}): Prom
 }
 
 /**
- * If any of the first `count` history rows are missing or damaged, rewrites every row that can be rebuilt from the journal. Resolves to
- * whether it wrote anything. The caller must hold the lock.
+ * If any of the first `count` history rows are missing or damaged, rewrites every row that can be rebuilt from the
+ * journal. Resolves to whether it wrote anything. The caller must hold the lock.
  */
 async function repairHistory(
   { dataDir: directory, onHistoryRestored, progress }: CompactOptions,

@@ -21,7 +21,10 @@ export interface LockOptions extends Pick<DirectoryOptions, "dataDir" | "progres
   readonly onNotice: (notice: DirectoryNotice) => void;
 }
 
-/** Locks the data directory, creating it if necessary, calls `work`, and closes it again. Rejects with any journal or snapshot error. */
+/**
+ * Locks the data directory, creating it if necessary, calls `work`, and closes it again. Rejects with any journal or
+ * snapshot error.
+ */
 export async function withLockedDirectory<T>(
   options: LockOptions,
   work: (directory: OpenedDirectory, settings: DirectorySettings) => Promise<T>,
@@ -31,7 +34,10 @@ export async function withLockedDirectory<T>(
   return work(directory, settings).finally(close);
 }
 
-/** Locks the data directory for an offline client, creating it if necessary. Rejects with the same errors as `withLockedDirectory`. */
+/**
+ * Locks the data directory for an offline client, creating it if necessary. Rejects with the same errors as
+ * `withLockedDirectory`.
+ */
 export async function openForWriting(options: LockOptions): Promise<WritableState> {
   const { directory, close } = await lockDirectory(options);
   const { journal, snapshot, history } = directory;

@@ -1,6 +1,6 @@
 /**
- * Serves the scheduler's API from stored data, using an engine that never starts. Sharing the engine keeps offline and live responses
- * consistent.
+ * Serves the scheduler's API from stored data, using an engine that never starts. Sharing the engine keeps offline and
+ * live responses consistent.
  */
 
 import { type Caller, methodNames, operations, type RuntimeClient } from "../api/contract/operations.ts";
@@ -31,8 +31,8 @@ export interface WritableState extends ReadableState {
 }
 
 /**
- * Creates a client that closes `data` when it's closed. `location` is for error messages, as in "in /var/lib/kron". `nowMs` overrides
- * the time for read-only data, so it never reaches the log.
+ * Creates a client that closes `data` when it's closed. `location` is for error messages, as in "in /var/lib/kron".
+ * `nowMs` overrides the time for read-only data, so it never reaches the log.
  */
 export function createOfflineClient(
   data: (ReadableState | WritableState) & Pick<Offline, "runtime">,

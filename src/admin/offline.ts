@@ -41,7 +41,9 @@ export interface Offline extends DirectoryReadResult {
 /** Bounds the retries, since a writer that checkpoints often may replace the files several times. */
 const maxAttempts = 20;
 
-/** Loads a data directory. Rejects with `KRON_PATH_NOT_FOUND` if it has no data, or with any error from `readDirectory`. */
+/**
+ * Loads a data directory. Rejects with `KRON_PATH_NOT_FOUND` if it has no data, or with any error from `readDirectory`.
+ */
 export async function openOffline(options: DirectoryOptions): Promise<Offline> {
   const { dataDir, progress } = options;
   checkDirectory(dataDir);
@@ -71,7 +73,10 @@ export function emptyDirectory(directory: string): Omit<Offline, keyof Directory
   };
 }
 
-/** Like `openOffline`, but starts from entry 1 or the older snapshot if it can, so that `watch` sees as many entries as possible. */
+/**
+ * Like `openOffline`, but starts from entry 1 or the older snapshot if it can, so that `watch` sees as many entries as
+ * possible.
+ */
 export async function replayDirectory(options: DirectoryOptions, watch: ReadDirectoryOptions): Promise<Offline> {
   const { dataDir, progress } = options;
   checkDirectory(dataDir);
@@ -102,8 +107,8 @@ function toOffline(options: DirectoryOptions, directory: DirectoryReadResult): O
 }
 
 /**
- * Calls `read`, retrying if a concurrent writer replaced the files. That shows up as `KRON_SNAPSHOT_FAILED`, or as a result for which
- * `isStale` is true.
+ * Calls `read`, retrying if a concurrent writer replaced the files. That shows up as `KRON_SNAPSHOT_FAILED`, or as a
+ * result for which `isStale` is true.
  */
 export async function retryOnConcurrentWrite<T>(
   read: () => Promise<T>,

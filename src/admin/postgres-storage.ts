@@ -1,6 +1,6 @@
 /**
- * Implements `Storage` for a PostgreSQL schema. It reads and writes the tables directly, except for the snapshot, which must be downloaded
- * to a temporary file before it can be loaded.
+ * Implements `Storage` for a PostgreSQL schema. It reads and writes the tables directly, except for the snapshot, which
+ * must be downloaded to a temporary file before it can be loaded.
  */
 
 import type { RuntimeClient } from "../api/contract/operations.ts";

@@ -1,6 +1,6 @@
 /**
- * Checks whether a path is a data directory, and whether a scheduler is running in it. Never takes the lock, since that could stop a
- * scheduler from starting.
+ * Checks whether a path is a data directory, and whether a scheduler is running in it. Never takes the lock, since that
+ * could stop a scheduler from starting.
  */
 
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
@@ -38,8 +38,8 @@ export function presenceOf(state: State, isHeld: boolean): RuntimePresence {
 const recreateTimeoutMs = 5_000;
 
 /**
- * Waits while a running scheduler recreates its deleted directory. Otherwise a command would find nothing there, or create an empty
- * directory in its place.
+ * Waits while a running scheduler recreates its deleted directory. Otherwise a command would find nothing there, or
+ * create an empty directory in its place.
  */
 export async function waitForRecreation(directory: string): Promise<void> {
   if (!hasLostSocket(directory)) return;
@@ -48,7 +48,8 @@ export async function waitForRecreation(directory: string): Promise<void> {
 }
 
 /**
- * Whether a process is still listening on a deleted socket in `directory`. Works only on Linux, which lists sockets by their original path.
+ * Whether a process is still listening on a deleted socket in `directory`. Works only on Linux, which lists sockets by
+ * their original path.
  */
 function hasLostSocket(directory: string): boolean {
   if (existsSync(join(directory, socketFileName))) return false;
@@ -68,8 +69,8 @@ export function findLockHolder(directory: string): number | undefined {
 }
 
 /**
- * Whether the process has the lock file open, as it does while holding the lock. Assumes it does if we can't tell. `/proc/locks` is no
- * help, because it names the short-lived `flock` command that acquired the lock.
+ * Whether the process has the lock file open, as it does while holding the lock. Assumes it does if we can't tell.
+ * `/proc/locks` is no help, because it names the short-lived `flock` command that acquired the lock.
  */
 function holdsLock(pid: number, path: string): boolean {
   try {

@@ -1,4 +1,7 @@
-/** Restores a backup into PostgreSQL. The result is what a leader leaves behind after a checkpoint: a marker row, a snapshot, and history. */
+/**
+ * Restores a backup into PostgreSQL. The result is what a leader leaves behind after a checkpoint: a marker row, a
+ * snapshot, and history.
+ */
 
 import { join } from "node:path";
 import { parseStore } from "../config/store-options.ts";
@@ -20,8 +23,8 @@ import type { OpenedBackup } from "./backup.ts";
 import { type RestoredLog, restoreHistory, restoreState } from "./restore.ts";
 
 /**
- * Restores a backup in one transaction, after creating the tables if they're missing. Rejects with `KRON_STORE_LOCKED` if the store is in
- * use, with `KRON_BACKUP_FAILED` if it isn't empty, or like `StoreNode.open`.
+ * Restores a backup in one transaction, after creating the tables if they're missing. Rejects with `KRON_STORE_LOCKED`
+ * if the store is in use, with `KRON_BACKUP_FAILED` if it isn't empty, or like `StoreNode.open`.
  */
 export async function restoreStore(backup: OpenedBackup, url: string, progress: Progress): Promise<RestoredLog> {
   const node = await StoreNode.open(parseStore(url), { clock: systemClock(), random: systemRandom() });

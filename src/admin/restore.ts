@@ -26,9 +26,14 @@ import { withLockedDirectory } from "./locked-directory.ts";
 
 /** How far the restored sequence numbers jump ahead of the backup's, even if the clock is wrong. */
 const sequenceJump = 2 ** 40;
-/** Sequence numbers this high come from a restore or a PostgreSQL leader, both of which skip ahead to the time in microseconds. */
+/**
+ * Sequence numbers this high come from a restore or a PostgreSQL leader, both of which skip ahead to the time in
+ * microseconds.
+ */
 const minClockSequence = 2 ** 50;
-/** How far those jump ahead of the clock. It's about an hour, which covers clock skew but lets the clock catch up soon. */
+/**
+ * How far those jump ahead of the clock. It's about an hour, which covers clock skew but lets the clock catch up soon.
+ */
 const clockSequenceJump = 2 ** 32;
 
 /** The result of a restore. */
@@ -41,8 +46,8 @@ export interface RestoredLog {
 /**
  * Creates a data directory from a backup. It's built under a temporary name and renamed when complete.
  *
- * It gets a new journal ID, so files from the original directory are rejected. Run IDs and fencing tokens jump far ahead, because the
- * original may have issued more since the backup.
+ * It gets a new journal ID, so files from the original directory are rejected. Run IDs and fencing tokens jump far
+ * ahead, because the original may have issued more since the backup.
  */
 export async function restoreDirectory(
   backup: OpenedBackup,
@@ -66,7 +71,10 @@ export async function restoreDirectory(
   }
 }
 
-/** Creates a directory with the backup's state and the journal ID `uuid`, and verifies it. Resolves to the kind of its snapshot. */
+/**
+ * Creates a directory with the backup's state and the journal ID `uuid`, and verifies it. Resolves to the kind of its
+ * snapshot.
+ */
 export async function restoreState(
   backup: OpenedBackup,
   directory: string,
@@ -132,8 +140,8 @@ function restoredMeta(meta: SnapshotMeta, uuid: Uint8Array, writtenAtMs: number)
 }
 
 /**
- * Skips the sequence numbers that the original, or a copy that was restored earlier, may have used. Nothing writes a record every
- * microsecond, so neither can have kept up with the clock.
+ * Skips the sequence numbers that the original, or a copy that was restored earlier, may have used. Nothing writes a
+ * record every microsecond, so neither can have kept up with the clock.
  */
 function restoredRecordCount({ recordCount, writtenAtMs }: SnapshotMeta, nowMs: number): number {
   const jumped = recordCount + (recordCount < minClockSequence ? sequenceJump : clockSequenceJump);
@@ -144,7 +152,10 @@ function restoredRecordCount({ recordCount, writtenAtMs }: SnapshotMeta, nowMs: 
   return Math.max(recordCount, ...candidates.filter((count) => count <= Number.MAX_SAFE_INTEGER / 2));
 }
 
-/** Opens the directory as startup would, which also creates the first segment, and verifies that its state matches the backup. */
+/**
+ * Opens the directory as startup would, which also creates the first segment, and verifies that its state matches the
+ * backup.
+ */
 async function verifyRestored({ state: expected }: OpenedBackup, dataDir: string, progress: Progress): Promise<void> {
   const notices: string[] = [];
   const readDigest = async ({ snapshot: { state } }: OpenedDirectory): Promise<string> => {

@@ -1,6 +1,6 @@
 /**
- * An admin tool's view of where timers are stored: a data directory or a PostgreSQL schema. A tool can either connect to the running
- * scheduler or work on the stored data directly.
+ * An admin tool's view of where timers are stored: a data directory or a PostgreSQL schema. A tool can either connect
+ * to the running scheduler or work on the stored data directly.
  */
 
 import type { RuntimeClient } from "../api/contract/operations.ts";
@@ -18,25 +18,35 @@ import type { WritableState } from "./offline-client.ts";
 
 /** A data directory or a PostgreSQL schema. Close it when you're done. */
 export interface Storage {
-  /** Connects to the runtime. The connection outlives `close`. Rejects with `KRON_UNREACHABLE` if no runtime responds. */
+  /**
+   * Connects to the runtime. The connection outlives `close`. Rejects with `KRON_UNREACHABLE` if no runtime responds.
+   */
   dial(): Promise<DialedRuntime>;
-  /** Like `dial`, but resolves to undefined if no runtime is running or, for a data directory, if it doesn't respond. */
+  /**
+   * Like `dial`, but resolves to undefined if no runtime is running or, for a data directory, if it doesn't respond.
+   */
   findRuntime(): Promise<DialedRuntime | undefined>;
-  /** Reads the state and history without a lock, so it's safe while a runtime is writing. Close the result before closing the storage. */
+  /**
+   * Reads the state and history without a lock, so it's safe while a runtime is writing. Close the result before
+   * closing the storage.
+   */
   read(): Promise<Offline>;
   /** Reads only the state. It's empty if the data directory hasn't been created yet. */
   readState(): Promise<State>;
   /** Like `read`, but passes as many past entries as possible to `watch`, and doesn't load their history. */
   replay(watch: ReadDirectoryOptions): Promise<Offline>;
-  /** Locks the stored data for offline changes. Rejects with `KRON_DIR_LOCKED` or `KRON_STORE_LOCKED` if a runtime is running. */
+  /**
+   * Locks the stored data for offline changes. Rejects with `KRON_DIR_LOCKED` or `KRON_STORE_LOCKED` if a runtime is
+   * running.
+   */
   lock(): Promise<WritableState>;
   /** Runs the `kron doctor` checks. */
   examine(): Promise<DoctorResult>;
   /** Verifies the checksums of the log and the snapshots. */
   verify(): Promise<VerifiedJournal>;
   /**
-   * Visits the log entries starting at index `from`. Resolves to the journal's read result, or to undefined for PostgreSQL or if the scan
-   * stopped early.
+   * Visits the log entries starting at index `from`. Resolves to the journal's read result, or to undefined for
+   * PostgreSQL or if the scan stopped early.
    */
   scan(from: number, visit: EntryVisitor): Promise<JournalReadResult | undefined>;
   /** Writes a backup file. `withUncommitted` only matters for a cluster node. */

@@ -47,8 +47,8 @@ export function waitForDeliveries(
 }
 
 /**
- * Sends a test for each rule in the config, or for each stored rule if the config has none. Uses a scheduler in a temporary directory, so
- * none of the user's timers run.
+ * Sends a test for each rule in the config, or for each stored rule if the config has none. Uses a scheduler in a
+ * temporary directory, so none of the user's timers run.
  */
 export async function sendTestNotifications(
   { runtime, baseDir }: Config,

@@ -1,4 +1,7 @@
-/** The `TimerStore` implementations behind `kron sync` and `kron import`, backed by either a running scheduler or stored data. */
+/**
+ * The `TimerStore` implementations behind `kron sync` and `kron import`, backed by either a running scheduler or stored
+ * data.
+ */
 
 import { callOperation } from "../api/contract/call-operation.ts";
 import { type Caller, maxMarksPerCall } from "../api/contract/operations.ts";
@@ -28,7 +31,9 @@ export interface OpenStore extends TimerStore {
   readonly caller: Caller;
   /** How many calls to make concurrently. */
   readonly concurrency: number;
-  /** Returns the IDs that are in use, including by finished jobs that have been evicted. A cancelled timer's ID is free. */
+  /**
+   * Returns the IDs that are in use, including by finished jobs that have been evicted. A cancelled timer's ID is free.
+   */
   findExisting(ids: ReadonlySet<string>): Promise<ReadonlySet<string>>;
 }
 
@@ -86,7 +91,10 @@ export function runtimeTimerStore(client: Caller): OpenStore {
   );
 }
 
-/** Creates a store that reads `state` directly, so it can compare secrets. Without a `client`, it supports only dry runs. */
+/**
+ * Creates a store that reads `state` directly, so it can compare secrets. Without a `client`, it supports only dry
+ * runs.
+ */
 export function offlineTimerStore(state: State, client: Caller = { call: rejectCall, stream: rejectCall }): OpenStore {
   const reads = { find: async (id: string) => findInState(state, id), marks: async () => state.syncMarks.all };
   const findExisting = async (ids: ReadonlySet<string>) => new Set([...ids].filter((id) => isInUse(state, id)));

@@ -174,11 +174,17 @@ export class Client implements Disposable {
   readonly #session = new ClientSession(randomId(this.#random, clientIdBytes), this.#clock);
   readonly #deadlineMs: number;
   readonly #tenant: string | undefined;
-  /** Requests can overtake each other on the way, so a change isn't sent until the earlier ones that it conflicts with have settled. */
+  /**
+   * Requests can overtake each other on the way, so a change isn't sent until the earlier ones that it conflicts with
+   * have settled.
+   */
   readonly #admission = new AdmissionQueue();
   #calls: Promise<ServerCalls> | undefined;
 
-  /** `server` is an address such as `https://host:7379`, or an array of cluster node addresses. The client connects on its first call. */
+  /**
+   * `server` is an address such as `https://host:7379`, or an array of cluster node addresses. The client connects on
+   * its first call.
+   */
   constructor(server: string | readonly string[], options: ClientOptions = {}) {
     try {
       const { tenant } = validateOptions(options, "the Client options", "", optionNames);
@@ -191,11 +197,11 @@ export class Client implements Disposable {
   }
 
   /**
-   * Creates a timer, or updates an existing one. Takes the same options as `kron.schedule()`; set `task` to run it on workers. Resolves
-   * once the change is durable.
+   * Creates a timer, or updates an existing one. Takes the same options as `kron.schedule()`; set `task` to run it on
+   * workers. Resolves once the change is durable.
    *
-   * Unless you pass `declare: true`, `after` restarts its countdown. With `ifAbsent`, rejects with `KRON_CONFLICT` if the timer already
-   * exists.
+   * Unless you pass `declare: true`, `after` restarts its countdown. With `ifAbsent`, rejects with `KRON_CONFLICT` if
+   * the timer already exists.
    */
   schedule<Definition extends TaskDefinition>(
     id: string,
@@ -229,8 +235,8 @@ export class Client implements Disposable {
   }
 
   /**
-   * Enqueues a job, which runs once it's due and a worker that handles its task is free. Resolves once the job is durable. The
-   * client's own retries never create duplicates.
+   * Enqueues a job, which runs once it's due and a worker that handles its task is free. Resolves once the job is
+   * durable. The client's own retries never create duplicates.
    */
   enqueue<Definition extends TaskDefinition>(
     task: Definition,
@@ -288,7 +294,9 @@ export class Client implements Disposable {
     return this.#changeTimer("timer.pause", id);
   }
 
-  /** Resumes a paused timer. With `catchUp`, the misfire policy applies to occurrences that passed while it was paused. */
+  /**
+   * Resumes a paused timer. With `catchUp`, the misfire policy applies to occurrences that passed while it was paused.
+   */
   async resume(id: string, options: { readonly catchUp?: boolean | undefined } = {}): Promise<ChangeResult> {
     return this.#changeTimer("timer.resume", id, options);
   }
@@ -318,7 +326,10 @@ export class Client implements Disposable {
     return this.#call("all.resume", parsePauseOptions("all.resume", options));
   }
 
-  /** Returns a handle for inspecting and operating a queue. If the client has a tenant, it only affects that tenant's jobs. */
+  /**
+   * Returns a handle for inspecting and operating a queue. If the client has a tenant, it only affects that tenant's
+   * jobs.
+   */
   queue(name: string): Queue;
   queue(name: string, options?: unknown): Queue {
     rejectOptions(options);
@@ -334,7 +345,9 @@ export class Client implements Disposable {
     return this.#call("queue.list", {});
   }
 
-  /** Runs the health checks, and returns the issues that need attention. A client with a tenant gets only that tenant's. */
+  /**
+   * Runs the health checks, and returns the issues that need attention. A client with a tenant gets only that tenant's.
+   */
   async health(): Promise<Health> {
     return this.#call("health", {});
   }
@@ -345,8 +358,8 @@ export class Client implements Disposable {
   }
 
   /**
-   * Runs a timer now, in addition to its schedule, optionally overriding its payload. A job that hasn't finished is promoted instead. The
-   * client's own retries never create a second run.
+   * Runs a timer now, in addition to its schedule, optionally overriding its payload. A job that hasn't finished is
+   * promoted instead. The client's own retries never create a second run.
    */
   async trigger<Payload = unknown, Result = unknown>(
     id: string,
@@ -359,11 +372,12 @@ export class Client implements Disposable {
   }
 
   /**
-   * Resolves when a run finishes, whatever the outcome, or immediately if it already has. `id` is a run ID or a timer ID. For a timer, this
-   * waits until a job has finished, or a recurring timer has no due or unfinished run, then returns the most recent result.
+   * Resolves when a run finishes, whatever the outcome, or immediately if it already has. `id` is a run ID or a timer
+   * ID. For a timer, this waits until a job has finished, or a recurring timer has no due or unfinished run, then
+   * returns the most recent result.
    *
-   * The wait survives lost connections. Rejects with the signal's reason if `signal` is aborted, or with the last connection error once
-   * no server has responded for at least `deadline`.
+   * The wait survives lost connections. Rejects with the signal's reason if `signal` is aborted, or with the last
+   * connection error once no server has responded for at least `deadline`.
    */
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Received<Result>>> {
     const { runId, signal } = parseFinishedOptions(options);
@@ -451,7 +465,9 @@ export class Client implements Disposable {
     return this.#call("run.cancel", { runId: validateId(runId, "runId") });
   }
 
-  /** Skips a retrying run's backoff, or reopens a run that finished without succeeding, under the same idempotency key. */
+  /**
+   * Skips a retrying run's backoff, or reopens a run that finished without succeeding, under the same idempotency key.
+   */
   retry(id: string): Promise<RetryResult>;
   async retry(id: string, options?: unknown): Promise<RetryResult> {
     rejectOptions(options);
@@ -478,8 +494,8 @@ export class Client implements Disposable {
   }
 
   /**
-   * Streams new events for a `for await` loop. After a lost connection, it resumes where it left off. If any events were missed, it yields
-   * a `LOST` event.
+   * Streams new events for a `for await` loop. After a lost connection, it resumes where it left off. If any events
+   * were missed, it yields a `LOST` event.
    */
   async *events(filter: EventsFilter = {}): AsyncGenerator<ServerEvent, void, void> {
     validateOptions(filter, "the events() filter", "", eventsFilterNames);
@@ -501,8 +517,8 @@ export class Client implements Disposable {
   }
 
   /**
-   * Closes all connections. This is optional: idle connections close on their own and don't keep the process alive. It doesn't cancel calls
-   * in flight, which reconnect if they're safe to retry.
+   * Closes all connections. This is optional: idle connections close on their own and don't keep the process alive. It
+   * doesn't cancel calls in flight, which reconnect if they're safe to retry.
    */
   close(): void {
     void this.#calls?.then((calls) => calls.close());

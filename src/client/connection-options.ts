@@ -80,8 +80,8 @@ const maxAddressChars = 1_000;
 const hint = 'For example, "https://kron.example.org:7379"';
 
 /**
- * Parses one address or an array of them. Each is `https://host:port`, `http://host:port`, or `host:port`, which implies HTTP. Throws
- * `KRON_OPTION_INVALID`.
+ * Parses one address or an array of them. Each is `https://host:port`, `http://host:port`, or `host:port`, which
+ * implies HTTP. Throws `KRON_OPTION_INVALID`.
  */
 export function parseAddresses(value: unknown): readonly ServerAddress[] {
   const addresses: readonly unknown[] = Array.isArray(value) ? value : [value];
@@ -93,8 +93,8 @@ export function parseAddresses(value: unknown): readonly ServerAddress[] {
 }
 
 /**
- * Parses the `host:port` that the server `from` reported as its leader, reusing that server's protocol. Returns undefined if it's malformed
- * or a wildcard address such as 0.0.0.0.
+ * Parses the `host:port` that the server `from` reported as its leader, reusing that server's protocol. Returns
+ * undefined if it's malformed or a wildcard address such as 0.0.0.0.
  */
 export function leaderAddress(reported: unknown, from: ServerAddress): ServerAddress | undefined {
   if (typeof reported !== "string" || reported.length > maxAddressChars || !/^[^/?#@\s]+:\d+$/.test(reported))

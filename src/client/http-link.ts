@@ -1,8 +1,8 @@
 /**
  * Sends HTTP requests to a cluster, discovering and caching the leader.
  *
- * A request that was never sent moves on to the next address. A request that a follower rejected goes to the leader it names. A request
- * whose response was lost is retried only if the caller marked it as repeatable.
+ * A request that was never sent moves on to the next address. A request that a follower rejected goes to the leader it
+ * names. A request whose response was lost is retried only if the caller marked it as repeatable.
  */
 
 import type { IncomingMessage } from "node:http";
@@ -49,9 +49,9 @@ export interface ApiRequest {
   readonly rebuild?: (() => Pick<ApiRequest, "path" | "body">) | undefined;
   readonly deadlineMs: number;
   /**
-   * With several servers, how long to wait for one before trying the next. Doubles after each timeout. A suspended machine accepts
-   * connections but never responds, and a disconnected one never accepts them. For a request that isn't repeatable, this only limits the
-   * time to connect.
+   * With several servers, how long to wait for one before trying the next. Doubles after each timeout. A suspended
+   * machine accepts connections but never responds, and a disconnected one never accepts them. For a request that isn't
+   * repeatable, this only limits the time to connect.
    */
   readonly responseTimeoutMs?: number;
   /** Whether the response is an unbounded stream. If so, the deadline only applies until it starts. */
@@ -85,7 +85,10 @@ export class HttpLink {
   readonly #deps: HttpLinkDeps;
   #leader: ServerAddress | undefined;
   #next = 0;
-  /** Addresses that didn't respond to this client, and until when to avoid them. Other nodes may still be able to reach them. */
+  /**
+   * Addresses that didn't respond to this client, and until when to avoid them. Other nodes may still be able to reach
+   * them.
+   */
   readonly #avoidedUntilMs = new Map<string, number>();
 
   constructor(deps: HttpLinkDeps) {
@@ -135,8 +138,8 @@ export class HttpLink {
   }
 
   /**
-   * Handles a "not leader" response from `from` by switching to the `host:port` it named, or else to the next address. Returns whether it
-   * named a leader.
+   * Handles a "not leader" response from `from` by switching to the `host:port` it named, or else to the next address.
+   * Returns whether it named a leader.
    */
   redirect(reportedLeader: unknown, from: ServerAddress = this.target): boolean {
     const leader = leaderAddress(reportedLeader, from);
@@ -150,7 +153,10 @@ export class HttpLink {
     this.#avoidedUntilMs.set(formatAddress(address), this.#deps.clock.monotonicMs() + avoidForMs);
   }
 
-  /** Whether the leader named by `from` was recently unresponsive, in which case another node should forward the request. */
+  /**
+   * Whether the leader named by `from` was recently unresponsive, in which case another node should forward the
+   * request.
+   */
   isAvoided(reportedLeader: unknown, from: ServerAddress): boolean {
     const leader = leaderAddress(reportedLeader, from);
     const untilMs = leader === undefined ? undefined : this.#avoidedUntilMs.get(formatAddress(leader));
@@ -271,7 +277,10 @@ class RetryLoop {
     return `${path}${path.includes("?") ? "&" : "?"}forward=true`;
   }
 
-  /** Creates the abort signals for one try. If there's another server to fall back on, they fire before the request's own deadline. */
+  /**
+   * Creates the abort signals for one try. If there's another server to fall back on, they fire before the request's
+   * own deadline.
+   */
   #attempt(to: ServerAddress): {
     readonly signal: AbortSignal;
     readonly connecting?: AbortSignal;

@@ -1,6 +1,6 @@
 /**
- * Calls server operations over HTTP. This module is loaded on the first request, because most apps that import the package never create a
- * client or worker.
+ * Calls server operations over HTTP. This module is loaded on the first request, because most apps that import the
+ * package never create a client or worker.
  */
 
 import type { IncomingMessage } from "node:http";
@@ -132,8 +132,8 @@ const idleTimeoutMs = 60_000;
 const maxMessageChars = 16 * maxResultBytes;
 
 /**
- * Yields events, reconnecting as needed, until the signal is aborted or the consumer exits the loop. Throws if the server rejects the
- * request.
+ * Yields events, reconnecting as needed, until the signal is aborted or the consumer exits the loop. Throws if the
+ * server rejects the request.
  */
 async function* followEvents(
   link: HttpLink,
@@ -198,9 +198,14 @@ function fieldOf(block: string, name: string): string | undefined {
 }
 
 const deadlineMs = 10_000;
-/** With several servers, one that takes longer than this to respond may be suspended or disconnected, so we try the next. */
+/**
+ * With several servers, one that takes longer than this to respond may be suspended or disconnected, so we try the
+ * next.
+ */
 const maxResponseTimeoutMs = 5_000;
-/** Caps the response timeout at a fraction of the lease, which leaves time to find the new leader and renew the lease. */
+/**
+ * Caps the response timeout at a fraction of the lease, which leaves time to find the new leader and renew the lease.
+ */
 const responseTimeoutsPerLease = 6;
 
 /** A worker's HTTP transport. */
@@ -275,7 +280,8 @@ export class HttpWorkerTransport implements WorkerTransport {
       return (await this.#calls.call("run.complete", { workerId, requestId, runs: reports }, this.#timeouts)).runs;
     } catch (error) {
       if (!isKronError(error, "KRON_OPTION_INVALID") || error.details?.option !== "token") throw error;
-      // The worker drops reports that fail with that code, but the token may be valid next time, for example once its file is rewritten.
+      // The worker drops reports that fail with that code, but the token may be valid next time, for example once its
+      // file is rewritten.
       throw new KronError("KRON_UNAUTHORIZED", error.message, { cause: error });
     }
   }

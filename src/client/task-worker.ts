@@ -1,9 +1,10 @@
 /**
  * The worker loop: claims runs, executes them, and reports their results.
  *
- * Transient failures don't stop it. Failed requests are retried with backoff, and each result is resent until the server acknowledges it. A
- * worker holds its runs only for the duration of its lease. If it can't reach the server for that long, or its process was suspended, it
- * aborts the runs' signals. It still reports their results, and the server uses the fencing token to reject stale ones.
+ * Transient failures don't stop it. Failed requests are retried with backoff, and each result is resent until the
+ * server acknowledges it. A worker holds its runs only for the duration of its lease. If it can't reach the server for
+ * that long, or its process was suspended, it aborts the runs' signals. It still reports their results, and the server
+ * uses the fencing token to reject stale ones.
  */
 
 import type {
@@ -54,12 +55,14 @@ export interface WorkerRegistrationInfo {
 }
 
 /**
- * The transport to the server. Every call has a deadline, and rejects with a `KronError`. The caller retries, and repeating a request ID
- * has no further effect and returns the same response.
+ * The transport to the server. Every call has a deadline, and rejects with a `KronError`. The caller retries, and
+ * repeating a request ID has no further effect and returns the same response.
  */
 export interface WorkerTransport {
   register(worker: WorkerRegistrationInfo): Promise<void>;
-  /** `holds` lists the run IDs whose leases to renew. Any other runs that the server assigned never reached this worker. */
+  /**
+   * `holds` lists the run IDs whose leases to renew. Any other runs that the server assigned never reached this worker.
+   */
   heartbeat(
     workerId: string,
     progress: readonly ProgressReport[],
@@ -105,12 +108,19 @@ type SizedReport = readonly [report: Report, bytes: number];
 
 /** The longest the server may hold a poll. Even an empty response tells an idle worker that the server is still up. */
 const claimWaitMs = 5_000;
-/** A server with no due runs should hold the poll. If it responds immediately instead, wait this long before polling again. */
+/**
+ * A server with no due runs should hold the poll. If it responds immediately instead, wait this long before polling
+ * again.
+ */
 const emptyPollDelayMs = 1_000;
-/** The maximum number of concurrent polls, and separately of report requests. With two, the server always has the next one queued. */
+/**
+ * The maximum number of concurrent polls, and separately of report requests. With two, the server always has the next
+ * one queued.
+ */
 const maxRequestsInFlight = 2;
 /**
- * Per-request limits on runs, report bytes and output bytes. The byte limits are approximate, and any excess waits for the next request.
+ * Per-request limits on runs, report bytes and output bytes. The byte limits are approximate, and any excess waits for
+ * the next request.
  */
 const maxRunsPerRequest = 1_000;
 const maxReportBytes = 256 * 1024;
@@ -139,7 +149,10 @@ const fatalRegistrationCodes = [
 ] as const;
 const fatalReportCodes = ["KRON_PAYLOAD_INVALID", "KRON_OPTION_INVALID"] as const;
 
-/** Executes runs for one server or cluster. The private methods follow a run's lifecycle: poll, attempt, heartbeats, report. */
+/**
+ * Executes runs for one server or cluster. The private methods follow a run's lifecycle: poll, attempt, heartbeats,
+ * report.
+ */
 export class TaskWorker {
   readonly #deps: TaskWorkerDeps;
   /** Active runs by fencing token. The same run can have two attempts here if the first one doesn't stop. */
@@ -160,11 +173,14 @@ export class TaskWorker {
   #reportingCount = 0;
   #unacknowledgedCount = 0;
   /**
-   * The lease that heartbeats must keep alive. It's the requested one unless the latest claim granted less, as happens when another
-   * process registers under the same ID.
+   * The lease that heartbeats must keep alive. It's the requested one unless the latest claim granted less, as happens
+   * when another process registers under the same ID.
    */
   #leaseMs: number;
-  /** The server renews the lease when a request arrives. We can't know when that was, so we conservatively use its send time. */
+  /**
+   * The server renews the lease when a request arrives. We can't know when that was, so we conservatively use its send
+   * time.
+   */
   #renewedAtMs = Number.NEGATIVE_INFINITY;
   /** When the next heartbeat is due: Infinity if none is scheduled, or -Infinity while one is in flight. */
   #heartbeatAtMs = Number.POSITIVE_INFINITY;
@@ -195,7 +211,10 @@ export class TaskWorker {
     this.#fillSlots();
   }
 
-  /** Claims one run, if one becomes due within `waitMs`. Resolves once the server has acknowledged its result, or `stop` gives up. */
+  /**
+   * Claims one run, if one becomes due within `waitMs`. Resolves once the server has acknowledged its result, or `stop`
+   * gives up.
+   */
   async workOnce(waitMs: number): Promise<boolean> {
     const { signal } = this.#stopped;
     try {
@@ -222,8 +241,8 @@ export class TaskWorker {
     this.#onResponse();
     if (claims[0] !== undefined) this.#setLease(Math.min(this.#deps.leaseMs, claims[0].leaseMs));
     if (clock.monotonicMs() - sentAtMs >= this.#leaseMs) {
-      // The lease expired before we read the response, as happens when this process is suspended. Other workers may have these runs by now,
-      // so release them.
+      // The lease expired before we read the response, as happens when this process is suspended. Other workers may
+      // have these runs by now, so release them.
       for (const { runId, fencingToken } of claims) this.#report({ runId, fencingToken, outcome: "released" }, 0);
       return;
     }
@@ -242,7 +261,9 @@ export class TaskWorker {
     this.#heartbeatWithin(progressFlushMs);
   }
 
-  /** Saves a run's cursor, retrying for as long as its attempt lasts. During a shutdown, it then interrupts the attempt. */
+  /**
+   * Saves a run's cursor, retrying for as long as its attempt lasts. During a shutdown, it then interrupts the attempt.
+   */
   async saveCursor(fencingToken: number, cursor: unknown): Promise<void> {
     const { id: workerId, transport } = this.#deps;
     const run = this.#runs.get(fencingToken);
@@ -275,9 +296,9 @@ export class TaskWorker {
   }
 
   /**
-   * Stops accepting work and waits up to `drainMs` for runs to finish. It then aborts their signals, and finally abandons them, leaving the
-   * server to retry them. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon any runs or unacknowledged
-   * results.
+   * Stops accepting work and waits up to `drainMs` for runs to finish. It then aborts their signals, and finally
+   * abandons them, leaving the server to retry them. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon any runs
+   * or unacknowledged results.
    */
   async stop(drainMs: number): Promise<void> {
     const { clock, transport } = this.#deps;
@@ -326,8 +347,9 @@ export class TaskWorker {
   }
 
   /**
-   * Polls for work to fill the free slots. Call it whenever a run or a request finishes. The server holds a poll until a run is due, so an
-   * idle worker costs one open request. When jobs finish quickly, a second poll covers the slots freed in the meantime.
+   * Polls for work to fill the free slots. Call it whenever a run or a request finishes. The server holds a poll until
+   * a run is due, so an idle worker costs one open request. When jobs finish quickly, a second poll covers the slots
+   * freed in the meantime.
    */
   #fillSlots(): void {
     const { concurrency } = this.#deps;
@@ -570,7 +592,9 @@ export class TaskWorker {
     return reports;
   }
 
-  /** Checks the lease when it's due to expire. By then it will have been renewed, unless the server isn't responding. */
+  /**
+   * Checks the lease when it's due to expire. By then it will have been renewed, unless the server isn't responding.
+   */
   #watchLease(): void {
     const { clock } = this.#deps;
     const leaseMs = this.#leaseMs;
@@ -612,7 +636,10 @@ export class TaskWorker {
     }
   }
 
-  /** Bisects a rejected batch to isolate the invalid report. That report is dropped, and its run is retried when its lease expires. */
+  /**
+   * Bisects a rejected batch to isolate the invalid report. That report is dropped, and its run is retried when its
+   * lease expires.
+   */
   async #deliver(reports: readonly Report[]): Promise<void> {
     const { id, transport, random, logger } = this.#deps;
     const requestId = randomId(random);

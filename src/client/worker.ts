@@ -59,8 +59,8 @@ export interface WorkerOptions extends ConnectionOptions {
   /** The maximum number of concurrent runs, from 1 to 10,000. Default: 16. */
   readonly concurrency?: number | undefined;
   /**
-   * How long the worker holds its runs without a heartbeat, from 1 second to 1 day. Default: 30 seconds. If a handler blocks the event loop
-   * for longer than this, the worker loses its runs.
+   * How long the worker holds its runs without a heartbeat, from 1 second to 1 day. Default: 30 seconds. If a handler
+   * blocks the event loop for longer than this, the worker loses its runs.
    */
   readonly lease?: DurationInput | undefined;
   /** Functions that wrap every attempt, outermost first. Default: none. */
@@ -145,8 +145,8 @@ export class Worker implements AsyncDisposable {
   }
 
   /**
-   * Defines a queue's limits, for tasks that name it in their `queue` option. Call this before registering those tasks. To pause or inspect
-   * a queue, use `Client.queue`.
+   * Defines a queue's limits, for tasks that name it in their `queue` option. Call this before registering those tasks.
+   * To pause or inspect a queue, use `Client.queue`.
    */
   queue(name: string, options: QueueLimitOptions = {}): this {
     const queue = parseQueueName(name);
@@ -160,8 +160,8 @@ export class Worker implements AsyncDisposable {
   /**
    * Registers the handler for a task, given its name or definition. Call this before `run()`.
    *
-   * Pass `module` instead of a handler to run the task in a thread or process. A missing file throws `KRON_MODULE_UNUSABLE`, and `run()`
-   * rejects with that code if the module doesn't load.
+   * Pass `module` instead of a handler to run the task in a thread or process. A missing file throws
+   * `KRON_MODULE_UNUSABLE`, and `run()` rejects with that code if the module doesn't load.
    */
   task<Declared, Parsed, Cursor = unknown>(
     definition: TaskDefinition<unknown, Declared, Parsed>,
@@ -211,8 +211,9 @@ export class Worker implements AsyncDisposable {
   }
 
   /**
-   * Executes runs until `shutdown()` is called, reconnecting after any failure. Only rejects if it can't start: the worker has no tasks or
-   * has been shut down, or the server rejects its registration, for example with `KRON_UNAUTHORIZED`.
+   * Executes runs until `shutdown()` is called, reconnecting after any failure. Only rejects if it can't start: the
+   * worker has no tasks or has been shut down, or the server rejects its registration, for example with
+   * `KRON_UNAUTHORIZED`.
    */
   async run(): Promise<void> {
     if (this.#stopping !== undefined) throw stoppedError();
@@ -226,9 +227,9 @@ export class Worker implements AsyncDisposable {
   }
 
   /**
-   * Executes a single run and reports its result. Waits up to `wait` for one (default 20 seconds, maximum 1 minute), and resolves to false
-   * if none arrives. Rejects if the server rejects the worker or the poll fails. The first call also registers the worker, and keeps
-   * retrying that until a server is reachable.
+   * Executes a single run and reports its result. Waits up to `wait` for one (default 20 seconds, maximum 1 minute),
+   * and resolves to false if none arrives. Rejects if the server rejects the worker or the poll fails. The first call
+   * also registers the worker, and keeps retrying that until a server is reachable.
    */
   async runOnce(options: { readonly wait?: DurationInput | undefined } = {}): Promise<boolean> {
     const { wait = 20_000 } = validateOptions(options, "the runOnce() options", "", new Set(["wait"]));
@@ -239,10 +240,11 @@ export class Worker implements AsyncDisposable {
   }
 
   /**
-   * Shuts down gracefully. Stops accepting runs and waits up to `drain` (default 10 seconds) for active ones, then aborts their signals,
-   * and finally abandons them. `run()` resolves afterward.
+   * Shuts down gracefully. Stops accepting runs and waits up to `drain` (default 10 seconds) for active ones, then
+   * aborts their signals, and finally abandons them. `run()` resolves afterward.
    *
-   * Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs or couldn't deliver their results. The server will retry those runs.
+   * Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs or couldn't deliver their results. The server will
+   * retry those runs.
    */
   async shutdown(options: { readonly drain?: DurationInput | undefined } = {}): Promise<void> {
     const { drain } = validateOptions(options, "the shutdown() options", "", new Set(["drain"]));

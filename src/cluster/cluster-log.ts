@@ -1,4 +1,6 @@
-/** Wires a Raft node to this directory's journal and to the transport, and presents the result to the engine as a `Log`. */
+/**
+ * Wires a Raft node to this directory's journal and to the transport, and presents the result to the engine as a `Log`.
+ */
 
 import type { Socket } from "node:net";
 import type { Entry } from "../core/model/record.ts";
@@ -72,7 +74,10 @@ export class ClusterLog implements Log, ClusterControl {
   readonly #handlers = new Map<string, RequestHandler>();
   /** Whether `roles` has been notified that this node is the leader. */
   #isLeading = false;
-  /** Reads that are waiting for the leader. They're abandoned once it's replaced, since a suspended leader never responds. */
+  /**
+   * Reads that are waiting for the leader. They're abandoned once it's replaced, since a suspended leader never
+   * responds.
+   */
   readonly #forwardedReads = new Set<AbortController>();
   #admitApp: ((socket: Socket) => void) | undefined;
   #onLeaderChange: () => void = () => undefined;
@@ -135,7 +140,10 @@ export class ClusterLog implements Log, ClusterControl {
     this.#onLeaderChange();
   }
 
-  /** Starts listening for peers. Call `start` to begin participating. Rejects with `KRON_NODE_CLONED`, or like `Transport.listen`. */
+  /**
+   * Starts listening for peers. Call `start` to begin participating. Rejects with `KRON_NODE_CLONED`, or like
+   * `Transport.listen`.
+   */
   static async open(deps: ClusterLogDeps): Promise<ClusterLog> {
     const { settings, journal, clock, random, onFatalRejection } = deps;
     validateClusterKey(settings.key);
@@ -315,7 +323,8 @@ export class ClusterLog implements Log, ClusterControl {
   }
 
   async remove(id: number): Promise<void> {
-    // A leader that's removing itself transfers leadership first, so the cluster doesn't have to wait out an election timeout.
+    // A leader that's removing itself transfers leadership first, so the cluster doesn't have to wait out an election
+    // timeout.
     const isLeaderLeaving = id === this.#credentials.id && this.membership.status.lead === id;
     if (isLeaderLeaving && this.membership.members.confState.voters.length > 1) await this.transferLeadership();
     await this.#callLeader("leave", [id]);
@@ -413,7 +422,10 @@ export class ClusterLog implements Log, ClusterControl {
       this.#deps.onBehind(offer.snapshot?.metadata.index ?? 0);
   }
 
-  /** Whether our log already covers a snapshot. Two logs are identical up to any entry that they share (Raft, section 5.3). */
+  /**
+   * Whether our log already covers a snapshot. Two logs are identical up to any entry that they share (Raft, section
+   * 5.3).
+   */
   covers(index: number, term: number): boolean {
     const { journal } = this.#deps;
     if (index <= this.#log.node.status().commit) return true;
@@ -426,8 +438,8 @@ export class ClusterLog implements Log, ClusterControl {
   }
 
   /**
-   * `MsgSnap` only announces a snapshot, which the follower then downloads before reopening its directory. We report it as failed after an
-   * election timeout, so the announcement repeats until the follower catches up.
+   * `MsgSnap` only announces a snapshot, which the follower then downloads before reopening its directory. We report it
+   * as failed after an election timeout, so the announcement repeats until the follower catches up.
    */
   #send(messages: readonly Message[]): void {
     this.#transport.send(messages);
@@ -439,8 +451,8 @@ export class ClusterLog implements Log, ClusterControl {
   }
 
   /**
-   * Describes the compacted prefix of the log. It ends at the journal's start rather than at the applied index, so that a follower can
-   * catch up under load.
+   * Describes the compacted prefix of the log. It ends at the journal's start rather than at the applied index, so that
+   * a follower can catch up under load.
    */
   #snapshot(): Snapshot {
     const { journal } = this.#deps;

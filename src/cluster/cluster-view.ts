@@ -7,8 +7,8 @@ import type { Members } from "../raft/log/members.ts";
 const maxHealthyLag = 1_000;
 
 /**
- * Builds this node's view of the cluster. `isUp` is whether we're connected to a peer, and `isResponsive` is whether it's responding.
- * `isLost` is whether the leader has recorded the named node as lost.
+ * Builds this node's view of the cluster. `isUp` is whether we're connected to a peer, and `isResponsive` is whether
+ * it's responding. `isLost` is whether the leader has recorded the named node as lost.
  */
 export function clusterView(
   status: Status,
@@ -33,7 +33,8 @@ export function clusterView(
     const peerProgress = tracked?.match === 0 && !isResponsive ? undefined : tracked;
     const lag = peerProgress === undefined ? null : Math.max(0, commit - peerProgress.match);
 
-    // A follower only hears from the leader, so it goes by the log for other followers, or by its connections if there's no leader.
+    // A follower only hears from the leader, so it goes by the log for other followers, or by its connections if
+    // there's no leader.
     const isObservable = isSelf || lead === id || node === lead;
     const isUp = isSelf || peers.isUp(node);
     const name = nodeNameOf({ id: node, name: member?.name, address: member?.address ?? "" });

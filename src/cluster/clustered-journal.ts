@@ -36,8 +36,8 @@ export class ClusteredJournal implements RuntimeJournal {
   }
 
   /**
-   * Locks a node's directory, bootstrapping a new cluster if it doesn't belong to one. To join a cluster instead, call `prepareNode` first.
-   * See `lockReplica` for errors.
+   * Locks a node's directory, bootstrapping a new cluster if it doesn't belong to one. To join a cluster instead, call
+   * `prepareNode` first. See `lockReplica` for errors.
    */
   static lock(settings: ClusterSettings, options: JournalOptions): LockedLog<ClusteredJournal> {
     const bootstrapNode = { id: bootstrapNodeId, incarnation: options.random.bytes(incarnationBytes) };
@@ -189,8 +189,8 @@ function behindError(): KronError {
   return new KronError("KRON_NODE_BEHIND", message, { hint: "Restart it to continue from that snapshot" });
 }
 
-// Downloads a snapshot for a node that's too far behind to catch up from the log. The node keeps voting in the meantime, because the leader
-// may need its vote and may be the only node that has the state.
+// Downloads a snapshot for a node that's too far behind to catch up from the log. The node keeps voting in the
+// meantime, because the leader may need its vote and may be the only node that has the state.
 
 interface FetcherDeps {
   readonly directory: string;
@@ -199,7 +199,10 @@ interface FetcherDeps {
   readonly identity: NodeIdentity;
   /** Whether our log already covers a snapshot at this index and term. */
   readonly covers: (index: number, term: number) => boolean;
-  /** Called once the snapshot has been downloaded. It replaces the journal on the next start, so nothing may be acknowledged after this. */
+  /**
+   * Called once the snapshot has been downloaded. It replaces the journal on the next start, so nothing may be
+   * acknowledged after this.
+   */
   readonly onFetched: () => void;
 }
 
@@ -239,7 +242,8 @@ class StateFetcher {
     const fetchContext = { ...context, signal: this.#abort.signal };
     const fetched = await fetchState(directory, { ...settings, join }, fetchContext, identity, Math.max(1, index));
 
-    // Another leader may have sent us the entries during the download. If so, we must keep what we've acknowledged since.
+    // Another leader may have sent us the entries during the download. If so, we must keep what we've acknowledged
+    // since.
     if (fetched === undefined || this.#abort.signal.aborted) return;
     if (covers(fetched.meta.appliedIndex, fetched.meta.appliedTerm)) return;
 

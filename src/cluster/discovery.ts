@@ -1,12 +1,13 @@
 /**
- * Decides what a node with an empty data directory should do: join a cluster or bootstrap one. Getting this wrong creates a second cluster
- * that runs every timer again.
+ * Decides what a node with an empty data directory should do: join a cluster or bootstrap one. Getting this wrong
+ * creates a second cluster that runs every timer again.
  *
- * With a peer list, a node joins as soon as any peer is a member. It bootstraps only if every peer reports being new too, and it ranks
- * first among them. An unresponsive peer never counts as new, so the first start needs every node, and later ones need a majority.
+ * With a peer list, a node joins as soon as any peer is a member. It bootstraps only if every peer reports being new
+ * too, and it ranks first among them. An unresponsive peer never counts as new, so the first start needs every node,
+ * and later ones need a majority.
  *
- * Without a peer list, the node may have lost its disk, so it waits for its old cluster to dial it. If it's allowed to bootstrap, it only
- * waits for a moment.
+ * Without a peer list, the node may have lost its disk, so it waits for its old cluster to dial it. If it's allowed to
+ * bootstrap, it only waits for a moment.
  */
 
 import { isKronError, KronError } from "../primitives/errors.ts";
@@ -19,7 +20,10 @@ import { type ClusterSettings, createCredentials } from "./membership.ts";
 
 type DiscoveryContext = Omit<HandshakeContext, "credentials">;
 
-/** The response to the `describe` RPC. `cluster` is empty for a new node, and `instance` distinguishes processes with the same name. */
+/**
+ * The response to the `describe` RPC. `cluster` is empty for a new node, and `instance` distinguishes processes with
+ * the same name.
+ */
 type NodeDescription = readonly [name: string, cluster: string, peers: string, hasData: boolean, instance: string];
 
 /** The result of probing a peer. `conflict` means that its configuration is incompatible with this node's. */
@@ -48,9 +52,9 @@ export function describeNode(
 }
 
 /**
- * Resolves to the addresses of members to join through, or to an empty array if this node should bootstrap. `hasData` is whether it has a
- * standalone journal to bring along. Rejects with `KRON_UNAUTHORIZED`, `KRON_PEERS_MISMATCH`, `KRON_NODE_CLONED`, `KRON_LISTEN_FAILED`, or
- * the abort reason of `context.signal`.
+ * Resolves to the addresses of members to join through, or to an empty array if this node should bootstrap. `hasData`
+ * is whether it has a standalone journal to bring along. Rejects with `KRON_UNAUTHORIZED`, `KRON_PEERS_MISMATCH`,
+ * `KRON_NODE_CLONED`, `KRON_LISTEN_FAILED`, or the abort reason of `context.signal`.
  */
 export async function discoverCluster(
   settings: ClusterSettings,
@@ -124,8 +128,8 @@ async function pollPeers(
 }
 
 /**
- * For a member of `cluster` that has just started: logs which peers it's waiting for until `hasLeader` returns true. Rejects like
- * `discoverCluster`, or with `KRON_DIR_UNUSABLE`, if it could never be part of a quorum.
+ * For a member of `cluster` that has just started: logs which peers it's waiting for until `hasLeader` returns true.
+ * Rejects like `discoverCluster`, or with `KRON_DIR_UNUSABLE`, if it could never be part of a quorum.
  */
 export async function waitForQuorum(
   settings: ClusterSettings,
@@ -143,7 +147,10 @@ export async function waitForQuorum(
   }
 }
 
-/** Probes each peer. Throws if this node is the misconfigured one, as when half of the nodes disagree and no member agrees. */
+/**
+ * Probes each peer. Throws if this node is the misconfigured one, as when half of the nodes disagree and no member
+ * agrees.
+ */
 async function surveyPeers(
   settings: ClusterSettings,
   context: DiscoveryContext,
@@ -200,7 +207,8 @@ async function surveyPeer(
   }
 
   if (cluster !== "") return { name, address, kind: "member", cluster };
-  // Lists only have to match while the nodes are choosing who bootstraps. After that, they differ whenever a node is added or removed.
+  // Lists only have to match while the nodes are choosing who bootstraps. After that, they differ whenever a node is
+  // added or removed.
   if (ownCluster === "" && peers !== ownPeers)
     return conflict(mismatchError(`${name} has the peers ${peers}, but this node has ${ownPeers}`));
   return { name, address, kind: "new", hasData };
@@ -210,7 +218,10 @@ function mismatchError(message: string): KronError {
   return new KronError("KRON_PEERS_MISMATCH", message, { hint: "Give every node the same cluster.peers or --peers" });
 }
 
-/** Returns a function that logs `message` with the peers that are holding this node up, whenever those or their reasons change. */
+/**
+ * Returns a function that logs `message` with the peers that are holding this node up, whenever those or their reasons
+ * change.
+ */
 function createReporter(
   { logger }: ClusterSettings,
   { clock }: DiscoveryContext,

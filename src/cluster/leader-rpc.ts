@@ -1,6 +1,6 @@
 /**
- * Sends RPCs to the cluster's leader over the node-to-node transport, for example from a joining node, or from a member that's forwarding a
- * CLI command or HTTP request.
+ * Sends RPCs to the cluster's leader over the node-to-node transport, for example from a joining node, or from a member
+ * that's forwarding a CLI command or HTTP request.
  */
 
 import type { Clock } from "../ports.ts";
@@ -24,7 +24,8 @@ export interface LeaderRoute {
 }
 
 /**
- * Sends a request, following redirects and retrying until the leader handles it, and resolves to the response. Rejects with the last error.
+ * Sends a request, following redirects and retrying until the leader handles it, and resolves to the response. Rejects
+ * with the last error.
  */
 export async function callLeader(route: LeaderRoute): Promise<readonly unknown[]> {
   let redirect: string | undefined;
@@ -56,8 +57,8 @@ const maxAttempts = 20;
 type JoinSettings = Pick<ClusterSettings, "join" | "key" | "logger">;
 
 /**
- * Calls the leader without identifying as a member, so it also works before this node has joined. Tries the `join` addresses in turn, and
- * rejects with the last error.
+ * Calls the leader without identifying as a member, so it also works before this node has joined. Tries the `join`
+ * addresses in turn, and rejects with the last error.
  */
 export async function callLeaderAsNonMember(
   settings: JoinSettings,

@@ -1,4 +1,7 @@
-/** Manages cluster membership. Nodes join as learners and are promoted to voters once they've caught up. Only the leader makes changes. */
+/**
+ * Manages cluster membership. Nodes join as learners and are promoted to voters once they've caught up. Only the leader
+ * makes changes.
+ */
 
 import { hex } from "../journal/format/base.ts";
 import type { NodeIdentity } from "../journal/replica/vote-file.ts";
@@ -84,8 +87,8 @@ export class Membership {
   }
 
   /**
-   * Transfers leadership to `to`, which defaults to the most up-to-date voter, and resolves to its ID. Rejects with `KRON_NOT_LEADER`, or
-   * with `KRON_CONFLICT` if there's no eligible voter or the transfer times out.
+   * Transfers leadership to `to`, which defaults to the most up-to-date voter, and resolves to its ID. Rejects with
+   * `KRON_NOT_LEADER`, or with `KRON_CONFLICT` if there's no eligible voter or the transfer times out.
    */
   async transferLeadership(to = this.#node.bestTransferee): Promise<number> {
     this.#requireLeadership();
@@ -99,8 +102,8 @@ export class Membership {
   }
 
   /**
-   * Adds a node as a learner. Idempotent. An existing member with the same address or name must have lost its disk, so we remove it first
-   * rather than keep counting it as a voter that's down.
+   * Adds a node as a learner. Idempotent. An existing member with the same address or name must have lost its disk, so
+   * we remove it first rather than keep counting it as a voter that's down.
    */
   async addLearner(node: Omit<Member, "id">): Promise<Member> {
     this.#requireLeadership();
@@ -127,15 +130,19 @@ export class Membership {
     return admitted?.incarnation === node.incarnation ? admitted : this.addLearner(node);
   }
 
-  /** Permanently removes a node. Rejects with `KRON_CONFLICT` if the remaining voters that are up wouldn't form a majority. */
+  /**
+   * Permanently removes a node. Rejects with `KRON_CONFLICT` if the remaining voters that are up wouldn't form a
+   * majority.
+   */
   async remove(id: number): Promise<void> {
     this.#requireLeadership();
     await this.#change("ConfChangeRemoveNode", id);
   }
 
   /**
-   * Whether the cluster is still too small to accept changes. A new one starts with a single voter, and an acknowledged change must not
-   * live on one disk. A cluster that has had a member removed is past that stage, however small it's become.
+   * Whether the cluster is still too small to accept changes. A new one starts with a single voter, and an acknowledged
+   * change must not live on one disk. A cluster that has had a member removed is past that stage, however small it's
+   * become.
    */
   isForming(expectedSize: number): boolean {
     const { confState, lastId } = this.members;
@@ -148,10 +155,14 @@ export class Membership {
     return Math.min(Number.POSITIVE_INFINITY, ...active.map(({ match }) => match + 1));
   }
 
-  /** Handles an RPC from another node. Resolves to `["done", …]`, or to `["redirect", leaderAddress]` if this node isn't the leader. */
+  /**
+   * Handles an RPC from another node. Resolves to `["done", …]`, or to `["redirect", leaderAddress]` if this node isn't
+   * the leader.
+   */
   async handleRequest(method: string, params: unknown, cluster: string): Promise<unknown> {
     const [firstParam, address, http, name] = Array.isArray(params) ? (params as unknown[]) : [];
-    // A new leader may be unable to commit until its followers have its snapshot, so it has to serve snapshots before then.
+    // A new leader may be unable to commit until its followers have its snapshot, so it has to serve snapshots before
+    // then.
     const isLeading = method === "snapshot" ? this.status.state === "leader" : this.#node.isLeading;
     if (!isLeading) return ["redirect", this.#context.addressOf(this.#node.leader) ?? null];
 
@@ -183,8 +194,8 @@ export class Membership {
   }
 
   /**
-   * Returns the leader's last index, once a majority has confirmed its leadership. That guarantees the log includes every committed entry
-   * the caller ever acknowledged.
+   * Returns the leader's last index, once a majority has confirmed its leadership. That guarantees the log includes
+   * every committed entry the caller ever acknowledged.
    */
   async #confirmedLastIndex(): Promise<number> {
     await this.#node.readIndex(readTimeoutElections * this.#timing.electionMs);
@@ -192,7 +203,10 @@ export class Membership {
     return this.status.lastIndex;
   }
 
-  /** Offers a snapshot that covers at least `minIndex`. Resolves to an empty array if that's 0 and the journal is still complete. */
+  /**
+   * Offers a snapshot that covers at least `minIndex`. Resolves to an empty array if that's 0 and the journal is still
+   * complete.
+   */
   async #offer(minIndex: number): Promise<readonly unknown[]> {
     const { snapshots, journal } = this.#context;
     const self = this.members.nodes.get(this.#node.leader);
@@ -301,7 +315,10 @@ export class Membership {
 export interface ClusterSettings {
   /** The ID that the operator gave this node. Required with `peers`. */
   readonly name?: string | undefined;
-  /** Every node's address by name, including this one's. With this, a new node decides for itself whether to join or bootstrap. */
+  /**
+   * Every node's address by name, including this one's. With this, a new node decides for itself whether to join or
+   * bootstrap.
+   */
   readonly peers?: Readonly<Record<string, string>> | undefined;
   /** The `host:port` to listen on for peers. */
   readonly listen: string;
@@ -311,7 +328,10 @@ export interface ClusterSettings {
   readonly http: string;
   /** The cluster's shared secret, at least 32 bytes. */
   readonly key: Uint8Array;
-  /** Addresses of existing nodes to join through or fetch the state from. For a new node that has none, see `discovery.ts`. */
+  /**
+   * Addresses of existing nodes to join through or fetch the state from. For a new node that has none, see
+   * `discovery.ts`.
+   */
   readonly join: readonly string[];
   /** If false, a new node with neither `peers` nor `join` waits for a cluster to contact it, and never creates one. */
   readonly canBootstrap?: boolean;

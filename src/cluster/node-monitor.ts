@@ -1,6 +1,7 @@
 /**
- * Reports lost nodes and a lost quorum. The leader records which nodes are lost, which gives every node the same events and sends one
- * notification. Nothing can be recorded without a quorum, so each node that's still running reports that itself.
+ * Reports lost nodes and a lost quorum. The leader records which nodes are lost, which gives every node the same events
+ * and sends one notification. Nothing can be recorded without a quorum, so each node that's still running reports that
+ * itself.
  */
 
 import { Kind, type NodeChanged } from "../core/model/record.ts";
@@ -9,8 +10,8 @@ import type { CancelWait, Clock, Logger } from "../ports.ts";
 import type { QuorumNotifier } from "./quorum-notifier.ts";
 
 /**
- * An outage or a node's removal is reported once this many consecutive checks have seen it, so that a quick restart or an election doesn't
- * alert anyone. A recovery is reported on the first check.
+ * An outage or a node's removal is reported once this many consecutive checks have seen it, so that a quick restart or
+ * an election doesn't alert anyone. A recovery is reported on the first check.
  */
 const checksToConfirm = 3;
 const checkIntervalMs = 4_000;

@@ -1,6 +1,6 @@
 /**
- * Opens a cluster node's data directory. If its files are damaged, they're first replaced with the leader's state (see `replace-state.ts`),
- * because a node must not vote without the entries it has acknowledged.
+ * Opens a cluster node's data directory. If its files are damaged, they're first replaced with the leader's state (see
+ * `replace-state.ts`), because a node must not vote without the entries it has acknowledged.
  */
 
 import { join } from "node:path";
@@ -32,8 +32,8 @@ import {
 } from "./replace-state.ts";
 
 /**
- * Joins the cluster or fetches its state if necessary, then opens the log with `open`. Rejects with errors from other nodes or from `open`,
- * or with the abort reason of `context.signal`.
+ * Joins the cluster or fetches its state if necessary, then opens the log with `open`. Rejects with errors from other
+ * nodes or from `open`, or with the abort reason of `context.signal`.
  */
 export async function openNode<Opened>(
   directory: string,
@@ -50,8 +50,8 @@ export async function openNode<Opened>(
   try {
     return await open(lockJournal);
   } catch (error) {
-    // With no known peers, there's no one to recover from. That's the case for a single-node cluster, and for a directory that was damaged
-    // before the cluster existed.
+    // With no known peers, there's no one to recover from. That's the case for a single-node cluster, and for a
+    // directory that was damaged before the cluster existed.
     const hasNoPeers = knownPeerAddresses(directory, disk, settings).length === 0;
     const vote = readVote(directory, disk);
     if (!isCorruptionError(error) || hasNoPeers || vote === undefined) throw error;
@@ -70,7 +70,10 @@ const joinRetryDelayMs = 1_000;
 /** Errors that another attempt to join won't fix. */
 const permanentJoinCodes: readonly KronErrorCode[] = ["KRON_DIR_UNUSABLE", "KRON_DIR_LOCKED", "KRON_DATA_VERSION"];
 
-/** For a new node with no `join` addresses. Resolves once it has joined a cluster, or once it's safe for it to bootstrap one. */
+/**
+ * For a new node with no `join` addresses. Resolves once it has joined a cluster, or once it's safe for it to bootstrap
+ * one.
+ */
 async function joinUnlessBootstrapping(
   directory: string,
   settings: ClusterSettings,
@@ -137,9 +140,9 @@ const incarnationBytes = 16;
 const joiningFileName = "kron.joining";
 
 /**
- * Prepares `directory` for `ClusteredJournal`. A new node with `join` addresses joins the cluster, and a node that's too far behind to
- * catch up from the log fetches a snapshot. Rejects with errors from other nodes or the disk, or if the directory belongs to a different
- * cluster.
+ * Prepares `directory` for `ClusteredJournal`. A new node with `join` addresses joins the cluster, and a node that's
+ * too far behind to catch up from the log fetches a snapshot. Rejects with errors from other nodes or the disk, or if
+ * the directory belongs to a different cluster.
  */
 export async function prepareNode(
   directory: string,
@@ -158,16 +161,16 @@ export async function prepareNode(
   await requireSameCluster(directory, settings, context, vote.identity);
   if (!isBehind(directory, disk)) return;
 
-  // If there's no leader, start with the state we have, since our vote may be needed to elect one. The new leader will then offer the
-  // snapshot again.
+  // If there's no leader, start with the state we have, since our vote may be needed to elect one. The new leader will
+  // then offer the snapshot again.
   const error = await tryReplaceState(directory, settings, context, vote.identity);
   if (error !== undefined)
     settings.logger.warn({ err: error }, "Could not fetch the cluster state from any other node");
 }
 
 /**
- * Throws if the directory belongs to a different cluster than the one at `settings.join`. Skips the network check if a join address is
- * already a known peer.
+ * Throws if the directory belongs to a different cluster than the one at `settings.join`. Skips the network check if a
+ * join address is already a known peer.
  */
 async function requireSameCluster(
   directory: string,
@@ -202,7 +205,10 @@ async function joinCluster(directory: string, settings: ClusterSettings, context
   disk.remove(join(directory, joiningFileName));
 }
 
-/** Returns the incarnation to join with. It's persisted, so that retrying an interrupted join doesn't add the node twice. */
+/**
+ * Returns the incarnation to join with. It's persisted, so that retrying an interrupted join doesn't add the node
+ * twice.
+ */
 function loadOrCreateIncarnation(directory: string, { disk, random }: ReplaceContext): Uint8Array {
   const path = join(directory, joiningFileName);
   const saved = Buffer.from(readSmallFile(disk, path)?.toString() ?? "", "hex");
@@ -218,8 +224,8 @@ function loadOrCreateIncarnation(directory: string, { disk, random }: ReplaceCon
 }
 
 /**
- * Replaces this node's state with the leader's. If no node provides it, keeps the existing state, clears the `markBehind` marker, and
- * resolves to the error.
+ * Replaces this node's state with the leader's. If no node provides it, keeps the existing state, clears the
+ * `markBehind` marker, and resolves to the error.
  */
 async function tryReplaceState(
   directory: string,

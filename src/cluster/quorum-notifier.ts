@@ -1,6 +1,7 @@
 /**
- * Sends `quorum-lost` notifications. Other notifications are jobs, but nothing can be written to the log without a quorum, so each node
- * that's still running delivers its own directly. They aren't durable: after a restart, a node that still has no quorum sends another.
+ * Sends `quorum-lost` notifications. Other notifications are jobs, but nothing can be written to the log without a
+ * quorum, so each node that's still running delivers its own directly. They aren't durable: after a restart, a node
+ * that still has no quorum sends another.
  */
 
 import { matchesRule } from "../core/apply/apply-notifications.ts";
@@ -27,7 +28,10 @@ export interface QuorumNotifierDeps {
 
 /** The delivery state of one rule's channel. */
 interface Channel {
-  /** The start of the outage that was last reported. Undefined once its recovery has been reported, or doesn't need to be. */
+  /**
+   * The start of the outage that was last reported. Undefined once its recovery has been reported, or doesn't need to
+   * be.
+   */
   lostAtMs: number | undefined;
   /** The monotonic time before which no new outage is reported, according to the rule's `repeat`. */
   quietUntilMs: number;
@@ -46,7 +50,10 @@ export class QuorumNotifier {
     this.#deps = deps;
   }
 
-  /** Call periodically, which also retries failed deliveries. `lostAtMs` is when `node` lost its quorum, or undefined if it has one. */
+  /**
+   * Call periodically, which also retries failed deliveries. `lostAtMs` is when `node` lost its quorum, or undefined if
+   * it has one.
+   */
   update(node: string, lostAtMs: number | undefined): void {
     const { alerts, clock } = this.#deps;
     for (const [, rule, key] of alerts.rules) {

@@ -1,16 +1,17 @@
 /**
- * Replaces a node's files with the leader's state. Used by new nodes, nodes too far behind to catch up from the log (see
- * `clustered-journal.ts`), and nodes with damaged files.
+ * Replaces a node's files with the leader's state. Used by new nodes, nodes too far behind to catch up from the log
+ * (see `clustered-journal.ts`), and nodes with damaged files.
  *
  *     kron.fetched         the downloaded snapshot, possibly partial (an interrupted transfer resumes)
  *     history/….fetched    the downloaded history, up to the snapshot or beyond
  *     kron.needs-snapshot  marks a node that needs the state. Empty until the download completes, then holds the backend kind,
  *                          at which point the old files can be deleted. After a crash, the same steps are repeated.
  *
- * **Why this is safe.** A damaged node must not vote until it has regained every entry it acknowledged. So it first requests the leader's
- * last index, which the leader returns only after a majority confirms its leadership. Every entry that the node acknowledged and that might
- * be committed is in that log (Raft, section 5.4.3, since the node hasn't voted in the meantime). The node then downloads a snapshot that
- * reaches that index, and only then rejoins. Its term and vote survive in `kron.vote`.
+ * **Why this is safe.** A damaged node must not vote until it has regained every entry it acknowledged. So it first
+ * requests the leader's last index, which the leader returns only after a majority confirms its leadership. Every entry
+ * that the node acknowledged and that might be committed is in that log (Raft, section 5.4.3, since the node hasn't
+ * voted in the meantime). The node then downloads a snapshot that reaches that index, and only then rejoins. Its term
+ * and vote survive in `kron.vote`.
  */
 
 import { join } from "node:path";
@@ -50,7 +51,10 @@ type BackendKind = SnapshotBackend["kind"];
 const needsSnapshotName = "kron.needs-snapshot";
 const fetchedName = "kron.fetched";
 
-/** Marks the node as needing the leader's state before it's next opened. Pass `kind` once the snapshot has been downloaded. */
+/**
+ * Marks the node as needing the leader's state before it's next opened. Pass `kind` once the snapshot has been
+ * downloaded.
+ */
 export function markBehind(directory: string, disk: Disk, kind: BackendKind | "" = ""): void {
   replaceFile(disk, join(directory, needsSnapshotName), Buffer.from(kind));
 }
@@ -61,8 +65,8 @@ export function isBehind(directory: string, disk: Disk): boolean {
 }
 
 /**
- * Replaces the directory's journal, snapshots, and history with the leader's state. The caller must hold the lock. Rejects with peer,
- * network, or disk errors, after which `isBehind` indicates whether the replacement is partly done.
+ * Replaces the directory's journal, snapshots, and history with the leader's state. The caller must hold the lock.
+ * Rejects with peer, network, or disk errors, after which `isBehind` indicates whether the replacement is partly done.
  */
 export async function replaceState(
   directory: string,
@@ -111,8 +115,8 @@ interface FetchedState {
 }
 
 /**
- * Downloads the history and a snapshot that covers at least `minIndex`. Resolves to undefined if that's 0 and the leader's journal is
- * still complete.
+ * Downloads the history and a snapshot that covers at least `minIndex`. Resolves to undefined if that's 0 and the
+ * leader's journal is still complete.
  */
 export async function fetchState(
   directory: string,

@@ -1,4 +1,7 @@
-/** The leader copies its newest snapshot for nodes that need one, and retains the copy and the entries after it for a while. */
+/**
+ * The leader copies its newest snapshot for nodes that need one, and retains the copy and the entries after it for a
+ * while.
+ */
 
 import { join } from "node:path";
 import { isHistoryName, listHistory, pruneRecordFileName, readHistoryFile } from "../history/history-files.ts";

@@ -18,13 +18,13 @@ export interface ClusterOptions {
   /** Every node's `host:port`, including this one's, keyed by ID. Use three or five nodes. */
   readonly peers: Readonly<Record<string, string>>;
   /**
-   * The secret that authenticates and encrypts traffic between nodes, at least 32 characters long. Anyone who has it controls the cluster.
-   * Generate one with `openssl rand -hex 32`.
+   * The secret that authenticates and encrypts traffic between nodes, at least 32 characters long. Anyone who has it
+   * controls the cluster. Generate one with `openssl rand -hex 32`.
    */
   readonly secret: string | undefined;
   /**
-   * The address to listen on, such as `"0.0.0.0:7380"`. Default: this node's address in `peers`. If that's the machine's name and it resolves
-   * to a loopback address, as on Debian, the node listens on every interface.
+   * The address to listen on, such as `"0.0.0.0:7380"`. Default: this node's address in `peers`. If that's the
+   * machine's name and it resolves to a loopback address, as on Debian, the node listens on every interface.
    */
   readonly listen?: string | undefined;
 }
@@ -62,7 +62,10 @@ export function parseCluster(value: unknown): EmbeddedNodeSettings {
   return { ...list, secret, listen: formatAddress(parseAddress(listenText, "cluster.listen", addressHint)) };
 }
 
-/** Parses a node's ID, which defaults to the hostname, and the addresses of all nodes by ID. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Parses a node's ID, which defaults to the hostname, and the addresses of all nodes by ID. Throws
+ * `KRON_OPTION_INVALID`.
+ */
 export function parsePeerList(id: unknown, idOption: string, list: unknown, option: string): PeerList {
   if (!isPlainObject(list)) {
     const hint = 'For example, { n1: "10.0.0.1:7380", n2: "10.0.0.2:7380", n3: "10.0.0.3:7380" }';

@@ -1,4 +1,7 @@
-/** Validates a config file's timers with the same rules as `schedule`, collecting every problem instead of stopping at the first. */
+/**
+ * Validates a config file's timers with the same rules as `schedule`, collecting every problem instead of stopping at
+ * the first.
+ */
 
 import { isPlainObject, type RawOptions } from "../core/options/option-parser.ts";
 import { parseScheduleOptions, scheduleChoices } from "../core/options/options.ts";
@@ -29,7 +32,10 @@ export interface ConfigTimers {
   readonly problems: readonly ConfigProblem[];
 }
 
-/** Valid placeholders that stand in for a bad option while the others are checked. Options without a placeholder are dropped instead. */
+/**
+ * Valid placeholders that stand in for a bad option while the others are checked. Options without a placeholder are
+ * dropped instead.
+ */
 const placeholders: Readonly<Record<string, unknown>> = {
   cron: "* * * * *",
   every: "1d",
@@ -87,7 +93,9 @@ function parse(id: string, options: unknown, recurrences: Recurrences): ReturnTy
   return parseScheduleOptions(id, options, (schedule) => recurrences.compile(id, schedule));
 }
 
-/** Collects all of a timer's problems. Parsing stops at the first error, so we replace the bad option and parse again. */
+/**
+ * Collects all of a timer's problems. Parsing stops at the first error, so we replace the bad option and parse again.
+ */
 function collectProblems(id: string, options: unknown, recurrences: Recurrences): ConfigProblem[] {
   const path = timerPath(id);
   const problems: ConfigProblem[] = [];

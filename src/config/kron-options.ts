@@ -48,55 +48,63 @@ export interface KronOptions {
   /** The data directory, relative to the working directory. Default: `KRON_HOME`, or `.kron` if that isn't set. */
   readonly dataDir?: string | undefined;
   /**
-   * Stores data in PostgreSQL instead of a data directory. Pass a connection URL or `StoreOptions`. Processes that share a store coordinate
-   * so that only one of them runs each occurrence. See [PostgreSQL](docs/operations/postgres.md).
+   * Stores data in PostgreSQL instead of a data directory. Pass a connection URL or `StoreOptions`. Processes that
+   * share a store coordinate so that only one of them runs each occurrence. See
+   * [PostgreSQL](docs/operations/postgres.md).
    */
   readonly store?: string | StoreOptions | undefined;
   /**
-   * Replicates the data directory across several machines with Raft, with no server or database. Handlers run on every node, and `start()`
-   * waits for a majority of the nodes. See [Clusters](docs/operations/cluster.md).
+   * Replicates the data directory across several machines with Raft, with no server or database. Handlers run on every
+   * node, and `start()` waits for a majority of the nodes. See [Clusters](docs/operations/cluster.md).
    */
   readonly cluster?: ClusterOptions | undefined;
   /**
-   * Your app's PostgreSQL database, as a connection URL or `OutboxOptions`. Required for `kron.within` when Kron uses a data directory.
-   * With `store`, it defaults to the store's database.
+   * Your app's PostgreSQL database, as a connection URL or `OutboxOptions`. Required for `kron.within` when Kron uses a
+   * data directory. With `store`, it defaults to the store's database.
    */
   readonly outbox?: string | OutboxOptions | undefined;
   /**
-   * A `"producer"` makes calls, but never leads, holds the backlog, or runs a handler. Its tasks only provide types and validation. With a
-   * `store` or `outbox`, it can enqueue without `start()`, and while no worker is running. Not available with `cluster`. Default:
-   * `"worker"`. See [Producers](docs/guide/producers.md).
+   * A `"producer"` makes calls, but never leads, holds the backlog, or runs a handler. Its tasks only provide types and
+   * validation. With a `store` or `outbox`, it can enqueue without `start()`, and while no worker is running. Not
+   * available with `cluster`. Default: `"worker"`. See [Producers](docs/guide/producers.md).
    */
   readonly role?: "worker" | "producer" | undefined;
   /**
-   * When writes are acknowledged. `"always"` (the default) waits for an fsync. `"group:5ms"` (1 ms to 1 minute) also waits, but shares one
-   * fsync among all writes in that window. `"everysec"` doesn't wait, so a machine crash can lose up to 2 seconds of writes.
+   * When writes are acknowledged. `"always"` (the default) waits for an fsync. `"group:5ms"` (1 ms to 1 minute) also
+   * waits, but shares one fsync among all writes in that window. `"everysec"` doesn't wait, so a machine crash can lose
+   * up to 2 seconds of writes.
    */
   readonly durability?: string | undefined;
   /** `"edge"` tunes Kron for SD cards, with smaller files and fewer cluster heartbeats. Default: `"standard"`. */
   readonly profile?: "standard" | "edge" | undefined;
   /**
-   * The maximum number of concurrent attempts in this process, from 1 to 60,000. Default: 64. With several processes, each handler runs in
-   * the least busy one. A queue with its own `concurrency` gets separate slots, which only count toward this limit if you set it.
+   * The maximum number of concurrent attempts in this process, from 1 to 60,000. Default: 64. With several processes,
+   * each handler runs in the least busy one. A queue with its own `concurrency` gets separate slots, which only count
+   * toward this limit if you set it.
    */
   readonly concurrency?: number | undefined;
   /**
-   * The maximum number of waiting runs per timer, 1 or more. Once a timer has that many, `trigger` rejects with `KRON_QUEUE_FULL`. Default:
-   * as many as fit in memory, at about 400 bytes plus the payload each.
+   * The maximum number of waiting runs per timer, 1 or more. Once a timer has that many, `trigger` rejects with
+   * `KRON_QUEUE_FULL`. Default: as many as fit in memory, at about 400 bytes plus the payload each.
    */
   readonly maxWaiting?: number | undefined;
   /**
-   * The maximum total size of unfinished jobs' payloads, such as `"2GB"`. Beyond it, calls that add work reject with `KRON_QUEUE_FULL`.
-   * Default: as much as memory and the disk allow. See [Limit the backlog](docs/guide/queues.md#limit-the-backlog).
+   * The maximum total size of unfinished jobs' payloads, such as `"2GB"`. Beyond it, calls that add work reject with
+   * `KRON_QUEUE_FULL`. Default: as much as memory and the disk allow. See
+   * [Limit the backlog](docs/guide/queues.md#limit-the-backlog).
    */
   readonly maxBacklog?: number | string | undefined;
-  /** How long to wait after startup for a timer's callback to be registered before marking the timer orphaned. Default: 5 seconds. */
+  /**
+   * How long to wait after startup for a timer's callback to be registered before marking the timer orphaned. Default:
+   * 5 seconds.
+   */
   readonly orphanAfter?: DurationInput | undefined;
   /** Whether pending timers keep the process alive. Default: true. */
   readonly keepAlive?: boolean | undefined;
   /**
-   * Up to 20 rules for sending alerts when a run is dead, missed, late, or slow, and when its timer recovers. Rules are persisted, so they
-   * still apply if you later start without this option. Pass `[]` to remove them. See [Notifications](docs/guide/notifications.md).
+   * Up to 20 rules for sending alerts when a run is dead, missed, late, or slow, and when its timer recovers. Rules are
+   * persisted, so they still apply if you later start without this option. Pass `[]` to remove them. See
+   * [Notifications](docs/guide/notifications.md).
    */
   readonly notify?: readonly NotifyOptions[] | undefined;
   /** When Kron writes checkpoints automatically. */
@@ -106,29 +114,44 @@ export interface KronOptions {
   /** How much module and command output to retain. */
   readonly output?: OutputOptions | undefined;
   /**
-   * The number of worker threads for timers' modules, and the default `concurrency` of a queue with a module task. From 1 to 256. Default:
-   * the number of cores, up to 4.
+   * The number of worker threads for timers' modules, and the default `concurrency` of a queue with a module task. From
+   * 1 to 256. Default: the number of cores, up to 4.
    */
   readonly threads?: number | undefined;
-  /** `"process"` keeps all modules out of this process, so that a crashing module can't take it down. Default: `"thread"`. */
+  /**
+   * `"process"` keeps all modules out of this process, so that a crashing module can't take it down. Default:
+   * `"thread"`.
+   */
   readonly isolate?: "thread" | "process" | undefined;
-  /** The base for relative `module` and `cwd` paths, and where commands run unless they set `cwd`. Default: the working directory. */
+  /**
+   * The base for relative `module` and `cwd` paths, and where commands run unless they set `cwd`. Default: the working
+   * directory.
+   */
   readonly baseDir?: string | undefined;
   /** The time zone for `cron` timers that don't set one. Default: `KRON_TZ`, or `"UTC"` if that isn't set. */
   readonly timezone?: string | undefined;
-  /** The snapshot format: `"lmdb"`, a plain `"file"`, or `"auto"` (the default), which switches to LMDB at 4 MiB where it's available. */
+  /**
+   * The snapshot format: `"lmdb"`, a plain `"file"`, or `"auto"` (the default), which switches to LMDB at 4 MiB where
+   * it's available.
+   */
   readonly snapshot?: "auto" | "lmdb" | "file" | undefined;
   /** The maximum journal segment size, from 64 KiB to 1 GiB. Default: 64 MiB, or 8 MiB with the `"edge"` profile. */
   readonly segmentSize?: SizeInput | undefined;
-  /** Whether the `kron` CLI and other programs run by the same user can connect to this process. Default: true, unless `disk` is set. */
+  /**
+   * Whether the `kron` CLI and other programs run by the same user can connect to this process. Default: true, unless
+   * `disk` is set.
+   */
   readonly ipc?: boolean | undefined;
-  /** Serves Prometheus metrics at `GET /metrics` on this address, such as `"127.0.0.1:9464"`, without authentication. Off by default. */
+  /**
+   * Serves Prometheus metrics at `GET /metrics` on this address, such as `"127.0.0.1:9464"`, without authentication.
+   * Off by default.
+   */
   readonly metrics?: string | undefined;
   /** Functions that wrap every attempt of a task or callback in this process, outermost first. Default: none. */
   readonly middleware?: readonly Middleware[] | undefined;
   /**
-   * A pino-compatible logger, or `false` to turn logging off. The default writes to stderr: text on a terminal and in the systemd journal,
-   * JSON otherwise.
+   * A pino-compatible logger, or `false` to turn logging off. The default writes to stderr: text on a terminal and in
+   * the systemd journal, JSON otherwise.
    */
   readonly logger?: Logger | false | undefined;
   /** Replaces the system clock. In tests, pass a `VirtualClock` from `kron-scheduler/testing`. */
@@ -138,13 +161,16 @@ export interface KronOptions {
 }
 
 /**
- * Kron writes a checkpoint as soon as any of these limits is reached. If that would rewrite a large snapshot for comparatively few changes,
- * `size` and `every` wait for more, for up to a day.
+ * Kron writes a checkpoint as soon as any of these limits is reached. If that would rewrite a large snapshot for
+ * comparatively few changes, `size` and `every` wait for more, for up to a day.
  */
 export interface CheckpointOptions {
   /** Records written since the last checkpoint, at least 1. Default: 3,000,000. */
   readonly records?: number | undefined;
-  /** Journal or history growth since the last checkpoint, at least 64 KiB. Default: 64 MiB, or 8 MiB with the `"edge"` profile. */
+  /**
+   * Journal or history growth since the last checkpoint, at least 64 KiB. Default: 64 MiB, or 8 MiB with the `"edge"`
+   * profile.
+   */
   readonly size?: SizeInput | undefined;
   /** Time since the first change after the last checkpoint, at least 1 ms. Default: 10 minutes. */
   readonly every?: DurationInput | undefined;
@@ -162,7 +188,10 @@ export interface OutputOptions {
   readonly size?: SizeInput | undefined;
 }
 
-/** Validated options with defaults applied. If `disk` is undefined, the real file system is loaded when the runtime opens. */
+/**
+ * Validated options with defaults applied. If `disk` is undefined, the real file system is loaded when the runtime
+ * opens.
+ */
 export interface KronSettings {
   readonly dataDir: string | undefined;
   readonly store: StoreSettings | undefined;
@@ -244,7 +273,10 @@ const minOutputBytes = 4_096;
 const minJournalBytes = 64 * 1024;
 const maxSegmentBytes = 1024 * bytesPerMiB;
 
-/** Validates the options and applies defaults. Throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, or `KRON_ZONE_INVALID`. */
+/**
+ * Validates the options and applies defaults. Throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, or
+ * `KRON_ZONE_INVALID`.
+ */
 export function parseKronOptions(options: KronOptions, labelFor = identityLabel): KronSettings {
   const raw: RawOptions = validateOptions(options, "the Kron options", "", kronOptionNames);
   const profile = parseChoice(raw.profile ?? "standard", labelFor("profile"), ["standard", "edge"]);
@@ -293,14 +325,17 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
 }
 
 /**
- * Marks settings as coming from a config file, so that its notification rules are stored alongside the application's instead of replacing
- * them.
+ * Marks settings as coming from a config file, so that its notification rules are stored alongside the application's
+ * instead of replacing them.
  */
 export function fromConfigFile(settings: KronSettings): KronSettings {
   return { ...settings, notify: { ...settings.notify, source: "configuration" } };
 }
 
-/** `store: undefined` is an error. Otherwise, an unset environment variable would make every machine run all timers from its own files. */
+/**
+ * `store: undefined` is an error. Otherwise, an unset environment variable would make every machine run all timers from
+ * its own files.
+ */
 function parseExclusiveStore({ store, dataDir }: RawOptions): StoreSettings {
   const settings = parseStore(store);
   if (dataDir === undefined) return settings;
@@ -308,7 +343,10 @@ function parseExclusiveStore({ store, dataDir }: RawOptions): StoreSettings {
   throw optionError("store", "Pass either dataDir or store, not both", hint);
 }
 
-/** Like `store: undefined`, `cluster: undefined` is an error. A custom clock or disk can't be shared with the node's thread. */
+/**
+ * Like `store: undefined`, `cluster: undefined` is an error. A custom clock or disk can't be shared with the node's
+ * thread.
+ */
 function parseExclusiveCluster(raw: RawOptions): EmbeddedNodeSettings {
   const other = ["store", "clock", "disk"].find((name) => raw[name] !== undefined);
   if (other !== undefined) throw optionError("cluster", `Pass either cluster or ${other}, not both`);
@@ -373,7 +411,8 @@ function parseZone(value: unknown): string | undefined {
   return process.env.KRON_TZ ? systemZones().get(process.env.KRON_TZ, "KRON_TZ").name : undefined;
 }
 
-// The types for `kron.config.{ts,js,mjs,json}`. See `docs/guide/config.md` for usage, and `read-config.ts` for loading and validation.
+// The types for `kron.config.{ts,js,mjs,json}`. See `docs/guide/config.md` for usage, and `read-config.ts` for loading
+// and validation.
 
 /** The `KronOptions` that a config file can set. */
 export type RuntimeOptions = Pick<
@@ -406,7 +445,10 @@ export type DeclaredTimerOptions = ScheduleOptions &
 export interface KronConfig extends RuntimeOptions {
   /** Identifies this config when several declare timers in the same data directory. Default: the file's path. */
   readonly name?: string | undefined;
-  /** The time zone for this file's `cron` timers that don't set one. `--tz` and `KRON_TZ` override this option. Default: `"UTC"`. */
+  /**
+   * The time zone for this file's `cron` timers that don't set one. `--tz` and `KRON_TZ` override this option. Default:
+   * `"UTC"`.
+   */
   readonly timezone?: string | undefined;
   /** The minimum log level. Default for `kron runtime start`: `"info"`. */
   readonly logLevel?: LogLevel | undefined;

@@ -132,7 +132,10 @@ const runtimeNames: readonly (keyof RuntimeOptions)[] = [
 const configOnlyNames = ["name", "timezone", "logLevel", "drain", "timers"] as const;
 const names: ReadonlySet<string> = new Set([...runtimeNames, ...configOnlyNames]);
 
-/** Validates a configuration. Throws `KRON_CONFIG_INVALID` with `details: { file, problems: [{ path, message, hint? }] }`. */
+/**
+ * Validates a configuration. Throws `KRON_CONFIG_INVALID` with
+ * `details: { file, problems: [{ path, message, hint? }] }`.
+ */
 export function validateConfig({ file, exported, flags, environment }: ConfigLayers, zones: Zones): ValidatedConfig {
   const problems: ConfigProblem[] = [];
   const attempt = <Value>(path: string, parse: () => Value): Value | undefined => {
@@ -186,7 +189,9 @@ export function validateConfig({ file, exported, flags, environment }: ConfigLay
   return { ...config, layers: new Map([...layers].filter(([name]) => name !== "timers")), timers };
 }
 
-/** Merges the layers. Flags override environment variables, which override the file. An empty variable counts as unset. */
+/**
+ * Merges the layers. Flags override environment variables, which override the file. An empty variable counts as unset.
+ */
 function mergeLayers(
   flags: ConfigFlags,
   environment: Environment,
@@ -220,7 +225,10 @@ function findUnknownOptions(fileOptions: Readonly<Record<string, unknown>>): Con
     });
 }
 
-/** Narrows a location in the file, such as `checkpoint` to `checkpoint.every`. Flag and variable names are returned unchanged. */
+/**
+ * Narrows a location in the file, such as `checkpoint` to `checkpoint.every`. Flag and variable names are returned
+ * unchanged.
+ */
 function narrowPath(location: string, { details }: KronError): string {
   const option = details?.option;
   return typeof option === "string" && (option.startsWith(`${location}.`) || option.startsWith(`${location}[`))
@@ -264,7 +272,8 @@ const worldWritable = 0o002;
 let loadCount = 0;
 
 /**
- * Finds and loads `kron.config.{ts,js,mjs,json}`, if there is one. Rejects a world-writable file, because it controls what Kron executes.
+ * Finds and loads `kron.config.{ts,js,mjs,json}`, if there is one. Rejects a world-writable file, because it controls
+ * what Kron executes.
  */
 export async function loadConfigFile({ path, directory, clock }: ConfigSearch): Promise<LoadedFile | undefined> {
   const found = path === undefined ? findConfigFile(directory) : resolve(directory, path);

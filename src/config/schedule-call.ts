@@ -29,8 +29,8 @@ export function withDefaultZone(options: unknown, zone: string | undefined): unk
 }
 
 /**
- * Extracts `fn` and `retry.when` from the options. The callback, passed either as `fn` or as the third argument, is returned wrapped in
- * `middleware`. Throws `KRON_OPTION_INVALID`.
+ * Extracts `fn` and `retry.when` from the options. The callback, passed either as `fn` or as the third argument, is
+ * returned wrapped in `middleware`. Throws `KRON_OPTION_INVALID`.
  */
 export function extractCallback(
   options: object,

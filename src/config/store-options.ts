@@ -19,15 +19,18 @@ export interface StoreOptions {
   /** A `pg.Pool` to use instead of `url`. Kron opens its own connections with the pool's options. */
   readonly pool?: PgPool | undefined;
   /**
-   * The schema for Kron's tables. Default: the URL's `?kron_schema=` or `?schema=` parameter, or else `"kron"`. Prisma's `?schema=public`
-   * is ignored. Apps that use different schemas are fully isolated.
+   * The schema for Kron's tables. Default: the URL's `?kron_schema=` or `?schema=` parameter, or else `"kron"`.
+   * Prisma's `?schema=public` is ignored. Apps that use different schemas are fully isolated.
    */
   readonly schema?: string | undefined;
-  /** How long the leader can go without a heartbeat before another process replaces it, from 1 second to 1 hour. Default: 10 seconds. */
+  /**
+   * How long the leader can go without a heartbeat before another process replaces it, from 1 second to 1 hour.
+   * Default: 10 seconds.
+   */
   readonly lease?: DurationInput | undefined;
   /**
-   * A name shared by all of your app's processes. Kron warns if two different apps use the same schema. Default: the name in
-   * `package.json`.
+   * A name shared by all of your app's processes. Kron warns if two different apps use the same schema. Default: the
+   * name in `package.json`.
    */
   readonly application?: string | undefined;
 }
@@ -42,7 +45,10 @@ export type OutboxSettings = Pick<StoreSettings, "connection" | "schema" | "mayS
 export interface StoreSettings {
   readonly connection: string | PgPool;
   readonly schema: string;
-  /** Whether Kron may create its tables alongside others. False if the schema came from `?schema=`, which may be meant for Prisma. */
+  /**
+   * Whether Kron may create its tables alongside others. False if the schema came from `?schema=`, which may be meant
+   * for Prisma.
+   */
   readonly mayShareSchema: boolean;
   readonly leaseMs: number;
   readonly application: string | undefined;
@@ -81,7 +87,8 @@ function parseDatabase(option: string, { url, pool, schema }: RawOptions): Outbo
   if (explicitSchema !== undefined)
     return { connection, schema: parseSchema(option, explicitSchema), mayShareSchema: true };
 
-  // Prisma puts `?schema=public` in every URL. That schema holds the app's tables, and Prisma drops any table it doesn't recognize.
+  // Prisma puts `?schema=public` in every URL. That schema holds the app's tables, and Prisma drops any table it
+  // doesn't recognize.
   const urlSchema = parameters.get("schema") || "public";
   if (urlSchema === "public") return { connection, schema: "kron", mayShareSchema: true };
   return { connection, schema: parseSchema(option, urlSchema, ownSchemaHint), mayShareSchema: false };

@@ -1,9 +1,9 @@
 /**
  * Reconciles the stored timers with a config file: read the marks, plan, apply the changes, and update the marks.
  *
- * A mark records which config or crontab declared a timer, so that a sync only prunes its own timers. Marks are written to the log before
- * the timers change (`pending`), and again afterward (`settled`). An interrupted sync may leave stale marks behind, but a mark only counts
- * if its fingerprint matches the stored timer.
+ * A mark records which config or crontab declared a timer, so that a sync only prunes its own timers. Marks are written
+ * to the log before the timers change (`pending`), and again afterward (`settled`). An interrupted sync may leave stale
+ * marks behind, but a mark only counts if its fingerprint matches the stored timer.
  */
 
 import { isOneShot } from "../core/plan/recurrence.ts";
@@ -80,8 +80,8 @@ export async function syncTimers(request: SyncRequest, store: TimerStore): Promi
 }
 
 /**
- * Corrects a step using the result of `schedule`. The plan can't compare redacted secrets, or see the time that was declared for a one-time
- * timer that has since been moved or evicted.
+ * Corrects a step using the result of `schedule`. The plan can't compare redacted secrets, or see the time that was
+ * declared for a one-time timer that has since been moved or evicted.
  */
 function resolveStep(step: SyncStep, action: ScheduleResult["action"] | undefined): SyncStep {
   if (step.kind === "create" && isOneShot(step.declared.definition) && (action === "updated" || action === "unchanged"))
@@ -116,7 +116,10 @@ function pendingMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Ma
   return marks;
 }
 
-/** Returns the marks after a completed sync. An undeclared timer keeps its mark only if it's unchanged and wasn't pruned. */
+/**
+ * Returns the marks after a completed sync. An undeclared timer keeps its mark only if it's unchanged and wasn't
+ * pruned.
+ */
 function settledMarks(steps: readonly SyncStep[], before: ReadonlyMap<string, Mark>): Map<string, Mark> {
   const marks = new Map<string, Mark>();
   for (const step of steps) {

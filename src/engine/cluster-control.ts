@@ -7,22 +7,29 @@ export interface ClusterControl {
   /** Whether this node accepts writes. */
   readonly isLeading: boolean;
   view(): ClusterView;
-  /** Returns the leader's view, the only one with every node's progress. Falls back to this node's view if the leader doesn't respond. */
+  /**
+   * Returns the leader's view, the only one with every node's progress. Falls back to this node's view if the leader
+   * doesn't respond.
+   */
   leaderView(): Promise<ClusterView>;
-  /** Resolves once this node has applied everything that was committed at the time of the call. Rejects with `KRON_DEADLINE`. */
+  /**
+   * Resolves once this node has applied everything that was committed at the time of the call. Rejects with
+   * `KRON_DEADLINE`.
+   */
   catchUp(timeoutMs: number): Promise<void>;
   /** Transfers leadership to `to`, or to the most up-to-date healthy voter. Returns the new leader's ID. */
   transferLeadership(to?: number): Promise<number>;
   /** Removes a node permanently. */
   remove(id: number): Promise<void>;
   /**
-   * Calls a method on the leader, waiting for an election if necessary. `signal` also cancels the call on the leader. Rejects with the
-   * method's error, with `KRON_NOT_LEADER` if no leader received the call, or with `KRON_OUTCOME_UNKNOWN`.
+   * Calls a method on the leader, waiting for an election if necessary. `signal` also cancels the call on the leader.
+   * Rejects with the method's error, with `KRON_NOT_LEADER` if no leader received the call, or with
+   * `KRON_OUTCOME_UNKNOWN`.
    */
   request(method: string, params: unknown, signal?: AbortSignal): Promise<unknown>;
   /**
-   * Calls the leader's `read` handler. Rejects with the handler's error. Resolves to undefined, without waiting for an election, if this
-   * node is the leader or no leader responds.
+   * Calls the leader's `read` handler. Rejects with the handler's error. Resolves to undefined, without waiting for an
+   * election, if this node is the leader or no leader responds.
    */
   readFromLeader(params: unknown, signal?: AbortSignal): Promise<{ readonly result: unknown } | undefined>;
   /** Calls a method on every reachable node. Returns the responses by node ID. */

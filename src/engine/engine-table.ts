@@ -1,6 +1,6 @@
 /**
- * The engine's lifecycle as a pure, exhaustive phase × event table. Each cell holds the next phase, followed by the actions that
- * `Engine.step` performs in order.
+ * The engine's lifecycle as a pure, exhaustive phase × event table. Each cell holds the next phase, followed by the
+ * actions that `Engine.step` performs in order.
  *
  * ```
  *          open               lead             drain              stop
@@ -52,7 +52,10 @@ export type EngineEvent =
 
 /** The side effects of a phase transition. */
 export type EngineAction =
-  /** Writes the first record, rebuilds the queues from the state, and records the attempts that died with the previous leader as lost. */
+  /**
+   * Writes the first record, rebuilds the queues from the state, and records the attempts that died with the previous
+   * leader as lost.
+   */
   | "becomeLeader"
   | "openScheduler"
   /** Also releases prefetched jobs. */

@@ -1,8 +1,9 @@
 /**
  * The engine ties the log writer, scheduler, and dispatcher together around one state and a single wake-up timeout.
  *
- * It reacts to three things: an applied entry, a finished attempt, and a deadline. Startup, crash recovery, and failover all take the same
- * path: check every timer and run once, and from then on only those that change. `engine-table.ts` defines the lifecycle.
+ * It reacts to three things: an applied entry, a finished attempt, and a deadline. Startup, crash recovery, and
+ * failover all take the same path: check every timer and run once, and from then on only those that change.
+ * `engine-table.ts` defines the lifecycle.
  */
 
 import type { Applied, Outcome } from "../core/apply/applied.ts";
@@ -53,7 +54,8 @@ export const maxWakeMs = 30_000;
 const maxJumpAwareWakeMs = 2 ** 31 - 1;
 
 /**
- * How long a new leader waits before upgrading the data format, so that other processes can connect and report which formats they can read.
+ * How long a new leader waits before upgrading the data format, so that other processes can connect and report which
+ * formats they can read.
  */
 const formatUpgradeDelayMs = 60_000;
 const lostRecordBytes = 512;
@@ -85,7 +87,10 @@ export interface EngineOptions
   readonly process?: string;
   /** Probes the processes of attached apps. By default, their condition is unknown. */
   readonly processProbe?: ProcessProbe;
-  /** Adopts this process's attempts when another engine becomes leader (see `RuntimeStarted`). If omitted, they're aborted. */
+  /**
+   * Adopts this process's attempts when another engine becomes leader (see `RuntimeStarted`). If omitted, they're
+   * aborted.
+   */
   readonly adoptAttempts?: ((attempts: readonly Attempt[]) => void) | undefined;
 }
 
@@ -110,8 +115,8 @@ export class Engine implements LogWriterListener {
   readonly apps: Apps;
   readonly backPressure: BackPressure;
   /**
-   * Orders all callers' changes to each timer or setting, because each is planned against the state that the previous one left. A setting's
-   * key starts with a newline, which no timer ID contains.
+   * Orders all callers' changes to each timer or setting, because each is planned against the state that the previous
+   * one left. A setting's key starts with a newline, which no timer ID contains.
    */
   readonly admission = new AdmissionQueue();
   readonly mergesInFlight: MergesInFlight = new MergesInFlight(this);
@@ -329,8 +334,8 @@ export class Engine implements LogWriterListener {
   }
 
   /**
-   * Performs a transition from `engineTable`. `whenIdle` is called once, when the new phase has no more attempts to wait for (see
-   * `#isIdle`). It replaces any earlier callback.
+   * Performs a transition from `engineTable`. `whenIdle` is called once, when the new phase has no more attempts to
+   * wait for (see `#isIdle`). It replaces any earlier callback.
    */
   step(event: EngineEvent, whenIdle?: () => void): void {
     const [phase, ...actions] = engineTable[this.#phase][event];
@@ -464,13 +469,16 @@ export class Engine implements LogWriterListener {
   }
 
   /**
-   * After `interruptAll`, terminates the remaining attempts, or abandons those that can't be terminated. Returns the abandoned runs' names.
+   * After `interruptAll`, terminates the remaining attempts, or abandons those that can't be terminated. Returns the
+   * abandoned runs' names.
    */
   terminateAll(): string[] {
     return [...this.dispatcher.terminateAll(), ...this.apps.abandonOwn()];
   }
 
-  /** Aborts a cancelled run's attempt if that was requested. An attempt that's only prefetched is released either way. */
+  /**
+   * Aborts a cancelled run's attempt if that was requested. An attempt that's only prefetched is released either way.
+   */
   #stop(run: Run): void {
     if (run.state !== "running") return;
 
@@ -509,7 +517,9 @@ export class Engine implements LogWriterListener {
     return this.#options.runner.canRun(timerIndex) || this.apps.groupOf(timerIndex) !== undefined;
   }
 
-  /** Returns the error that a change would be rejected with right now, if any. A draining engine still accepts changes. */
+  /**
+   * Returns the error that a change would be rejected with right now, if any. A draining engine still accepts changes.
+   */
   checkWritable(): KronError | undefined {
     return this.#phase === "following" ? this.#logInfo.notLeaderError?.() : this.logWriter.checkWritable();
   }
@@ -545,7 +555,8 @@ export class Engine implements LogWriterListener {
   applied(entry: Entry, applied: Applied): void {
     const isLeading = this.#phase !== "following";
 
-    // Finished attempts go first, so that new ones can have their slots. Evictions must reach the log before the new ones' results.
+    // Finished attempts go first, so that new ones can have their slots. Evictions must reach the log before the new
+    // ones' results.
     this.dispatcher.prefetch.pause();
     this.#removeFinishedAttempts(applied);
     this.#announceOutcomes(entry, applied, isLeading);
@@ -559,7 +570,8 @@ export class Engine implements LogWriterListener {
   }
 
   #removeFinishedAttempts({ runs }: Applied): void {
-    // Don't filter by worker: a `RUNTIME_STARTED` that the log initially rejected assigns these runs to the previous process.
+    // Don't filter by worker: a `RUNTIME_STARTED` that the log initially rejected assigns these runs to the previous
+    // process.
     for (const run of runs) {
       if (run.state === "running") continue;
       this.dispatcher.reconcile(run);
@@ -587,7 +599,10 @@ export class Engine implements LogWriterListener {
     }
   }
 
-  /** Hands each running run to its executor: an HTTP worker, an attached app, or this process. Other runs are requeued if they're unfinished. */
+  /**
+   * Hands each running run to its executor: an HTTP worker, an attached app, or this process. Other runs are requeued
+   * if they're unfinished.
+   */
   #startAttempts({ runs }: Applied, isLeading: boolean): void {
     for (const run of runs) {
       if (isLeading) {
@@ -628,7 +643,10 @@ export class Engine implements LogWriterListener {
     this.logger.debug({ ...fields, reason, isRepeated: retryAtMs !== 0 }, "Attempt interrupted");
   }
 
-  /** Starts a rate-limited run, and calls `confirm` with the time it actually started. A late start is logged for the next leader. */
+  /**
+   * Starts a rate-limited run, and calls `confirm` with the time it actually started. A late start is logged for the
+   * next leader.
+   */
   #startRateLimited(run: Run, confirm: ConfirmStart): void {
     const slot = this.scheduler.slots.of(run);
     const group = slot?.group;
@@ -670,7 +688,10 @@ export class Engine implements LogWriterListener {
     this.#onSettled = listener;
   }
 
-  /** If the history has fallen behind, starts no runs until it catches up, and resolves then. Bulk changes await this between batches. */
+  /**
+   * If the history has fallen behind, starts no runs until it catches up, and resolves then. Bulk changes await this
+   * between batches.
+   */
   async waitForHistory(): Promise<void> {
     const { catchingUp } = this.#options.history();
     if (catchingUp === undefined) return;
@@ -689,7 +710,10 @@ export class Engine implements LogWriterListener {
     this.#checkIdle();
   }
 
-  /** Refills the slots of attempts that just finished, so that their results and the next starts share one entry and one fsync. */
+  /**
+   * Refills the slots of attempts that just finished, so that their results and the next starts share one entry and one
+   * fsync.
+   */
   beforeFlush(): void {
     if (this.isInService && this.dispatcher.finishingCount + this.apps.finishingCount > 0) this.#pump();
   }
@@ -706,7 +730,8 @@ export class Engine implements LogWriterListener {
     // The proposal predates a failover, so its scheduler no longer exists.
     if (this.#phase === "following") return;
 
-    // No wake-up is needed. A log that rejects entries will either settle others or become writable again, and both wake the engine.
+    // No wake-up is needed. A log that rejects entries will either settle others or become writable again, and both
+    // wake the engine.
     for (let i = 1; i < entry.length; i++) this.scheduler.onSettled(entry[i] as LogRecord, undefined);
     this.#checkIdle();
   }
@@ -740,7 +765,9 @@ export class Engine implements LogWriterListener {
     this.wakeSoon();
   }
 
-  /** Call when a handler starts waiting in `finished()` for the timer or run `id`. Pass undefined when it stops waiting. */
+  /**
+   * Call when a handler starts waiting in `finished()` for the timer or run `id`. Pass undefined when it stops waiting.
+   */
   onAwaiting(run: Run, id: string | undefined): void {
     this.scheduler.slots.setAwaiting(run, id);
     if (id === undefined) return;
@@ -749,7 +776,10 @@ export class Engine implements LogWriterListener {
     if (this.isInService || this.isWindingDown) this.#wakeIn(0);
   }
 
-  /** Saves the cursor of an attempt in this process or an app, then interrupts it if its process is draining. Rejects like `RunOutput.saveCursor`. */
+  /**
+   * Saves the cursor of an attempt in this process or an app, then interrupts it if its process is draining. Rejects
+   * like `RunOutput.saveCursor`.
+   */
   async saveCursor(run: Run, token: number, cursor: EncodedValue): Promise<void> {
     await this.output.saveCursor(run, token, cursor);
     if (run.state !== "running" || run.token !== token || !this.#stranded.canStopEarly(run)) return;
@@ -874,8 +904,8 @@ export class Engine implements LogWriterListener {
   }
 
   /**
-   * Whether nothing is executing here, about to start, or waiting to be committed. While retiring or following, or once the log has failed
-   * or closed, only executing attempts count.
+   * Whether nothing is executing here, about to start, or waiting to be committed. While retiring or following, or once
+   * the log has failed or closed, only executing attempts count.
    */
   #isIdle(): boolean {
     const { dispatcher } = this;

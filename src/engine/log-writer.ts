@@ -1,9 +1,10 @@
 /**
- * The only writer to the log. Proposed records are batched into one entry, which is flushed in a microtask or when it's full. Once the
- * entry commits, it's applied to the state and the callers get their outcomes, so nothing is acknowledged before it's durable.
+ * The only writer to the log. Proposed records are batched into one entry, which is flushed in a microtask or when it's
+ * full. Once the entry commits, it's applied to the state and the callers get their outcomes, so nothing is
+ * acknowledged before it's durable.
  *
- * An invalid record must not take the rest of its entry with it. When an entry is invalid, it's split into groups (the records of one
- * `inSameEntry` call, or a single record), and only the invalid group is rejected.
+ * An invalid record must not take the rest of its entry with it. When an entry is invalid, it's split into groups (the
+ * records of one `inSameEntry` call, or a single record), and only the invalid group is rejected.
  */
 
 import type { Applied, Outcome } from "../core/apply/applied.ts";
@@ -26,8 +27,8 @@ import { inMicrotask } from "../primitives/microtask.ts";
 import { fallbackResult } from "./execution/fallback-result.ts";
 
 /**
- * Called once, with either a record's outcome or the error that kept it out of the log. Records that must not be lost, such as attempt
- * results, are proposed without a callback and retried until the log accepts them.
+ * Called once, with either a record's outcome or the error that kept it out of the log. Records that must not be lost,
+ * such as attempt results, are proposed without a callback and retried until the log accepts them.
  */
 export type Settle = (outcome: Outcome | undefined, error: KronError | undefined) => void;
 
@@ -47,13 +48,18 @@ export interface LogWriterListener {
   settled(): void;
   /** The current batch is about to be written. Records proposed during this call are included in it. */
   beforeFlush(): void;
-  /** Returns a record to put at the start of the entry that is about to be written. It must be safe to lose or repeat. */
+  /**
+   * Returns a record to put at the start of the entry that is about to be written. It must be safe to lose or repeat.
+   */
   leadingRecord(): LogRecord | undefined;
   /** Returns the newest format that all of the log's known readers support, or 0 while that's unknown. */
   readableFormat(): number;
   /** An entry wasn't written, so the starts in it won't happen. */
   rejected(entry: Entry): void;
-  /** Some records were invalid, which means that a check is missing further up. They're either replaced by a fallback or `rejected`. */
+  /**
+   * Some records were invalid, which means that a check is missing further up. They're either replaced by a fallback or
+   * `rejected`.
+   */
   invalid(error: KronError): void;
   /** The log is rejecting writes (false), usually because the disk is full, or is accepting them again (true). */
   writable(isWritable: boolean): void;
@@ -111,8 +117,9 @@ export class LogWriter implements LogSink {
   }
 
   /**
-   * Runs `work`, which may read payloads and has no caller to throw to. If one is unreadable, `work` is abandoned, and so is all later work,
-   * since the state may be half changed. Returns whether it completed. `Spill.onFailed` then stops the engine.
+   * Runs `work`, which may read payloads and has no caller to throw to. If one is unreadable, `work` is abandoned, and
+   * so is all later work, since the state may be half changed. Returns whether it completed. `Spill.onFailed` then
+   * stops the engine.
    */
   whileReadable(work: () => void): boolean {
     const { spill } = this.state;
@@ -184,8 +191,8 @@ export class LogWriter implements LogSink {
   }
 
   /**
-   * Puts all the records that the callback proposes in the same entry. `request` is a call's receipt or the ID for a `RequestRecorded`
-   * record, either of which rejects the records if they're a duplicate. Calls can be nested.
+   * Puts all the records that the callback proposes in the same entry. `request` is a call's receipt or the ID for a
+   * `RequestRecorded` record, either of which rejects the records if they're a duplicate. Calls can be nested.
    */
   inSameEntry<Result>(request: Receipt | string | undefined, propose: () => Result): Result {
     const isOutermost = this.#group === "none";
@@ -220,8 +227,8 @@ export class LogWriter implements LogSink {
   }
 
   /**
-   * Writes the callback's records as a separate entry, stamped with the time passed to the callback. That way, no timer can fall due
-   * between the time a slow callback works from and the entry's timestamp.
+   * Writes the callback's records as a separate entry, stamped with the time passed to the callback. That way, no timer
+   * can fall due between the time a slow callback works from and the entry's timestamp.
    */
   writeSeparately(receipt: Receipt | undefined, propose: (nowMs: number) => void): void {
     this.#flush();
@@ -268,7 +275,10 @@ export class LogWriter implements LogSink {
     }
   }
 
-  /** Writes one group as its own entry. If it's invalid, its callers get the error, but an attempt's result is still recorded. */
+  /**
+   * Writes one group as its own entry. If it's invalid, its callers get the error, but an attempt's result is still
+   * recorded.
+   */
   #writeGroup(atMs: number, records: readonly LogRecord[], settles: (Settle | undefined)[]): void {
     const error = this.#write([atMs, ...records], settles);
     if (error === undefined) return;
@@ -284,7 +294,8 @@ export class LogWriter implements LogSink {
   }
 
   /**
-   * Sends an entry to the log, or rejects it if the log is unavailable. If the entry itself is invalid, does neither and returns the error.
+   * Sends an entry to the log, or rejects it if the log is unavailable. If the entry itself is invalid, does neither
+   * and returns the error.
    */
   #write(proposed: Entry, callers: (Settle | undefined)[]): KronError | undefined {
     // Every entry repeats the raise until one has committed, because the log may reject an entry and accept the next.
@@ -320,7 +331,9 @@ export class LogWriter implements LogSink {
     return undefined;
   }
 
-  /** An empty log has nothing to roll back to, so it starts at the newest format. Later upgrades are up to the engine. */
+  /**
+   * An empty log has nothing to roll back to, so it starts at the newest format. Later upgrades are up to the engine.
+   */
   #formatToWrite(): number {
     const { format, recordCount } = this.state;
     const initialFormat = recordCount === 0 ? this.#listener?.readableFormat() : undefined;
@@ -417,7 +430,10 @@ export class LogWriter implements LogSink {
     for (const record of records) this.propose(record, undefined, retriedRecordBytes + payloadBytesOf(record));
   }
 
-  /** Proposes the backlog again once a second until the disk accepts it. If there's no backlog, a no-op record probes the disk. */
+  /**
+   * Proposes the backlog again once a second until the disk accepts it. If there's no backlog, a no-op record probes
+   * the disk.
+   */
   #retryLater(): void {
     this.#cancelRetry ??= this.#clock.wakeAfter(retryWriteMs, () => {
       this.#cancelRetry = undefined;
@@ -463,7 +479,10 @@ function isLeadershipLost(error: KronError): boolean {
   return error.code === "KRON_NOT_LEADER" || error.code === "KRON_OUTCOME_UNKNOWN";
 }
 
-/** Records that are retried until they're written: attempt results, notification rules, and the runtime's start (for `@reboot` timers). */
+/**
+ * Records that are retried until they're written: attempt results, notification rules, and the runtime's start (for
+ * `@reboot` timers).
+ */
 function mustBeLogged(record: LogRecord): boolean {
   switch (record[0]) {
     case Kind.RUNTIME_STARTED:

@@ -1,8 +1,9 @@
 /**
  * Resolves a task's queue, along with the queue's current limits and pause. See `core/policy/queue.ts`.
  *
- * The declarations of live processes take effect immediately, without waiting for the log. The leader then logs a merged copy, which covers
- * the tasks and queues that no live process knows about. That's how followers and offline commands see queues, too.
+ * The declarations of live processes take effect immediately, without waiting for the log. The leader then logs a
+ * merged copy, which covers the tasks and queues that no live process knows about. That's how followers and offline
+ * commands see queues, too.
  */
 
 import { hasAnythingToCarry } from "../core/apply/move-tasks.ts";
@@ -96,7 +97,10 @@ export class QueueRegistry {
 
   readonly #declaredBy: DeclaredBy = (owner) => this.declared.get(owner);
 
-  /** Returns how many slots a worker, an app, or this process (0) has for the queue, or 0 if the queue uses its shared slots. */
+  /**
+   * Returns how many slots a worker, an app, or this process (0) has for the queue, or 0 if the queue uses its shared
+   * slots.
+   */
   concurrencyOf({ key, name }: Pick<Queue, "key" | "name">, worker: number): number {
     const ownLimitsOf = (each: string) => [this.#declarationOf(each, worker)?.[2] ?? 0, 0, 0, 0, 0] as const;
     return linkedLimits(this.#state.queues, this.#declaredBy, tenantOf(key), name, ownLimitsOf)[0];
@@ -118,8 +122,9 @@ export class QueueRegistry {
   }
 
   /**
-   * Yields the declared queues and their tasks, possibly more than once. Unless `includesRetired` is set, it omits what's only left in the
-   * log and isn't paused or overridden. If no live process has a task, the app may just be stopped, so it omits nothing.
+   * Yields the declared queues and their tasks, possibly more than once. Unless `includesRetired` is set, it omits
+   * what's only left in the log and isn't paused or overridden. If no live process has a task, the app may just be
+   * stopped, so it omits nothing.
    */
   *listDeclared(includesRetired = false): Generator<readonly [owner: Tenant, name: string, tasks: readonly string[]]> {
     const liveKeys = new Set<string>();
@@ -205,7 +210,9 @@ export class QueueRegistry {
     return firstMs;
   }
 
-  /** Ends expired pauses, and logs the declarations if they've changed. Only call it while `Engine.isInService` is true. */
+  /**
+   * Ends expired pauses, and logs the declarations if they've changed. Only call it while `Engine.isInService` is true.
+   */
   pump(nowMs: number): void {
     if (this.nextWakeMs() <= nowMs) {
       for (const [key, { untilMs }] of this.#state.queues.pauses) {
@@ -257,7 +264,10 @@ export class QueueRegistry {
   }
 }
 
-/** Omits the empty declaration that a task leaves in place of its own queue when it's stopped, and then defined in another. */
+/**
+ * Omits the empty declaration that a task leaves in place of its own queue when it's stopped, and then defined in
+ * another.
+ */
 function withoutVacated(byName: ReadonlyMap<string, QueueDeclaration>): QueueDeclaration[] {
   const declarations = [...byName.values()];
   const isTask = (name: string): boolean => declarations.some(([, tasks]) => tasks.includes(name));
@@ -278,7 +288,10 @@ function implicitQueues(processes: readonly TaskProcess[]): QueueDeclaration[] {
   return Array.from(new Set(tasks), (task) => [task, [task], ...noLimits]);
 }
 
-/** Returns the parts of the logged declarations that no live process has superseded. A task that none has only stays in its main queue. */
+/**
+ * Returns the parts of the logged declarations that no live process has superseded. A task that none has only stays in
+ * its main queue.
+ */
 function withoutSuperseded(logged: DeclaredQueues | undefined, processes: readonly TaskProcess[]): QueueDeclaration[] {
   const liveTasks = new Set(processes.flatMap((process) => [...process.tasks, ...declaredTasksOf(process)]));
   const liveQueues = new Set(processes.flatMap(({ queues }) => queues.map(([name]) => name)));

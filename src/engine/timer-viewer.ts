@@ -14,8 +14,8 @@ import type { ErrorInfo, TimerRow, TimerState, TimerView } from "../core/views/v
 import { errorInfo } from "./events/events.ts";
 
 /**
- * Returns a function that builds timer views. Create one per request, since views of timers with the same definition share objects.
- * Payloads larger than `maxPayloadBytes` aren't read.
+ * Returns a function that builds timer views. Create one per request, since views of timers with the same definition
+ * share objects. Payloads larger than `maxPayloadBytes` aren't read.
  */
 export function createTimerViewer(
   state: State,

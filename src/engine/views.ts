@@ -72,7 +72,9 @@ function viewDiagnostics(run: Run | HistoryRow, metadata: RunMetadata | undefine
   };
 }
 
-/** Returns the timer's next due time without jitter, or undefined if it has none, such as while it's paused or blocked. */
+/**
+ * Returns the timer's next due time without jitter, or undefined if it has none, such as while it's paused or blocked.
+ */
 export function nextDueMs({ timers, dependencies }: State, timerIndex: number): number | undefined {
   if (dependencies.isBlocked(timerIndex)) return undefined;
   return timers.status.get(timerIndex) === Status.PAUSED ? undefined : timers.nextAtMs.get(timerIndex) || undefined;
@@ -85,7 +87,10 @@ export function liveStatusOf({ state, dispatcher }: Engine, timerIndex: number, 
   return run !== undefined && dispatcher.prefetch.has(run) ? ["waiting", waitingSinceMs(run)] : status;
 }
 
-/** Returns the state in a `TimerView`. For a task's job, that's its status. Other timers also show that they need attention. */
+/**
+ * Returns the state in a `TimerView`. For a task's job, that's its status. Other timers also show that they need
+ * attention.
+ */
 export function timerStateOf(engine: Engine, timerIndex: number): TimerState {
   const { state: engineState, scheduler, clock } = engine;
   const [state] = liveStatusOf(engine, timerIndex, clock.nowMs());

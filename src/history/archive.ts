@@ -13,8 +13,8 @@ export interface ScannedBlock {
 }
 
 /**
- * Stores one log's history blocks. Within a series, each block ends with a later row than the previous one. Blocks can overlap if two
- * processes closed them at different rows. Any method can throw or reject with a disk or database error.
+ * Stores one log's history blocks. Within a series, each block ends with a later row than the previous one. Blocks can
+ * overlap if two processes closed them at different rows. Any method can throw or reject with a disk or database error.
  */
 export interface Archive {
   /** Yields a series' blocks that might match, newest first, without blocking for long between them. */
@@ -41,7 +41,10 @@ export interface DamagedBlock {
   readonly firstSeq: number;
 }
 
-/** Yields the blocks that start within the first `count` rows, newest first within each series. Propagates the archive's errors. */
+/**
+ * Yields the blocks that start within the first `count` rows, newest first within each series. Propagates the archive's
+ * errors.
+ */
 export async function* readAllBlocks(archive: Archive, count: number): AsyncGenerator<Block | DamagedBlock, void> {
   for (const series of seriesNames) {
     for await (const { firstSeq, bytes } of archive.find(series, blockFilterOf({ below: count + 1 }))) {
@@ -103,7 +106,10 @@ export async function inspectHistory(archive: Archive, count: number): Promise<H
   return { count, retained, ...pruneRecord, damaged, missingRows: Math.max(0, count - accountedRows) };
 }
 
-/** Reads an archive's prune record. A corrupt one counts as empty, so its rows are reported as missing. Propagates the archive's errors. */
+/**
+ * Reads an archive's prune record. A corrupt one counts as empty, so its rows are reported as missing. Propagates the
+ * archive's errors.
+ */
 export async function readPruneRecord(archive: Archive): Promise<PruneRecord> {
   const text = await archive.readPruneRecordJson();
   if (text === undefined) return emptyPruneRecord;

@@ -40,9 +40,15 @@ import {
 } from "./summary.ts";
 
 const maxRows = 1_024;
-/** The distance between columns. With a power of two, all of a row's fields would compete for the same few CPU cache lines. */
+/**
+ * The distance between columns. With a power of two, all of a row's fields would compete for the same few CPU cache
+ * lines.
+ */
 const stride = maxRows + 8;
-/** The range of sizes at which a block is full. Its strings alone never get more than the minimum, because every search inflates them. */
+/**
+ * The range of sizes at which a block is full. Its strings alone never get more than the minimum, because every search
+ * inflates them.
+ */
 export const minBlockBytes = 32 * 1024;
 export const maxBlockBytes = 256 * 1024;
 const initialBytes = 4_096;

@@ -7,7 +7,10 @@ import { runInRootContext } from "../system/async-context.ts";
 const options = { level: 1, chunkSize: 256 * 1024 };
 /** An empty DEFLATE block with the final bit set (RFC 1951, 3.2.3). */
 const lastBlock = Buffer.from([0x03, 0x00]);
-/** Creating a stream costs as much as compressing a small block, so we pool a few. Each takes 500 KB and lives in the root async context. */
+/**
+ * Creating a stream costs as much as compressing a small block, so we pool a few. Each takes 500 KB and lives in the
+ * root async context.
+ */
 const idle: DeflateRaw[] = [];
 const maxIdleStreams = 6;
 

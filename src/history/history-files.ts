@@ -45,7 +45,10 @@ export function listHistory(directory: string, disk: Disk): string[] {
   return disk.exists(path) ? disk.list(path).sort() : [];
 }
 
-/** Reads a whole file, or returns undefined if it's missing or unusable. Throws `KRON_SNAPSHOT_FAILED` for any other error. */
+/**
+ * Reads a whole file, or returns undefined if it's missing or unusable. Throws `KRON_SNAPSHOT_FAILED` for any other
+ * error.
+ */
 export function readHistoryFile(directory: string, disk: Disk, name: string): Buffer | undefined {
   const path = historyPath(directory, name);
   try {

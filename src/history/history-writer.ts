@@ -1,4 +1,7 @@
-/** Moves closed blocks from memory to the archive, and prunes old ones. Blocks are compressed, and only synced at a checkpoint. */
+/**
+ * Moves closed blocks from memory to the archive, and prunes old ones. Blocks are compressed, and only synced at a
+ * checkpoint.
+ */
 
 import { hourMs } from "../core/time/units.ts";
 import { assert } from "../primitives/assert.ts";
@@ -38,7 +41,10 @@ export class HistoryWriter implements CheckpointedHistory {
   /** The size of the prunable segments after the last `prune`, plus the blocks appended since. */
   #storedBytes = 0;
   #hasReportedDeadRuns = false;
-  /** Whether the last write failed. Jobs keep running without their history, rather than wait for an archive that may not recover. */
+  /**
+   * Whether the last write failed. Jobs keep running without their history, rather than wait for an archive that may
+   * not recover.
+   */
   #isFailing = false;
   #isClosed = false;
 
@@ -82,12 +88,14 @@ export class HistoryWriter implements CheckpointedHistory {
     this.#storedBytes = bytesOf(retained);
 
     if (chosen.length > 0) {
-      // If a power failure lost these rows' entries, their numbers would be reused for rows that are already recorded as pruned.
+      // If a power failure lost these rows' entries, their numbers would be reused for rows that are already recorded
+      // as pruned.
       await syncLog();
       await this.#recordDropped(segments, chosen);
     }
 
-    // Record the pruning before deleting, so a crash in between leaves no row unaccounted for. On a full disk, we have to delete first.
+    // Record the pruning before deleting, so a crash in between leaves no row unaccounted for. On a full disk, we have
+    // to delete first.
     await this.#savePruneRecord().catch((error: unknown) => {
       if (codeOf(error) !== "ENOSPC" && codeOf(error) !== "EDQUOT") throw error;
     });
@@ -217,7 +225,10 @@ export class HistoryWriter implements CheckpointedHistory {
   }
 }
 
-/** Large blocks are cheaper, because each costs a trip to the thread pool and a write, but a small history must be pruned in small steps. */
+/**
+ * Large blocks are cheaper, because each costs a trip to the thread pool and a write, but a small history must be
+ * pruned in small steps.
+ */
 function blockBytesFor(historyBytes: number): number {
   return Math.max(minBlockBytes, Math.min(historyBytes / 64, maxBlockBytes));
 }

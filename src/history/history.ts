@@ -1,7 +1,7 @@
 /**
- * Reads the run history, first from memory and then from the archive. Rows are stored in four separately pruned series (see `seriesNames`),
- * which are merged by sequence number. A series is only read when it might hold the next row, so a query for a run that just finished
- * rarely touches a file.
+ * Reads the run history, first from memory and then from the archive. Rows are stored in four separately pruned series
+ * (see `seriesNames`), which are merged by sequence number. A series is only read when it might hold the next row, so a
+ * query for a run that just finished rarely touches a file.
  */
 
 import type { Retention } from "../core/model/definition.ts";
@@ -103,8 +103,9 @@ export class History implements HistorySource {
   }
 
   /**
-   * Checks that every row is either stored or accounted for in the prune record, and sets `missingRows`. It runs once, and relies on
-   * segment summaries where it can, so it doesn't notice damage inside a block. Propagates the archive's errors.
+   * Checks that every row is either stored or accounted for in the prune record, and sets `missingRows`. It runs once,
+   * and relies on segment summaries where it can, so it doesn't notice damage inside a block. Propagates the archive's
+   * errors.
    */
   verify(): Promise<void> {
     this.#verifying ??= this.#verify().catch((error: unknown) => {
@@ -138,7 +139,10 @@ export class History implements HistorySource {
     if (this.missingRows > 0) this.#deps.report?.({ kind: "history-missing", rows: this.missingRows });
   }
 
-  /** Counts a segment's distinct rows with sequence numbers in (above, through], except those that `pruneRecord` has already counted. */
+  /**
+   * Counts a segment's distinct rows with sequence numbers in (above, through], except those that `pruneRecord` has
+   * already counted.
+   */
   async countRowsOf(
     segment: Summary,
     pruneRecord: PruneRecord,

@@ -1,11 +1,13 @@
 /**
  * Decides which segments to drop, and records what was dropped.
  *
- * A segment is dropped once all of its rows are older than `history.age`. Above `history.size`, we drop the oldest segment of one series at
- * a time: high-frequency timers while they use more than an eighth of the space, then the largest series, and dead runs last.
+ * A segment is dropped once all of its rows are older than `history.age`. Above `history.size`, we drop the oldest
+ * segment of one series at a time: high-frequency timers while they use more than an eighth of the space, then the
+ * largest series, and dead runs last.
  *
- * Dropped rows can come back, because replaying the log recreates every row after the snapshot. The prune record therefore lists which row
- * numbers it has counted, and a row in one of those ranges is never counted again, either as dropped or as retained.
+ * Dropped rows can come back, because replaying the log recreates every row after the snapshot. The prune record
+ * therefore lists which row numbers it has counted, and a row in one of those ranges is never counted again, either as
+ * dropped or as retained.
  */
 
 import type { Retention } from "../core/model/definition.ts";
@@ -74,7 +76,10 @@ export function chooseSegmentsToDrop(
   return chosen;
 }
 
-/** Returns the segments that may hold a result that an unfinished job depends on. They're exempt from the retention limits. */
+/**
+ * Returns the segments that may hold a result that an unfinished job depends on. They're exempt from the retention
+ * limits.
+ */
 export function findNeededSegments(segments: readonly Summary[], { dependencies, runs }: State): ReadonlySet<Summary> {
   const needed = new Set<Summary>();
   const candidates = segments.filter(({ series }) => series === "jobs" || series === "dead");
@@ -113,8 +118,8 @@ export function bytesOf(segments: readonly Summary[]): number {
 }
 
 /**
- * Adds a dropped segment to the prune record. `rows` excludes any that it has already counted. `above` is the last row of the previous
- * segment that is retained, or 0.
+ * Adds a dropped segment to the prune record. `rows` excludes any that it has already counted. `above` is the last row
+ * of the previous segment that is retained, or 0.
  */
 export function withDropped(
   pruneRecord: PruneRecord,

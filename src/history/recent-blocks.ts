@@ -1,4 +1,7 @@
-/** The history rows that aren't in the archive yet: an open block per series, and the closed blocks that are waiting to be written. */
+/**
+ * The history rows that aren't in the archive yet: an open block per series, and the closed blocks that are waiting to
+ * be written.
+ */
 
 import type { HistoryRow, HistorySink } from "../core/model/history.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
@@ -9,7 +12,10 @@ import { type Series, seriesNames } from "./summary.ts";
 
 /** A timer that runs more often than this belongs to the `busy` series. */
 const busyIntervalMs = 30 * 60_000;
-/** Waiting blocks beyond this are spilled. Nothing writes them during a replay or an offline change, and they include payloads. */
+/**
+ * Waiting blocks beyond this are spilled. Nothing writes them during a replay or an offline change, and they include
+ * payloads.
+ */
 const maxResidentBytes = 8 << 20;
 
 /** Receives a state's new history rows. */
@@ -39,14 +45,20 @@ export class RecentBlocks implements HistorySink {
     this.baseCount = state.historyCount;
   }
 
-  /** Returns the sink for `state`, installing it on the first call. Call it before applying any entries whose rows you need. */
+  /**
+   * Returns the sink for `state`, installing it on the first call. Call it before applying any entries whose rows you
+   * need.
+   */
   static of(state: State): RecentBlocks {
     const recent = state.historySink instanceof RecentBlocks ? state.historySink : new RecentBlocks(state);
     state.historySink = recent;
     return recent;
   }
 
-  /** Oldest first. The array is replaced, not mutated, on every change. A block's bytes can only be read while it's waiting. */
+  /**
+   * Oldest first. The array is replaced, not mutated, on every change. A block's bytes can only be read while it's
+   * waiting.
+   */
   get waiting(): readonly Block[] {
     return this.#waiting;
   }
@@ -77,7 +89,9 @@ export class RecentBlocks implements HistorySink {
     for (const series of seriesNames) this.#close(series);
   }
 
-  /** Removes a block that has been written. It's usually the oldest, and a replay can leave tens of thousands behind it. */
+  /**
+   * Removes a block that has been written. It's usually the oldest, and a replay can leave tens of thousands behind it.
+   */
   removeWritten(block: Block): void {
     const at = this.#waiting.indexOf(block);
     if (at < 0) return;

@@ -1,6 +1,6 @@
 /**
- * The interface between a runtime and its log, whether that's a local journal, a cluster node, or PostgreSQL. It ties together the journal,
- * snapshots, and history, so it lives in the lowest layer that can see all three.
+ * The interface between a runtime and its log, whether that's a local journal, a cluster node, or PostgreSQL. It ties
+ * together the journal, snapshots, and history, so it lives in the lowest layer that can see all three.
  */
 
 import type { ClusterControl } from "../engine/cluster-control.ts";
@@ -40,7 +40,9 @@ export interface RuntimeJournal extends CheckpointedJournal {
   cluster?(): ClusterControl | undefined;
   /** Starts accepting entries from the engine, which schedules work whenever this node is the leader. */
   startEngine(context: JournalStartContext): Promise<void>;
-  /** Transfers leadership before this runtime drains, so that another node can start new runs. Absent without a cluster. */
+  /**
+   * Transfers leadership before this runtime drains, so that another node can start new runs. Absent without a cluster.
+   */
   retire?(): Promise<void>;
   /** Waits for pending proposals before `close`. Don't propose anything after calling it. */
   drain(): Promise<void>;

@@ -1,13 +1,14 @@
 /**
  * The file-based archive: segments in a data directory's `history` subdirectory.
  *
- * A checkpoint syncs the files, and its snapshot records the last row's sequence number. After a crash, later rows may be torn, or may come
- * from entries that the journal lost. We truncate them, and replaying the journal recreates them.
+ * A checkpoint syncs the files, and its snapshot records the last row's sequence number. After a crash, later rows may
+ * be torn, or may come from entries that the journal lost. We truncate them, and replaying the journal recreates them.
  *
- * The constructor lists the directory and, for the lock holder, deletes leftover temporary files. Segments are opened on first use.
+ * The constructor lists the directory and, for the lock holder, deletes leftover temporary files. Segments are opened
+ * on first use.
  *
- * An unreadable file counts as damaged, and new rows go to another one. The error may be temporary, so we leave the file as it is, and try
- * it again whenever the segments are listed.
+ * An unreadable file counts as damaged, and new rows go to another one. The error may be temporary, so we leave the
+ * file as it is, and try it again whenever the segments are listed.
  */
 
 import { basename } from "node:path";
@@ -85,7 +86,9 @@ export class SegmentFiles implements Archive {
   readonly #deps: SegmentFilesDeps;
   readonly #names: readonly string[];
   #loading: Promise<void> | undefined;
-  /** Oldest first within each series. The array is replaced on every change, because scans in progress hold on to it. */
+  /**
+   * Oldest first within each series. The array is replaced on every change, because scans in progress hold on to it.
+   */
   #segments: readonly (Segment | UnreadableSegment)[] = [];
   readonly #openFiles = new Map<Segment, OpenFile>();
   #isDirectoryDirty = false;
@@ -381,7 +384,8 @@ export class SegmentFiles implements Archive {
     const { file, unsyncedAt: at } = openFile;
     if (at === undefined) return;
 
-    // After a failed fsync, the kernel may mark the pages clean even though they never reached the disk, so write them again.
+    // After a failed fsync, the kernel may mark the pages clean even though they never reached the disk, so write them
+    // again.
     if (openFile.hasSyncFailed) {
       const reader = new SegmentReader(disk, file, rethrow);
       writeFully(disk, file, reader.read(at, segment.summary.bytes - at), at);

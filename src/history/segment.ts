@@ -1,6 +1,6 @@
 /**
- * A segment is an append-only file of blocks from one series. When it's full, it's sealed with an index, so that a search only has to read
- * a few bytes per term. See docs/internals/history-format.md for the byte layout.
+ * A segment is an append-only file of blocks from one series. When it's full, it's sealed with an index, so that a
+ * search only has to read a few bytes per term. See docs/internals/history-format.md for the byte layout.
  *
  *     blocks ┼ entries: term and block number ┼ buckets of entries ┼ table: each block's header and offset ┼ trailer
  *
@@ -24,7 +24,8 @@ import {
 } from "./summary.ts";
 
 /**
- * An index entry uses this many bits for its block number, and the rest for its term's low bits. The term's high bits select the bucket.
+ * An index entry uses this many bits for its block number, and the rest for its term's low bits. The term's high bits
+ * select the bucket.
  */
 const blockBits = 12;
 /** The maximum number of blocks in a segment. */
@@ -47,7 +48,10 @@ export class SegmentReader {
   readonly #file: FileHandle;
   readonly #onIoError: ((cause: unknown) => never) | undefined;
 
-  /** Unreadable bytes are treated as damage. A caller that writes based on what it reads must throw from `onIoError` instead. */
+  /**
+   * Unreadable bytes are treated as damage. A caller that writes based on what it reads must throw from `onIoError`
+   * instead.
+   */
   constructor(disk: Disk, file: FileHandle, onIoError?: (cause: unknown) => never) {
     this.#onIoError = onIoError;
     this.#disk = disk;

@@ -1,5 +1,6 @@
 /**
- * Block and segment summaries, which let a search skip rows without reading them. See docs/internals/history-format.md for the byte layout.
+ * Block and segment summaries, which let a search skip rows without reading them. See docs/internals/history-format.md
+ * for the byte layout.
  */
 
 import type { HistoryFilter } from "../core/model/history.ts";
@@ -8,8 +9,8 @@ import { crc32 } from "../journal/format/frame.ts";
 import { viewOf, writeUtf8 } from "../primitives/bytes.ts";
 
 /**
- * Rows are split into four series that can be pruned independently: dead runs, other one-time runs, recurring timers, and timers that run
- * more often than every 30 minutes.
+ * Rows are split into four series that can be pruned independently: dead runs, other one-time runs, recurring timers,
+ * and timers that run more often than every 30 minutes.
  */
 export const seriesNames = ["dead", "jobs", "timers", "busy"] as const;
 
@@ -24,7 +25,10 @@ export interface Summary {
   readonly outcomes: number;
   readonly firstSeq: number;
   readonly lastSeq: number;
-  /** The minimum and maximum `finishedAtMs`. These aren't necessarily the first and last rows, since the clock can be set back. */
+  /**
+   * The minimum and maximum `finishedAtMs`. These aren't necessarily the first and last rows, since the clock can be
+   * set back.
+   */
   readonly minMs: number;
   readonly maxMs: number;
   readonly minRun: number;

@@ -1,6 +1,6 @@
 /**
- * The client side of a connection. Once the server has proved that it knows the token, the client does the same and starts sending
- * requests.
+ * The client side of a connection. Once the server has proved that it knows the token, the client does the same and
+ * starts sending requests.
  */
 
 import { packCopy } from "../journal/format/codec.ts";
@@ -175,12 +175,16 @@ interface ClientRequestsOptions {
 }
 
 const never = Number.POSITIVE_INFINITY;
-/** The `seq` of a request that was cancelled before being sent. It stays in the queue and is skipped when its turn comes. */
+/**
+ * The `seq` of a request that was cancelled before being sent. It stays in the queue and is skipped when its turn
+ * comes.
+ */
 const cancelledSeq = -1;
 
 /**
- * Multiplexes a client's requests: numbers them, keeps as many in flight as the server allows, and routes each response to its caller. A
- * cancelled request is tracked until its last frame arrives, because the server may still send frames for it.
+ * Multiplexes a client's requests: numbers them, keeps as many in flight as the server allows, and routes each response
+ * to its caller. A cancelled request is tracked until its last frame arrives, because the server may still send frames
+ * for it.
  */
 class ClientRequests implements LinkCarrier {
   readonly #options: ClientRequestsOptions;
@@ -421,7 +425,8 @@ function disconnectedError(error: KronError | undefined): KronError {
   });
 }
 
-// A client's pending requests: calls, streams and links. Each one receives its request's frames and reports which frame is the last.
+// A client's pending requests: calls, streams and links. Each one receives its request's frames and reports which frame
+// is the last.
 
 /** A pending request. */
 export interface Exchange {

@@ -74,17 +74,17 @@ export class IpcClient {
   }
 
   /**
-   * Connects to the server for `directory`. Rejects with `KRON_UNREACHABLE` if nothing is listening or responding, `KRON_UNAUTHORIZED` if
-   * the server doesn't know the token, `KRON_IPC_VERSION`, `KRON_IPC_FOREIGN`, `KRON_TOKEN_INVALID`, `KRON_DIR_UNUSABLE`,
-   * `KRON_IPC_ENDPOINT`, or an error that the server sent.
+   * Connects to the server for `directory`. Rejects with `KRON_UNREACHABLE` if nothing is listening or responding,
+   * `KRON_UNAUTHORIZED` if the server doesn't know the token, `KRON_IPC_VERSION`, `KRON_IPC_FOREIGN`,
+   * `KRON_TOKEN_INVALID`, `KRON_DIR_UNUSABLE`, `KRON_IPC_ENDPOINT`, or an error that the server sent.
    */
   static async connect(directory: string, options: IpcClientOptions): Promise<IpcClient> {
     return new IpcClient(await dial(directory, options), options.clock);
   }
 
   /**
-   * Opens a session over an already authenticated socket. Rejects with `KRON_UNREACHABLE`, `KRON_IPC_VERSION`, or an error that the server
-   * sent.
+   * Opens a session over an already authenticated socket. Rejects with `KRON_UNREACHABLE`, `KRON_IPC_VERSION`, or an
+   * error that the server sent.
    */
   static async overSocket(socket: IpcSocket, options: IpcClientOptions): Promise<IpcClient> {
     const { clock, deadlineMs = defaultConnectTimeoutMs } = options;
@@ -102,9 +102,9 @@ export class IpcClient {
   }
 
   /**
-   * Calls a method and returns its response. Rejects with the method's own `KronError`, `KRON_DEADLINE`, `KRON_CANCELLED`,
-   * `KRON_IPC_METHOD_UNKNOWN`, `KRON_IPC_OVERLOADED`, `KRON_DISCONNECTED` if the connection closes first, or `KRON_PAYLOAD_INVALID` if the
-   * parameters can't be encoded.
+   * Calls a method and returns its response. Rejects with the method's own `KronError`, `KRON_DEADLINE`,
+   * `KRON_CANCELLED`, `KRON_IPC_METHOD_UNKNOWN`, `KRON_IPC_OVERLOADED`, `KRON_DISCONNECTED` if the connection closes
+   * first, or `KRON_PAYLOAD_INVALID` if the parameters can't be encoded.
    */
   call(method: string, params: unknown = null, options: CallOptions = {}): Promise<unknown> {
     const response = new Promise((resolve, reject) => {
@@ -118,7 +118,10 @@ export class IpcClient {
     return options.deadlineMs === 0 ? response : this.#openSession.keepAliveFor(response);
   }
 
-  /** Opens a stream. If it fails, the iterator rejects once with the error. Breaking out of a `for await` loop cancels the request. */
+  /**
+   * Opens a stream. If it fails, the iterator rejects once with the error. Breaking out of a `for await` loop cancels
+   * the request.
+   */
   stream(method: string, params: unknown = null, options: StreamOptions = {}): AsyncIterableIterator<unknown> {
     const { window = defaultWindow, signal } = options;
     const { requests } = this.#session;
@@ -139,7 +142,9 @@ export class IpcClient {
     return stream;
   }
 
-  /** Opens a link, and resolves with the server's reply. Messages may start arriving immediately. Rejects like `call`. */
+  /**
+   * Opens a link, and resolves with the server's reply. Messages may start arriving immediately. Rejects like `call`.
+   */
   link(method: string, params: unknown = null, options: CallOptions = {}): Promise<OpenedLink> {
     const opened = new Promise<OpenedLink>((resolve, reject) => {
       const exchange: LinkExchange = {
@@ -257,7 +262,9 @@ async function tryOnce(
   return openedWithin(opening, clock, remainingMs, () => unreachable(directory, `no response within ${deadlineMs} ms`));
 }
 
-/** A connection that closes during the handshake hasn't carried any requests, so we report the server as unreachable. */
+/**
+ * A connection that closes during the handshake hasn't carried any requests, so we report the server as unreachable.
+ */
 function toConnectError(directory: string | undefined, error: unknown): unknown {
   // This process was suspended or busy, so it's worth retrying.
   if (isKronError(error, "KRON_IPC_PROTOCOL") && error.details?.fault === "slow") {
@@ -430,7 +437,10 @@ export interface IpcClientOptions {
   /** The connect timeout. Default: 5 seconds. */
   readonly deadlineMs?: number;
   readonly limits?: Partial<IpcLimits>;
-  /** Receives errors that don't belong to a request, such as those thrown by listeners. By default, they're rethrown in a microtask. */
+  /**
+   * Receives errors that don't belong to a request, such as those thrown by listeners. By default, they're rethrown in
+   * a microtask.
+   */
   readonly report?: (error: unknown, message: string) => void;
   /** Whether an idle connection keeps the process alive. A call with a deadline always does. Default: true. */
   readonly keepAlive?: boolean;
@@ -454,8 +464,8 @@ export interface Opening {
 }
 
 /**
- * Opens a session over a socket, which may still be connecting. `token` is undefined if the transport already authenticates both sides.
- * `port` is the port that the client dialed, or 0 if it doesn't apply.
+ * Opens a session over a socket, which may still be connecting. `token` is undefined if the transport already
+ * authenticates both sides. `port` is the port that the client dialed, or 0 if it doesn't apply.
  */
 function openSession(
   socket: IpcSocket,

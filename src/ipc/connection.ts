@@ -1,6 +1,7 @@
 /**
- * Binds a session to a socket. Output is flushed at the end of each event loop iteration, with one write in flight at a time, and anything
- * added during a write goes out with the next one. Also drives the session's timer and tears both down.
+ * Binds a session to a socket. Output is flushed at the end of each event loop iteration, with one write in flight at a
+ * time, and anything added during a write goes out with the next one. Also drives the session's timer and tears both
+ * down.
  */
 
 import type { Duplex } from "node:stream";

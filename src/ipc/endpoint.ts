@@ -1,9 +1,10 @@
 /**
- * Locates a server's endpoint: `kron.sock` in the data directory, or a loopback port recorded in `kron.port`. We fall back to the port if
- * the path is too long for a Unix socket, on Windows, and on file systems that don't support sockets.
+ * Locates a server's endpoint: `kron.sock` in the data directory, or a loopback port recorded in `kron.port`. We fall
+ * back to the port if the path is too long for a Unix socket, on Windows, and on file systems that don't support
+ * sockets.
  *
- * The OS silently truncates socket paths that are too long, so we check the length first. We don't use abstract sockets, because they have
- * no permissions.
+ * The OS silently truncates socket paths that are too long, so we check the length first. We don't use abstract
+ * sockets, because they have no permissions.
  */
 
 import { closeSync, constants, fstatSync, fsyncSync, lstatSync, openSync, readSync, rmSync, writeSync } from "node:fs";
@@ -40,7 +41,10 @@ export function temporarySocketPath(path: string): string {
   return `${path}.new`;
 }
 
-/** Whether there is a socket at `path`. Throws `KRON_IPC_ENDPOINT` if something else is there. Doesn't follow symbolic links. */
+/**
+ * Whether there is a socket at `path`. Throws `KRON_IPC_ENDPOINT` if something else is there. Doesn't follow symbolic
+ * links.
+ */
 export function isSocketAt(path: string): boolean {
   const stats = lstatSync(path, { throwIfNoEntry: false });
   if (stats === undefined) return false;
@@ -93,10 +97,13 @@ function parsePortFile(text: string): IpcEndpoint | undefined {
 
 // Helpers for files that only their owner can read.
 //
-// Node can't identify the user at the other end of a socket, so access control rests on the directory (mode 0700, owned by this user, not a
-// symbolic link) and the token inside it. Both are checked on every use.
+// Node can't identify the user at the other end of a socket, so access control rests on the directory (mode 0700, owned
+// by this user, not a symbolic link) and the token inside it. Both are checked on every use.
 
-/** Whether `directory` exists. Throws `KRON_DIR_UNUSABLE` if it exists but isn't a directory that's owned by `uid` and private to them. */
+/**
+ * Whether `directory` exists. Throws `KRON_DIR_UNUSABLE` if it exists but isn't a directory that's owned by `uid` and
+ * private to them.
+ */
 export function isPrivateDirectory(directory: string, uid = currentUid()): boolean {
   const stats = lstatSync(directory, { throwIfNoEntry: false });
   if (stats === undefined) return false;
@@ -118,8 +125,8 @@ export function isPrivateDirectory(directory: string, uid = currentUid()): boole
 }
 
 /**
- * Reads a small private file, or returns undefined if it doesn't exist. `createError` creates the error for a file that's too large, not a
- * regular file, owned by another user, or accessible to others.
+ * Reads a small private file, or returns undefined if it doesn't exist. `createError` creates the error for a file
+ * that's too large, not a regular file, owned by another user, or accessible to others.
  */
 export function readPrivateFile(
   path: string,
@@ -167,7 +174,10 @@ export function writePrivateFile(path: string, content: Uint8Array): void {
   nodeDisk.rename(next, path);
 }
 
-/** The token file holds random bytes that only users with access to the directory can read. The token itself is never sent. */
+/**
+ * The token file holds random bytes that only users with access to the directory can read. The token itself is never
+ * sent.
+ */
 const tokenFileName = "kron.token";
 const tokenBytes = 32;
 

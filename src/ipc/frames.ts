@@ -14,10 +14,14 @@ import {
 import { KronError } from "../primitives/errors.ts";
 import { CHANNEL, kindName, maxBatchBytes, protocolError } from "./protocol.ts";
 
-// A frame's contents are only used after its checksum has been verified. Memory is only allocated for bytes that have actually arrived, and
-// each frame kind has its own size limit. A frame contained in a single chunk is decoded without copying.
+// A frame's contents are only used after its checksum has been verified. Memory is only allocated for bytes that have
+// actually arrived, and each frame kind has its own size limit. A frame contained in a single chunk is decoded without
+// copying.
 
-/** A frame with valid checksums and a well-formed body, not yet checked against the protocol. Only valid until the next frame is read. */
+/**
+ * A frame with valid checksums and a well-formed body, not yet checked against the protocol. Only valid until the next
+ * frame is read.
+ */
 export interface IncomingFrame {
   kind: number;
   seq: number;
@@ -39,7 +43,8 @@ export class FrameReader {
   readonly #capOf: BodyCap;
   readonly #header = emptyHeader();
   #isHeaderRead = false;
-  // The unread bytes are `bytes[start, end)`. That's the last chunk, or our own buffer if a frame started in an earlier chunk.
+  // The unread bytes are `bytes[start, end)`. That's the last chunk, or our own buffer if a frame started in an earlier
+  // chunk.
   #bytes: Uint8Array = emptyBytes;
   #start = 0;
   #end = 0;
@@ -59,7 +64,9 @@ export class FrameReader {
     this.#capOf = capOf;
   }
 
-  /** Bytes received but not yet read. Once `next()` has returned undefined, they're the start of an incomplete frame. */
+  /**
+   * Bytes received but not yet read. Once `next()` has returned undefined, they're the start of an incomplete frame.
+   */
   get unreadBytes(): number {
     return this.#end - this.#start;
   }
@@ -181,7 +188,10 @@ export class FrameReader {
 /** Four times the limit for a payload. This many arrays and maps take about 64 MiB once decoded. */
 const maxContainers = 2 ** 20;
 
-/** Results preserve `undefined`, so a remote caller gets the same object as a local one. In all other frames it becomes null. */
+/**
+ * Results preserve `undefined`, so a remote caller gets the same object as a local one. In all other frames it becomes
+ * null.
+ */
 function allowsUndefined(kind: number): boolean {
   return kind === FRAME_KIND.response || kind === FRAME_KIND.items;
 }
@@ -200,8 +210,8 @@ function unpack(kind: number, bytes: Uint8Array, start: number, end: number): un
   }
 }
 
-// All frames from one event loop iteration go into one buffer, which is written as a whole while the next one fills. Consecutive link
-// messages or stream items share a frame.
+// All frames from one event loop iteration go into one buffer, which is written as a whole while the next one fills.
+// Consecutive link messages or stream items share a frame.
 
 const bufferBytes = 64 * 1024;
 const maxSpareBuffers = 8;
@@ -255,7 +265,8 @@ export class FrameWriter {
 
   /** Appends an element to the open batch for this kind and request, or starts a new one. Throws like `frame`. */
   append(kind: number, seq: number, channel: number, element: unknown, maxBytes: number): void {
-    // Encode it inside an array, as the reader will see it, so that the same nesting limit applies. The array header is one byte.
+    // Encode it inside an array, as the reader will see it, so that the same nesting limit applies. The array header is
+    // one byte.
     const { bytes, start, end } = pack(kind, [element]);
     const length = end - start - 1;
     if (length + batchHeadBytes > maxBytes) throw tooLarge(length, maxBytes - batchHeadBytes);

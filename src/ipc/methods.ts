@@ -33,11 +33,14 @@ export interface IpcStream {
   /** Aborted in the same cases as a call's signal, and also when the method ends the stream. */
   readonly signal: AbortSignal;
   /**
-   * Sends an item. Returns false without sending if there is no credit, the connection is congested, or the stream has ended. Throws
-   * `KRON_PAYLOAD_INVALID`.
+   * Sends an item. Returns false without sending if there is no credit, the connection is congested, or the stream has
+   * ended. Throws `KRON_PAYLOAD_INVALID`.
    */
   push(item: unknown): boolean;
-  /** Calls `listener` when credit is available again after `push` returned false. The listener should push until it returns false again. */
+  /**
+   * Calls `listener` when credit is available again after `push` returned false. The listener should push until it
+   * returns false again.
+   */
   onCredit(listener: () => void): void;
   /** Resolves when there is credit or the stream has ended. */
   ready(): Promise<void>;

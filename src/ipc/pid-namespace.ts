@@ -1,4 +1,6 @@
-/** Identifiers that two processes can compare to find out whether they share a PID namespace or a loopback interface. */
+/**
+ * Identifiers that two processes can compare to find out whether they share a PID namespace or a loopback interface.
+ */
 
 import { readlinkSync } from "node:fs";
 import { hostname } from "node:os";
@@ -10,7 +12,9 @@ export function pidNamespaceId(): string {
   return `${readBootId()} ${namespaceOf("pid")}`;
 }
 
-/** Identifies this process's PID or network namespace, which can differ between containers. Only Linux has namespaces. */
+/**
+ * Identifies this process's PID or network namespace, which can differ between containers. Only Linux has namespaces.
+ */
 export function namespaceOf(kind: "net" | "pid"): string {
   try {
     return readlinkSync(hostPath(`/proc/self/ns/${kind}`)).replaceAll(/\D/g, "");

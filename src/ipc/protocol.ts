@@ -1,6 +1,6 @@
 /**
- * The wire protocol: frame bodies, their fields, and validation of what the peer sends. It's specified, with a hex example, in
- * docs/internals/ipc-protocol.md.
+ * The wire protocol: frame bodies, their fields, and validation of what the peer sends. It's specified, with a hex
+ * example, in docs/internals/ipc-protocol.md.
  *
  *     client                                   server
  *     HELLO  identity, nonce        ──▶
@@ -13,8 +13,8 @@
  *                                   ◀──        ITEMS … END or ERROR         a stream; the client sends CREDIT and CANCEL
  *                                   ◀──        RESPONSE, then MESSAGES both ways until CLOSE    a link
  *
- * Header fields: `seq` is the request number, or 0 for the connection itself. `term` is the session's epoch, or 0 before the challenge.
- * `stream` is the channel. `flags`, `durable` and `prev` are always 0.
+ * Header fields: `seq` is the request number, or 0 for the connection itself. `term` is the session's epoch, or 0
+ * before the challenge. `stream` is the channel. `flags`, `durable` and `prev` are always 0.
  */
 
 import { wellFormed } from "../core/model/logged-error.ts";
@@ -42,7 +42,10 @@ export interface ClientHello {
   readonly minProtocol: number;
   readonly maxProtocol: number;
   readonly pid: number | undefined;
-  /** The port that the client dialed, or 0 for a Unix or TLS socket. Prevents a handshake from being relayed to another endpoint. */
+  /**
+   * The port that the client dialed, or 0 for a Unix or TLS socket. Prevents a handshake from being relayed to another
+   * endpoint.
+   */
   readonly port: number;
   readonly nonce: Uint8Array;
 }

@@ -54,7 +54,10 @@ export class ServerRequests implements LinkCarrier, StreamCarrier {
   readonly #open = new ChurnMap<number, OpenRequest>();
   /** The open requests that are streams. There are few, so we check all of them whenever output space frees up. */
   readonly #streams = new Set<number>();
-  /** Responses that are waiting for output space, by request. A burst of large ones would otherwise overflow the connection. */
+  /**
+   * Responses that are waiting for output space, by request. A burst of large ones would otherwise overflow the
+   * connection.
+   */
   readonly #heldResponses = new Map<number, unknown>();
   #isClosed = false;
   #lastSeq = 0;

@@ -1,6 +1,6 @@
 /**
- * Serves methods to a data directory's clients. The process that holds the directory lock creates the server, and must close it before
- * releasing the lock.
+ * Serves methods to a data directory's clients. The process that holds the directory lock creates the server, and must
+ * close it before releasing the lock.
  */
 
 import { once } from "node:events";
@@ -72,8 +72,8 @@ export class IpcServer {
   }
 
   /**
-   * Starts listening for clients of `directory`, which must be private and locked by the caller. Throws `KRON_DIR_UNUSABLE`,
-   * `KRON_TOKEN_INVALID`, or `KRON_IPC_ENDPOINT` if another file is using the socket's name.
+   * Starts listening for clients of `directory`, which must be private and locked by the caller. Throws
+   * `KRON_DIR_UNUSABLE`, `KRON_TOKEN_INVALID`, or `KRON_IPC_ENDPOINT` if another file is using the socket's name.
    */
   static async listen(directory: string, options: IpcServerOptions): Promise<IpcServer> {
     if (!isPrivateDirectory(directory)) {
@@ -89,7 +89,8 @@ export class IpcServer {
   }
 
   /**
-   * Recreates the token file and the socket after the directory has been recreated. Existing connections stay open. Failures are logged.
+   * Recreates the token file and the socket after the directory has been recreated. Existing connections stay open.
+   * Failures are logged.
    */
   relisten(): Promise<void> {
     const { clock, logger } = this.#options;
@@ -137,7 +138,8 @@ export class IpcServer {
   }
 
   /**
-   * Stops accepting connections and notifies the clients. Resolves once all connections are closed, within twice `closeTimeoutMs`.
+   * Stops accepting connections and notifies the clients. Resolves once all connections are closed, within twice
+   * `closeTimeoutMs`.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -196,8 +198,8 @@ async function listenFor(directory: string, server: Server, clock: Clock): Promi
 }
 
 /**
- * Returns a function that removes the file if it's still the same one. The directory may have been deleted or moved, with another process
- * serving its replacement.
+ * Returns a function that removes the file if it's still the same one. The directory may have been deleted or moved,
+ * with another process serving its replacement.
  */
 function createFileRemover(path: string): () => void {
   const created = lstatSync(path);
@@ -213,8 +215,8 @@ function createFileRemover(path: string): () => void {
 
 /** Returns false on file systems that don't support sockets, such as exFAT and some shared folders. */
 async function tryListenAt(path: string, server: Server): Promise<boolean> {
-  // On close, Node unlinks the path it was given, even if another process has since created a new socket there. To prevent that, we bind to
-  // a temporary name and rename it.
+  // On close, Node unlinks the path it was given, even if another process has since created a new socket there. To
+  // prevent that, we bind to a temporary name and rename it.
   const created = temporarySocketPath(path);
   rmSync(created, { force: true });
 
@@ -337,7 +339,10 @@ class ServerConnections {
     return this.#clients.size;
   }
 
-  /** Notifies the clients and rejects new connections. Resolves once all connections are closed, within twice `closeTimeoutMs`. */
+  /**
+   * Notifies the clients and rejects new connections. Resolves once all connections are closed, within twice
+   * `closeTimeoutMs`.
+   */
   async close(): Promise<void> {
     this.#isClosing = true;
     const empty = new Promise<void>((resolve) => {
@@ -398,8 +403,8 @@ class ServerConnections {
   }
 
   /**
-   * Sends the reason, then closes the connection once the client has closed it or had time to read. If too many rejected connections are
-   * pending, closes it immediately.
+   * Sends the reason, then closes the connection once the client has closed it or had time to read. If too many
+   * rejected connections are pending, closes it immediately.
    */
   #reject(socket: IpcSocket, reason: KronError): void {
     const { clock, limits } = this.#deps;

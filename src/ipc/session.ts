@@ -1,6 +1,7 @@
 /**
- * The base class for client and server sessions. It has no socket or clock: bytes go in through `feed` and come out through `takeOutput`,
- * and time comes from a function. That lets tests run any exchange, valid or not, without waiting. The subclasses handle the frames.
+ * The base class for client and server sessions. It has no socket or clock: bytes go in through `feed` and come out
+ * through `takeOutput`, and time comes from a function. That lets tests run any exchange, valid or not, without
+ * waiting. The subclasses handle the frames.
  */
 
 import { FRAME_KIND } from "../journal/format/frame.ts";
@@ -220,7 +221,10 @@ export interface LinkCarrier {
 
 type Messages = readonly (readonly unknown[])[];
 
-/** Either side of a `Link`. Outgoing messages are batched in the session's output, and incoming ones arrive through `receive`. */
+/**
+ * Either side of a `Link`. Outgoing messages are batched in the session's output, and incoming ones arrive through
+ * `receive`.
+ */
 export class SessionLink implements Link {
   readonly #carrier: LinkCarrier;
   readonly #seq: number;

@@ -1,8 +1,10 @@
 /**
- * A batch is a group of frames that are written to disk together. The next batch fills up while the previous one is syncing.
+ * A batch is a group of frames that are written to disk together. The next batch fills up while the previous one is
+ * syncing.
  *
- * Frames are encoded, numbered, and checksummed as soon as their entries are proposed. Only their headers change after that: closing a
- * batch flags its last frame, and all frames are restamped if an earlier batch is rejected or the segment rotates.
+ * Frames are encoded, numbered, and checksummed as soon as their entries are proposed. Only their headers change after
+ * that: closing a batch flags its last frame, and all frames are restamped if an earlier batch is rejected or the
+ * segment rotates.
  */
 
 import type { Entry } from "../core/model/record.ts";
@@ -93,8 +95,8 @@ export class Batch {
   }
 
   /**
-   * Flags the last frame as the end of the batch, gives it the latest durable index, and pads to a sector boundary. Must be called before
-   * appending to the next batch, whose first frame chains to this checksum.
+   * Flags the last frame as the end of the batch, gives it the latest durable index, and pads to a sector boundary.
+   * Must be called before appending to the next batch, whose first frame chains to this checksum.
    */
   close(stamp: Stamp): void {
     const header = this.#header;
@@ -178,9 +180,9 @@ export class Backlog {
       return last.append(entry, this.stamp);
     }
 
-    // Queue the new batch only once its first entry has been encoded, so that no batch is ever empty. We have to close the previous batch
-    // first, because the new frame chains to its last checksum. If the entry is then rejected, that batch is just shorter than it could
-    // have been.
+    // Queue the new batch only once its first entry has been encoded, so that no batch is ever empty. We have to close
+    // the previous batch first, because the new frame chains to its last checksum. If the entry is then rejected, that
+    // batch is just shorter than it could have been.
     if (last !== undefined && !last.isClosed) last.close(this.stamp);
     const batch = this.#spare.pop() ?? new Batch();
     try {

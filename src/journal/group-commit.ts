@@ -1,7 +1,7 @@
 /**
- * Group commit. Entries proposed during a sync accumulate in a batch. When the sync finishes, we write that batch and start syncing it,
- * then deliver the previous batch's entries to the sink. That's the `always` policy. With `group`, a batch first waits for more entries.
- * With `everysec`, entries are delivered as soon as they're written.
+ * Group commit. Entries proposed during a sync accumulate in a batch. When the sync finishes, we write that batch and
+ * start syncing it, then deliver the previous batch's entries to the sink. That's the `always` policy. With `group`, a
+ * batch first waits for more entries. With `everysec`, entries are delivered as soon as they're written.
  *
  *            propose            turn ends / timer           write           sync done
  *    idle ──────────▶ gathering ────────────────▶ flush ────────────▶ syncing ──────────▶ flush, commit
@@ -9,8 +9,8 @@
  *                                                   ▼
  *                                          roll back, reject, pause
  *
- * At most one journal sync is in flight. A failed sync is fatal and is never retried: the data may be lost, yet a second sync would report
- * success because the OS has marked the pages clean.
+ * At most one journal sync is in flight. A failed sync is fatal and is never retried: the data may be lost, yet a
+ * second sync would report success because the OS has marked the pages clean.
  */
 
 import type { Entry } from "../core/model/record.ts";
@@ -34,7 +34,9 @@ export interface CommitContext extends JournalDeps {
 
 /** How long to pause writing after a write fails. */
 const writeFailurePauseMs = 100;
-/** With `everysec`, both the delay before syncing written entries and how long a sync may take before it blocks writes. */
+/**
+ * With `everysec`, both the delay before syncing written entries and how long a sync may take before it blocks writes.
+ */
 const everysecMs = 1000;
 
 /** Writes, syncs, and acknowledges batches of entries. */
@@ -128,7 +130,10 @@ export class GroupCommit {
     });
   }
 
-  /** Permanently stops acknowledging entries. Also called when a sync of another journal file fails. Must not be called from `propose`. */
+  /**
+   * Permanently stops acknowledging entries. Also called when a sync of another journal file fails. Must not be called
+   * from `propose`.
+   */
   fail(cause: unknown): void {
     if (this.#failure !== undefined) return;
 
@@ -146,7 +151,10 @@ export class GroupCommit {
     if (this.#onDrained !== undefined) this.#cancelFlush = atEndOfTurn(() => this.#continue());
   }
 
-  /** Flushes at the end of this event loop iteration, or later if the durability policy or a failed write calls for a delay. */
+  /**
+   * Flushes at the end of this event loop iteration, or later if the durability policy or a failed write calls for a
+   * delay.
+   */
   #flushLater(): void {
     const { clock, durability } = this.#context;
     const pauseMs = this.#pausedUntilMs === 0 ? 0 : this.#pausedUntilMs - clock.monotonicMs();
@@ -191,7 +199,10 @@ export class GroupCommit {
     return clock.monotonicMs() - syncStartedMs > everysecMs;
   }
 
-  /** Rotates to the next segment if the batch doesn't fit. Returns false if the batch was rejected or the journal failed. */
+  /**
+   * Rotates to the next segment if the batch doesn't fit. Returns false if the batch was rejected or the journal
+   * failed.
+   */
   #ensureCapacity(batch: Batch): boolean {
     const { segment, allocator, disk, backlog } = this.#context;
     if (segment.hasRoom(batch.sectorBytes)) return true;

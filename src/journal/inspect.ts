@@ -1,6 +1,6 @@
 /**
- * Takes a quick look at a journal directory: the sync marker, the list of segments, and the start of the active segment. Reads only a few
- * kilobytes.
+ * Takes a quick look at a journal directory: the sync marker, the list of segments, and the start of the active
+ * segment. Reads only a few kilobytes.
  */
 
 import { join } from "node:path";
@@ -45,8 +45,8 @@ export interface JournalLayout {
 
 /** Inspects the journal files in `directory`. Throws `KRON_DATA_VERSION` or a disk error. */
 export function inspectJournal(directory: string, disk: Disk): JournalLayout {
-  // This order is safe with a concurrent writer: the journal can only be longer than the sync marker says, and a segment that's sealed
-  // after we open it still shows up in the listing.
+  // This order is safe with a concurrent writer: the journal can only be longer than the sync marker says, and a
+  // segment that's sealed after we open it still shows up in the listing.
   const syncMarker = loadSyncMarker(directory, disk);
   const activeFile = openIfExists(disk, join(directory, activeName));
   try {
@@ -73,8 +73,8 @@ export function inspectJournal(directory: string, disk: Disk): JournalLayout {
 }
 
 /**
- * Throws `KRON_DATA_VERSION` if the directory was written by the original Python and Rust implementation of Kron. It uses the same file
- * names for JSON Lines, which would otherwise look like corruption.
+ * Throws `KRON_DATA_VERSION` if the directory was written by the original Python and Rust implementation of Kron. It
+ * uses the same file names for JSON Lines, which would otherwise look like corruption.
  */
 function rejectPythonData(directory: string, disk: Disk): void {
   const isPythonData =
@@ -141,7 +141,8 @@ function splitLeftovers(
 ): { sealed: SealedFile[]; leftovers: SealedFile[] } {
   const firstRetained = segments.findIndex((segment, at) => {
     const next = segments[at + 1]?.firstIndex ?? activeFirstIndex;
-    // Without a following segment, we don't know where this one ends. It may also be the one we opened as active (see above).
+    // Without a following segment, we don't know where this one ends. It may also be the one we opened as active (see
+    // above).
     return next === undefined || next <= segment.firstIndex || next > firstIndex;
   });
 

@@ -1,6 +1,6 @@
 /**
- * Reads a directory's segments in order, starting at a given index, and determines whether the journal ends cleanly, in a torn write, or in
- * damage. Read-only.
+ * Reads a directory's segments in order, starting at a given index, and determines whether the journal ends cleanly, in
+ * a torn write, or in damage. Read-only.
  */
 
 import { join } from "node:path";
@@ -66,7 +66,10 @@ export interface JournalFiles {
   /** Whether the active segment ends in a torn write. */
   readonly isTorn: boolean;
   readonly skipped: SkippedDamage | undefined;
-  /** Set only with `rereads`: a concurrent writer dropped the segment we needed next, and the journal now starts at this index. */
+  /**
+   * Set only with `rereads`: a concurrent writer dropped the segment we needed next, and the journal now starts at this
+   * index.
+   */
   readonly droppedTo: number | undefined;
   readonly segments: number;
   readonly bytes: number;
@@ -79,7 +82,10 @@ interface ScanJournalOptions {
   readonly base?: Base | undefined;
   /** How many times to reread apparent damage, which may be a write in progress. Use 0 while holding the lock. */
   readonly rereads?: number;
-  /** Also emit a cluster node's entries that may not be committed, such as when recovering from the permanent loss of a cluster. */
+  /**
+   * Also emit a cluster node's entries that may not be committed, such as when recovering from the permanent loss of a
+   * cluster.
+   */
   readonly withUncommitted?: boolean;
   /** An entry that's known to be committed, even if a cluster node's journal doesn't record that yet. */
   readonly committed?: Pick<Base, "index" | "term"> | undefined;
@@ -88,8 +94,8 @@ interface ScanJournalOptions {
 }
 
 /**
- * Reads the requested entries, stopping at the first damaged one. For a replica's journal, emits only entries known to be committed. Throws
- * `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or a disk error.
+ * Reads the requested entries, stopping at the first damaged one. For a replica's journal, emits only entries known to
+ * be committed. Throws `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or a disk error.
  */
 export function readJournalFiles(...args: Parameters<typeof scanJournalFiles>): JournalFiles {
   return runAtOnce(scanJournalFiles(...args));
@@ -192,7 +198,8 @@ class JournalScan {
     const result = yield* this.#readFrom(position, startChain(chainFirstIndex, this.#base));
     const last = sealed.at(-1);
     const isChainLost = position === sealed.length && result.active?.frameCount === 0 && last !== undefined;
-    // The active segment has no valid entries, so the next frame has to chain to the last frame of the newest sealed segment.
+    // The active segment has no valid entries, so the next frame has to chain to the last frame of the newest sealed
+    // segment.
     return isChainLost ? yield* this.#readFrom(sealed.length - 1, startChain(last.firstIndex, this.#base)) : result;
   }
 
@@ -322,7 +329,10 @@ class JournalScan {
     return { end, salt, isBatchOpen, hasSkipped, frameCount, bytes: window.size, isAlreadyRead };
   }
 
-  /** Returns a callback that tracks positions, truncations, and the commit index. It sees each frame before its entry is emitted. */
+  /**
+   * Returns a callback that tracks positions, truncations, and the commit index. It sees each frame before its entry is
+   * emitted.
+   */
   #createFrameHandler(segment: string, chain: Chain): OnFrame {
     const index = this.#index;
     return (header, offset) => {
@@ -338,8 +348,8 @@ class JournalScan {
   }
 
   /**
-   * Classifies the end of the journal using `endTable`. `tailDamage` is damage at the end of the last sealed segment, if no frame follows
-   * it.
+   * Classifies the end of the journal using `endTable`. `tailDamage` is damage at the end of the last sealed segment,
+   * if no frame follows it.
    */
   #classifyEnd(chain: Chain, active: ActiveSegmentScan | undefined, tailDamage: Damage | undefined): ScanResult {
     const { syncMarker } = this.#layout;

@@ -55,8 +55,8 @@ export interface JournalOptions {
 export type Replay = (index: number, term: number, entry: Entry) => void;
 
 /**
- * A log that this process has locked but not yet read. The caller loads a snapshot that matches `info`, then calls `recover`. If either
- * step fails, it must call `abandon`.
+ * A log that this process has locked but not yet read. The caller loads a snapshot that matches `info`, then calls
+ * `recover`. If either step fails, it must call `abandon`.
  */
 export interface LockedLog<Journal> {
   readonly info: JournalInfo;
@@ -89,7 +89,8 @@ export function toLockedFiles<Journal>(
 }
 
 /**
- * Locks the directory. Throws `KRON_DIR_UNUSABLE`, `KRON_DIR_LOCKED`, `KRON_DIR_CLUSTERED`, `KRON_DISK_FULL`, or `KRON_DATA_VERSION`.
+ * Locks the directory. Throws `KRON_DIR_UNUSABLE`, `KRON_DIR_LOCKED`, `KRON_DIR_CLUSTERED`, `KRON_DISK_FULL`, or
+ * `KRON_DATA_VERSION`.
  *
  * Besides errors from the disk and from `replay`, `recover` can throw:
  *
@@ -229,8 +230,9 @@ export class FileJournal implements Log {
   }
 
   /**
-   * Queues an entry, whose outcome is later reported to the sink. The entry is encoded immediately, so later mutations don't affect what's
-   * written. Throws `KRON_PAYLOAD_INVALID`, `KRON_BACKLOG_FULL`, `KRON_NOT_STARTED`, or `KRON_STOPPED` without changing anything.
+   * Queues an entry, whose outcome is later reported to the sink. The entry is encoded immediately, so later mutations
+   * don't affect what's written. Throws `KRON_PAYLOAD_INVALID`, `KRON_BACKLOG_FULL`, `KRON_NOT_STARTED`, or
+   * `KRON_STOPPED` without changing anything.
    */
   propose(entry: Entry): void {
     if (this.#commit === undefined) throw notStartedError("propose");
@@ -250,7 +252,10 @@ export class FileJournal implements Log {
     return this.#commit?.pendingBytes ?? 0;
   }
 
-  /** Resolves once everything up to `index` is synced, which can be later than its commit. Rejects if the journal fails or closes first. */
+  /**
+   * Resolves once everything up to `index` is synced, which can be later than its commit. Rejects if the journal fails
+   * or closes first.
+   */
   synced(index: number): Promise<void> {
     if (index <= this.durableIndex) return Promise.resolve();
     if (this.#commit === undefined) return Promise.reject(notStartedError("synced"));
@@ -260,8 +265,8 @@ export class FileJournal implements Log {
   /**
    * Deletes the segments whose entries all precede `index`. Those entries must be synced and covered by a snapshot.
    *
-   * A file that can't be deleted is reported, and retried on the next call. Rejects with the journal's fatal error, `KRON_NOT_STARTED`, or
-   * `KRON_STOPPED`.
+   * A file that can't be deleted is reported, and retried on the next call. Rejects with the journal's fatal error,
+   * `KRON_NOT_STARTED`, or `KRON_STOPPED`.
    */
   dropBefore(index: number): Promise<DropResult> {
     if (this.#dropper === undefined) return Promise.reject(notStartedError("dropBefore"));

@@ -1,6 +1,6 @@
 /**
- * Opens a journal for writing in two phases. First we lock and inspect the directory. The caller then loads a snapshot, and we recover the
- * journal from that point. Every opening must be either completed or abandoned.
+ * Opens a journal for writing in two phases. First we lock and inspect the directory. The caller then loads a snapshot,
+ * and we recover the journal from that point. Every opening must be either completed or abandoned.
  */
 
 import { join } from "node:path";
@@ -84,7 +84,9 @@ export function toOpenError(error: unknown, directory: string, action = "open th
   );
 }
 
-/** Like `toOpenError`, for work that can also fail with the network's or the application's errors, which have no `path`. */
+/**
+ * Like `toOpenError`, for work that can also fail with the network's or the application's errors, which have no `path`.
+ */
 export function toDirectoryError(error: unknown, directory: string): unknown {
   return error instanceof Error && "syscall" in error && "path" in error ? toOpenError(error, directory, "use") : error;
 }
@@ -100,10 +102,11 @@ interface CreateJournalOptions {
 }
 
 /**
- * Atomically and durably creates an empty journal in `directory`, creating the directory if needed. The journal is just a sync marker until
- * the first start adds a segment.
+ * Atomically and durably creates an empty journal in `directory`, creating the directory if needed. The journal is just
+ * a sync marker until the first start adds a segment.
  *
- * Throws `KRON_DIR_LOCKED`, `KRON_DISK_FULL`, or `KRON_DIR_UNUSABLE`, which includes a directory that already contains journal files.
+ * Throws `KRON_DIR_LOCKED`, `KRON_DISK_FULL`, or `KRON_DIR_UNUSABLE`, which includes a directory that already contains
+ * journal files.
  */
 export function createJournal(directory: string, disk: Disk, options: CreateJournalOptions): void {
   const { uuid, firstIndex } = options;

@@ -1,5 +1,6 @@
 /**
- * Reads a journal without taking the lock. A writer may be active, so a growing file or an incomplete last frame isn't an error.
+ * Reads a journal without taking the lock. A writer may be active, so a growing file or an incomplete last frame isn't
+ * an error.
  */
 
 import type { Entry } from "../core/model/record.ts";
@@ -24,8 +25,9 @@ export type JournalVerdict =
   /** Acknowledged entries are unreadable. */
   | ({ readonly kind: "corrupt" } & Damage)
   /**
-   * A writer took a snapshot and dropped the entries we needed next, so the journal now starts at `firstIndex`. The entries emitted so far
-   * are valid. Load the newest snapshot and read again. If no snapshot reaches `firstIndex - 1`, the directory is damaged.
+   * A writer took a snapshot and dropped the entries we needed next, so the journal now starts at `firstIndex`. The
+   * entries emitted so far are valid. Load the newest snapshot and read again. If no snapshot reaches `firstIndex - 1`,
+   * the directory is damaged.
    */
   | { readonly kind: "dropped"; readonly firstIndex: number }
   | { readonly kind: "missing" };
@@ -43,7 +45,8 @@ export interface JournalReadResult {
   /** The last valid index, or `firstIndex - 1` if there is none. */
   readonly lastIndex: number;
   /**
-   * The term at `lastIndex`. `kron journal verify --json` reports it, so operators can pick the most up-to-date node in disaster recovery.
+   * The term at `lastIndex`. `kron journal verify --json` reports it, so operators can pick the most up-to-date node in
+   * disaster recovery.
    */
   readonly lastTerm: number;
   /** The highest index known to be synced. */
@@ -69,8 +72,8 @@ export interface ReadOptions {
 const maxRereads = 3;
 
 /**
- * Calls `onEntry` for each requested entry, in order, stopping at the first damaged one, and returns how the journal ends. Throws
- * `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or a disk error.
+ * Calls `onEntry` for each requested entry, in order, stopping at the first damaged one, and returns how the journal
+ * ends. Throws `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or a disk error.
  */
 export function readJournal(
   directory: string,
@@ -169,8 +172,8 @@ export function beginJournalProgress(
 }
 
 /**
- * Returns the total size of the segments that hold the entries from `from` on, including preallocated space. Throws the same errors as
- * `inspectJournal`.
+ * Returns the total size of the segments that hold the entries from `from` on, including preallocated space. Throws the
+ * same errors as `inspectJournal`.
  */
 export function bytesToRead(directory: string, disk: Disk, from: number): number {
   const layout = inspectJournal(directory, disk);

@@ -2,8 +2,9 @@
  * Recovery decisions, as three tables. Every combination of facts matches exactly one row, and `any` is a wildcard.
  * docs/internals/journal-format.md has the same tables and defines their terms, and a test keeps the two in sync.
  *
- * Startup, `kron doctor`, `kron journal repair`, backups, and cluster nodes all use these tables, so they always agree. The rule is that
- * damage to data we don't need is skipped and reported, while damage to data we do need is an error and leaves the files untouched.
+ * Startup, `kron doctor`, `kron journal repair`, backups, and cluster nodes all use these tables, so they always agree.
+ * The rule is that damage to data we don't need is skipped and reported, while damage to data we do need is an error
+ * and leaves the files untouched.
  *
  * Modeled on the table of recovery cases in TigerBeetle's journal.
  */
@@ -32,9 +33,9 @@ function table<const TableFacts extends Facts, const Decision extends string>(
 }
 
 /**
- * Chooses where to restore the state from. `newest` is the condition of the newest snapshot. `older` is the previous snapshot plus the
- * journal after it, and `journal` is the journal alone, from entry 1. Each of those two provides `all` entries, the `part` before some
- * damage, or `none`.
+ * Chooses where to restore the state from. `newest` is the condition of the newest snapshot. `older` is the previous
+ * snapshot plus the journal after it, and `journal` is the journal alone, from entry 1. Each of those two provides
+ * `all` entries, the `part` before some damage, or `none`.
  */
 export const sourceTable = table(
   {
@@ -59,9 +60,9 @@ export const sourceTable = table(
 );
 
 /**
- * Chooses how to handle a fault within a segment. `bad` is what's wrong: the segment header (`header`), the `body` of an entry with a valid
- * header, any other `bytes` of a frame, a `gap` before the first frame, or a valid frame that's out of `order`. `next` is whether the next
- * entry is covered by the `snapshot` or still `needed`.
+ * Chooses how to handle a fault within a segment. `bad` is what's wrong: the segment header (`header`), the `body` of
+ * an entry with a valid header, any other `bytes` of a frame, a `gap` before the first frame, or a valid frame that's
+ * out of `order`. `next` is whether the next entry is covered by the `snapshot` or still `needed`.
  */
 export const frameTable = table({ bad: ["header", "body", "bytes", "gap", "order"], next: ["snapshot", "needed"] }, [
   [{ bad: "header", next: "any" }, "find-salt"],
@@ -77,8 +78,8 @@ export const frameTable = table({ bad: ["header", "body", "bytes", "gap", "order
 /**
  * Classifies the end of a scan.
  *
- * - `synced` compares what's known to have been synced with what the scan and the snapshot cover: `more`, the `same` according to the sync
- *   marker, or `unknown`.
+ * - `synced` compares what's known to have been synced with what the scan and the snapshot cover: `more`, the `same`
+ *   according to the sync marker, or `unknown`.
  * - `coverage` is whether the valid entries reach the `snapshot` or fall `short` of it.
  * - `tail` is what follows them: `zeros`, or invalid bytes in the `active` segment or a `sealed` one.
  */
@@ -98,8 +99,8 @@ export const endTable = table(
 );
 
 /**
- * Looks up the decision for `facts`. Facts that are expensive to determine can be omitted, in which case the result is undefined if it
- * depends on them.
+ * Looks up the decision for `facts`. Facts that are expensive to determine can be omitted, in which case the result is
+ * undefined if it depends on them.
  */
 export function decide<TableFacts extends Facts, Decision extends string>(
   { rows }: DecisionTable<TableFacts, Decision>,

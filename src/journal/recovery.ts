@@ -1,6 +1,7 @@
 /**
- * Crash recovery. Reads a locked directory, truncates a torn write at the end, and syncs everything that was passed to `replay`. If any
- * needed entries are damaged, it throws without modifying anything. The decisions are in `recovery-table.ts`.
+ * Crash recovery. Reads a locked directory, truncates a torn write at the end, and syncs everything that was passed to
+ * `replay`. If any needed entries are damaged, it throws without modifying anything. The decisions are in
+ * `recovery-table.ts`.
  *
  * Every step is safe to interrupt, because the next start repeats it.
  */
@@ -50,8 +51,8 @@ export interface RecoveredJournal {
 }
 
 /**
- * Recovers the directory and passes the entries after `base` to `replay`. For a replica, `index` receives the position of every entry.
- * Throws `KRON_JOURNAL_CORRUPT`, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or a disk error.
+ * Recovers the directory and passes the entries after `base` to `replay`. For a replica, `index` receives the position
+ * of every entry. Throws `KRON_JOURNAL_CORRUPT`, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or a disk error.
  */
 export function* recover(
   context: RecoveryContext,
@@ -95,8 +96,8 @@ interface Reopened {
 const nothingReopened: Reopened = { active: undefined, sealed: [] };
 
 /**
- * Finishes an interrupted drop, oldest segment first. Returns the segments it couldn't delete, for the next drop to retry. No sync is
- * needed, since the next start would just delete them again.
+ * Finishes an interrupted drop, oldest segment first. Returns the segments it couldn't delete, for the next drop to
+ * retry. No sync is needed, since the next start would just delete them again.
  */
 function removeLeftovers(context: RecoveryContext, leftovers: readonly SealedFile[]): readonly SealedFile[] {
   for (const [at, { name }] of leftovers.entries()) {
@@ -156,7 +157,9 @@ function reopenActive(context: RecoveryContext, files: JournalFiles, active: Act
   }
 }
 
-/** Truncates `file` at `offset`, after saving any data past that point to a separate file. The caller must sync `file`. */
+/**
+ * Truncates `file` at `offset`, after saving any data past that point to a separate file. The caller must sync `file`.
+ */
 export function truncateTail(
   { directory, disk, clock }: Pick<RecoveryContext, "directory" | "disk" | "clock">,
   file: FileHandle,
@@ -193,8 +196,8 @@ export function copyToFile(disk: Disk, from: FileWindow, offset: number, bytes: 
 }
 
 /**
- * Rewrites the segment in place. After a failed sync, the OS may mark pages clean even though they never reached the disk, so just syncing
- * again would do nothing.
+ * Rewrites the segment in place. After a failed sync, the OS may mark pages clean even though they never reached the
+ * disk, so just syncing again would do nothing.
  */
 function rewriteTail(context: RecoveryContext, file: FileHandle, offset: number): void {
   const { disk, report } = context;
@@ -213,7 +216,9 @@ function rewriteTail(context: RecoveryContext, file: FileHandle, offset: number)
   report({ kind: "tail-rewritten", segment: activeName, offset: 0, bytes: at });
 }
 
-/** Returns the last index that's both synced and final. In a cluster, that excludes entries that may not be committed. */
+/**
+ * Returns the last index that's both synced and final. In a cluster, that excludes entries that may not be committed.
+ */
 export function durableIndexOf({ index, state }: Pick<Chain, "index" | "state">): number {
   return state === undefined ? index : Math.min(index, state.commit);
 }

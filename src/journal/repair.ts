@@ -1,9 +1,9 @@
 /**
- * Makes a damaged journal usable again by discarding everything from the first damaged entry on. The discarded bytes aren't deleted, but
- * moved to `kron.aof.torn-…` files.
+ * Makes a damaged journal usable again by discarding everything from the first damaged entry on. The discarded bytes
+ * aren't deleted, but moved to `kron.aof.torn-…` files.
  *
- * A repair is safe to interrupt. The directory counts as damaged until the last step, so recovery keeps rejecting it and the repair
- * can be run again.
+ * A repair is safe to interrupt. The directory counts as damaged until the last step, so recovery keeps rejecting it
+ * and the repair can be run again.
  */
 
 import { join } from "node:path";
@@ -44,8 +44,8 @@ export interface RepairReport {
 /**
  * Truncates the journal in `directory` just before the first damaged entry that recovery needs, if any.
  *
- * Throws `KRON_DIR_LOCKED`, `KRON_DIR_CLUSTERED` for a cluster node's directory, `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`,
- * `KRON_JOURNAL_CORRUPT` if there's no readable segment or sync marker, or a disk error.
+ * Throws `KRON_DIR_LOCKED`, `KRON_DIR_CLUSTERED` for a cluster node's directory, `KRON_DATA_VERSION`,
+ * `KRON_SNAPSHOT_FOREIGN`, `KRON_JOURNAL_CORRUPT` if there's no readable segment or sync marker, or a disk error.
  */
 export function repairJournal(directory: string, disk: Disk, options: RepairOptions): RepairReport {
   const lock = (options.acquireLock ?? acquireLock)(directory);
@@ -92,7 +92,8 @@ function truncateJournal(
   // If the surviving entries end before the snapshot does, start an empty journal right after the snapshot.
   const isBehindSnapshot = files.chain.index < lastIndex;
 
-  // The last step. Once the sync marker no longer claims the discarded entries as durable, the directory counts as healthy.
+  // The last step. Once the sync marker no longer claims the discarded entries as durable, the directory counts as
+  // healthy.
   const finish = (): string[] => {
     const firstIndex = isBehindSnapshot ? lastIndex + 1 : Math.min(files.firstIndex, lastIndex + 1);
     createSyncMarker(disk, join(directory, syncMarkerName), { uuid, firstIndex, durable: lastIndex });

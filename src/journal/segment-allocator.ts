@@ -1,10 +1,10 @@
 /**
- * Preallocates the next segment as `kron.aof.next`: a header, then zeros up to its full size, all synced. Syncing a write to preallocated
- * space takes about half as long.
+ * Preallocates the next segment as `kron.aof.next`: a header, then zeros up to its full size, all synced. Syncing a
+ * write to preallocated space takes about half as long.
  *
- * The zeros are written in the background, in slices, so the event loop isn't blocked for long. If the active segment is filling faster
- * than that, `fillTo` catches up synchronously. A segment that's needed before it's complete is used at whatever size it has reached, after
- * being filled to `minSegmentBytes` if necessary.
+ * The zeros are written in the background, in slices, so the event loop isn't blocked for long. If the active segment
+ * is filling faster than that, `fillTo` catches up synchronously. A segment that's needed before it's complete is used
+ * at whatever size it has reached, after being filled to `minSegmentBytes` if necessary.
  */
 
 import { join } from "node:path";
@@ -80,8 +80,8 @@ export class SegmentAllocator {
   }
 
   /**
-   * Starts preallocating a segment of `capacity` bytes in the background, unless one is ready or in progress. Failures are reported, not
-   * thrown.
+   * Starts preallocating a segment of `capacity` bytes in the background, unless one is ready or in progress. Failures
+   * are reported, not thrown.
    */
   prepare(capacity: number): void {
     if (this.#allocation !== undefined) return;
@@ -106,8 +106,8 @@ export class SegmentAllocator {
   }
 
   /**
-   * Synchronously writes zeros until at least `fraction` (0 to 1) of the segment is allocated, so it's ready in time however fast the active
-   * one fills.
+   * Synchronously writes zeros until at least `fraction` (0 to 1) of the segment is allocated, so it's ready in time
+   * however fast the active one fills.
    */
   fillTo(fraction: number): void {
     const allocation = this.#allocation;
@@ -118,8 +118,8 @@ export class SegmentAllocator {
   }
 
   /**
-   * Returns the next segment, synced, creating it if necessary. Call `release` once it's active. On a disk error, removes the file and
-   * throws.
+   * Returns the next segment, synced, creating it if necessary. Call `release` once it's active. On a disk error,
+   * removes the file and throws.
    */
   take(): ReadySegment {
     this.#cancel?.();

@@ -1,6 +1,6 @@
 /**
- * Reads one segment's entries until there's no valid next frame. Damage to entries we don't need is skipped, according to `frameTable`.
- * `journal-files.ts` then decides whether the scan stopped at a clean end, a torn write, or damage.
+ * Reads one segment's entries until there's no valid next frame. Damage to entries we don't need is skipped, according
+ * to `frameTable`. `journal-files.ts` then decides whether the scan stopped at a clean end, a torn write, or damage.
  */
 
 import { newerVersionError } from "../core/model/format.ts";
@@ -124,8 +124,8 @@ export class SegmentScan {
   /** The number of valid frames, excluding the segment header. */
   frameCount = 0;
   /**
-   * The index of the segment's first entry if it isn't the one we expected, otherwise 0. Every entry before it must have been synced,
-   * because a segment is synced before the next one is written.
+   * The index of the segment's first entry if it isn't the one we expected, otherwise 0. Every entry before it must
+   * have been synced, because a segment is synced before the next one is written.
    */
   unexpectedIndex = 0;
   /** Like `unexpectedIndex`, for the sequence number of a replica's first write. */
@@ -183,7 +183,10 @@ export class SegmentScan {
     }
   }
 
-  /** Seeks to the next valid frame at or after `from`. Returns false if there is none, or if that would skip an entry we need. */
+  /**
+   * Seeks to the next valid frame at or after `from`. Returns false if there is none, or if that would skip an entry we
+   * need.
+   */
   #findFrame(from: number): boolean {
     const window = this.#window;
     const chain = this.#chain;
@@ -204,7 +207,10 @@ export class SegmentScan {
     return false;
   }
 
-  /** Returns the index of the last entry before the frame at `offset`, or undefined if the scan can't resume at that frame. */
+  /**
+   * Returns the index of the last entry before the frame at `offset`, or undefined if the scan can't resume at that
+   * frame.
+   */
   #indexBefore(offset: number): number | undefined {
     const window = this.#window;
     const header = this.#header;
@@ -221,7 +227,8 @@ export class SegmentScan {
   }
 
   /**
-   * Loads the frame at `offset`, whose header has been read. Returns the body's position in the window, or -1 if it's truncated or damaged.
+   * Loads the frame at `offset`, whose header has been read. Returns the body's position in the window, or -1 if it's
+   * truncated or damaged.
    */
   #loadValidBody(offset: number): number {
     const { bodyBytes, bodyCrc } = this.#header;
@@ -408,8 +415,8 @@ export interface DurableEvidence {
 /**
  * Searches for frame headers from `offset` on, and returns what they prove was synced.
  *
- * A fault followed by synced data is damage. Otherwise it's a torn write. Without the salt we can't verify headers, so every plausible one
- * counts: it's better to reject a readable journal than to lose acknowledged entries.
+ * A fault followed by synced data is damage. Otherwise it's a torn write. Without the salt we can't verify headers, so
+ * every plausible one counts: it's better to reject a readable journal than to lose acknowledged entries.
  */
 export function findDurableEvidence(window: FileWindow, offset: number, salt: number | undefined): DurableEvidence {
   const header = emptyHeader();

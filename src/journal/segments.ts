@@ -1,4 +1,7 @@
-/** The segment lifecycle: writing to the active segment, rotating to the next one, and tracking sealed segments until they're dropped. */
+/**
+ * The segment lifecycle: writing to the active segment, rotating to the next one, and tracking sealed segments until
+ * they're dropped.
+ */
 
 import { join } from "node:path";
 import type { Clock, Disk, FileHandle, Logger } from "../ports.ts";
@@ -61,8 +64,8 @@ export class ActiveSegment {
   }
 
   /**
-   * Resumes the recovered segment, or starts a new one at `nextIndex`. Segments are added to `sealed` as they're rotated out. On a disk
-   * error, discards the preallocated segment and throws.
+   * Resumes the recovered segment, or starts a new one at `nextIndex`. Segments are added to `sealed` as they're
+   * rotated out. On a disk error, discards the preallocated segment and throws.
    */
   static open(
     disk: Disk,
@@ -132,8 +135,8 @@ export class ActiveSegment {
   }
 
   /**
-   * Truncates whatever a failed write left behind, along with the preallocated space after it. Syncs, so that rejected entries can't
-   * reappear after a crash.
+   * Truncates whatever a failed write left behind, along with the preallocated space after it. Syncs, so that rejected
+   * entries can't reappear after a crash.
    */
   rollBack(): void {
     this.#disk.truncate(this.file, this.end);
@@ -143,8 +146,8 @@ export class ActiveSegment {
   /**
    * Seals this segment, which must already be synced, and switches to the preallocated one, starting at `nextIndex`.
    *
-   * Returns the disk error if it failed before changing anything. Throws if a later step fails. After that nothing more may be written, and
-   * recovery repairs the directory on the next start.
+   * Returns the disk error if it failed before changing anything. Throws if a later step fails. After that nothing more
+   * may be written, and recovery repairs the directory on the next start.
    */
   rotate(allocator: SegmentAllocator, nextIndex: number): unknown {
     const { file, offset, firstIndex } = this.#state;
@@ -234,9 +237,9 @@ export class SealedSegments {
   }
 
   /**
-   * Returns the segments whose entries all precede `index`, oldest first, and the first index that would remain without them. `activeFirst`
-   * is the active segment's first index, or undefined if it's empty. In that case the newest sealed segment is retained, because the next
-   * frame chains to its last one.
+   * Returns the segments whose entries all precede `index`, oldest first, and the first index that would remain without
+   * them. `activeFirst` is the active segment's first index, or undefined if it's empty. In that case the newest sealed
+   * segment is retained, because the next frame chains to its last one.
    */
   findBefore(index: number, activeFirst: number | undefined): { files: readonly SealedFile[]; firstIndex: number } {
     let firstIndex = 0;
@@ -252,8 +255,8 @@ export class SealedSegments {
   }
 }
 
-// Dropping the segments that a snapshot covers takes two steps. First we write the journal's new first index to the sync marker and sync
-// it. Then we delete the files, oldest first, one per event loop iteration.
+// Dropping the segments that a snapshot covers takes two steps. First we write the journal's new first index to the
+// sync marker and sync it. Then we delete the files, oldest first, one per event loop iteration.
 //
 // If we crash in between, recovery deletes the rest, so the deletions don't need to be synced.
 
@@ -285,8 +288,8 @@ export class SegmentDropper {
   }
 
   /**
-   * Drops the segments whose entries all precede `index`. A file that can't be deleted is reported, and retried on the next call. Rejects
-   * if the journal has failed.
+   * Drops the segments whose entries all precede `index`. A file that can't be deleted is reported, and retried on the
+   * next call. Rejects if the journal has failed.
    */
   dropBefore(index: number): Promise<DropResult> {
     const drop = this.#running.then(() => this.#drop(index));

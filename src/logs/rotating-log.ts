@@ -1,9 +1,9 @@
 /**
- * A size-limited text log, such as `logs/app.log`. A full file becomes `app.log.1`, which becomes `app.log.2`, and so on, and the oldest is
- * deleted. Writes are synchronous. A full disk loses output but has no other effect.
+ * A size-limited text log, such as `logs/app.log`. A full file becomes `app.log.1`, which becomes `app.log.2`, and so
+ * on, and the oldest is deleted. Writes are synchronous. A full disk loses output but has no other effect.
  *
- * If the file is deleted or moved, later output goes to a new one. It's buffered briefly first, because a program that's deleting the
- * directory would fail if a file appeared in it.
+ * If the file is deleted or moved, later output goes to a new one. It's buffered briefly first, because a program
+ * that's deleting the directory would fail if a file appeared in it.
  */
 
 import { closeSync, fstatSync, lstatSync, renameSync, rmSync, writeSync } from "node:fs";

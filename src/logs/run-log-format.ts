@@ -1,6 +1,6 @@
 /**
- * A run log holds its attempts' output byte for byte, interleaved with marker lines that Kron adds. Each marker is an RFC 7464 record: the
- * byte 0x1E at the start of a line, then JSON, then a line feed.
+ * A run log holds its attempts' output byte for byte, interleaved with marker lines that Kron adds. Each marker is an
+ * RFC 7464 record: the byte 0x1E at the start of a line, then JSON, then a line feed.
  *
  * ```
  * 0x1E {"attempt":1,"at":1774746000000} LF      precedes an attempt's first output

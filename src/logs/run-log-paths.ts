@@ -1,8 +1,8 @@
 /**
  * Run logs live at `logs/runs/<timer>/<run ID>.log` in the data directory.
  *
- * A timer's directory is named after its ID if that's safe on every file system. Otherwise, the name is a sanitized prefix of the ID, then
- * `~` (which no safe ID contains), then a hash of the ID.
+ * A timer's directory is named after its ID if that's safe on every file system. Otherwise, the name is a sanitized
+ * prefix of the ID, then `~` (which no safe ID contains), then a hash of the ID.
  */
 
 import { createHash } from "node:crypto";

@@ -66,7 +66,10 @@ export function* readRunLog(path: string): Generator<Uint8Array> {
   }
 }
 
-/** Reads up to `maxBytes` from `position`, or from the start if the log has been truncated. Returns undefined if there's no log. */
+/**
+ * Reads up to `maxBytes` from `position`, or from the start if the log has been truncated. Returns undefined if there's
+ * no log.
+ */
 export function readLogAt(
   path: string,
   position: number,
@@ -86,7 +89,10 @@ export function readLogAt(
   }
 }
 
-/** Returns a run's last `lines` lines of output, from its final 64 KiB, with color codes stripped. Empty if there's no log. */
+/**
+ * Returns a run's last `lines` lines of output, from its final 64 KiB, with color codes stripped. Empty if there's no
+ * log.
+ */
 export function readLastLines(path: string, lines: number): string[] {
   const file = openLog(path);
   if (file === undefined) return [];
@@ -106,8 +112,8 @@ export function readLastLines(path: string, lines: number): string[] {
 }
 
 /**
- * Yields a log's bytes and then follows it, like `tail -F`, until `isComplete`. The log doesn't have to exist yet. A truncated file is read
- * again from the start, and a replaced file is followed under the same name.
+ * Yields a log's bytes and then follows it, like `tail -F`, until `isComplete`. The log doesn't have to exist yet. A
+ * truncated file is read again from the start, and a replaced file is followed under the same name.
  */
 export async function* followLog(path: string, options: FollowOptions): AsyncGenerator<Uint8Array> {
   const { clock, isComplete, lines, pollMs = defaultPollMs } = options;

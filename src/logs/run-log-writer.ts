@@ -1,6 +1,7 @@
 /**
- * Appends an attempt's output to its run log, from the process or thread that's executing it. Writes are synchronous, so nothing is lost if
- * it dies, and use append mode, so concurrent writers don't overwrite each other. A write error never fails the attempt.
+ * Appends an attempt's output to its run log, from the process or thread that's executing it. Writes are synchronous,
+ * so nothing is lost if it dies, and use append mode, so concurrent writers don't overwrite each other. A write error
+ * never fails the attempt.
  */
 
 import { closeSync, constants, existsSync, fstatSync, mkdirSync, openSync, writeSync } from "node:fs";
@@ -50,7 +51,10 @@ export const appendFiles: AppendFiles = {
   close: (file) => closeSync(file),
 };
 
-/** Creates parents too, but only up to `logs`. A line of output must not resurrect a data directory that was deleted or unmounted. */
+/**
+ * Creates parents too, but only up to `logs`. A line of output must not resurrect a data directory that was deleted or
+ * unmounted.
+ */
 function createDirectory(path: string): void {
   // A timer can be named "logs" too.
   const isRoot = basename(path) === "logs" && !path.endsWith(join(sep, "logs", "runs", "logs"));
@@ -131,7 +135,8 @@ export class RunLogWriter {
     if (this.#hasStarted) return handle;
 
     const size = this.#files.size(handle);
-    // An earlier attempt's truncation marker takes the file past its limit. A file that's exactly at the limit has no marker yet.
+    // An earlier attempt's truncation marker takes the file past its limit. A file that's exactly at the limit has no
+    // marker yet.
     this.#isFull = size > this.#file.maxBytes;
     if (this.#isFull) return handle;
 

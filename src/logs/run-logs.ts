@@ -1,9 +1,9 @@
 /**
  * Assigns paths to run logs and enforces their retention limits.
  *
- * The directories of timers that have run are swept incrementally, about `filesPerStep` files at a time, so the scheduler is never blocked.
- * A directory is queued when an attempt starts, so later output doesn't count toward the limits until the next sweep. The first sweep
- * covers every directory, and is repeated about once an hour.
+ * The directories of timers that have run are swept incrementally, about `filesPerStep` files at a time, so the
+ * scheduler is never blocked. A directory is queued when an attempt starts, so later output doesn't count toward the
+ * limits until the next sweep. The first sweep covers every directory, and is repeated about once an hour.
  */
 
 import { readdirSync, rmdirSync, statSync, unlinkSync } from "node:fs";
@@ -15,7 +15,9 @@ interface RunLogsDeps {
   readonly dataDir: string;
   readonly limits: OutputLimits;
   readonly clock: Clock;
-  /** Returns the trusted wall-clock time. Deleted logs wouldn't come back if a clock step turned out to be a mistake. */
+  /**
+   * Returns the trusted wall-clock time. Deleted logs wouldn't come back if a clock step turned out to be a mistake.
+   */
   readonly trustedNowMs: () => number;
   readonly logger: Logger;
 }

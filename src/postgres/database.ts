@@ -1,10 +1,10 @@
 /**
- * PostgreSQL connections. Statements are short and don't depend on session state, so they also work through a pooler in transaction mode.
- * The `pg` driver is the application's dependency, and is loaded when the first store is opened.
+ * PostgreSQL connections. Statements are short and don't depend on session state, so they also work through a pooler in
+ * transaction mode. The `pg` driver is the application's dependency, and is loaded when the first store is opened.
  *
- * A connection can break during any statement, and the next connection may reach a different server. We close a connection after a failure,
- * unless it's in a transaction that we can roll back. We always close it if the server is read-only, because after a failover the
- * database's host name may keep pointing at the old primary for a while.
+ * A connection can break during any statement, and the next connection may reach a different server. We close a
+ * connection after a failure, unless it's in a transaction that we can roll back. We always close it if the server is
+ * read-only, because after a failover the database's host name may keep pointing at the old primary for a while.
  */
 
 import { createHash } from "node:crypto";
@@ -29,7 +29,10 @@ export interface Prepared {
   readonly text: string;
 }
 
-/** Derives the statement's name from its text, because behind a pooler a connection may already hold other applications' statements. */
+/**
+ * Derives the statement's name from its text, because behind a pooler a connection may already hold other applications'
+ * statements.
+ */
 export function prepare(text: string): Prepared {
   return { name: `kron_${createHash("sha256").update(text).digest("hex").slice(0, 32)}`, text };
 }
@@ -60,7 +63,9 @@ type PoolClass = new (options: object, client?: unknown) => DriverPool;
 /** Connections are opened on demand and closed when idle. */
 const defaultMaxConnections = 8;
 const idleConnectionMs = 10_000;
-/** Connections are recycled, because an old one may still point at a server that has been replaced but keeps responding. */
+/**
+ * Connections are recycled, because an old one may still point at a server that has been replaced but keeps responding.
+ */
 const maxLifetimeSeconds = 300;
 const connectTimeoutMs = 5_000;
 /** A suspended or partitioned server neither responds nor closes the connection. */
@@ -69,7 +74,10 @@ const closeTimeoutMs = 2_000;
 /** A password may be an expiring token, so we refresh it at this interval. */
 const passwordRefreshMs = 60_000;
 const maxPasswordBytes = 65_536;
-/** The server aborts a transaction that's idle for this long and frees its locks, in case our process is suspended or partitioned. */
+/**
+ * The server aborts a transaction that's idle for this long and frees its locks, in case our process is suspended or
+ * partitioned.
+ */
 const idleTransactionTimeoutMs = 30_000;
 
 /** How long to keep retrying while the database is unavailable. The shorter limit applies if we've never connected. */
@@ -77,7 +85,9 @@ const outageRetryWindowMs = 30_000;
 const firstConnectRetryWindowMs = 1_000;
 const retryDelayMs = 200;
 
-/** Value parsers by type OID, in case the application has overridden the driver's global ones. Other types stay strings. */
+/**
+ * Value parsers by type OID, in case the application has overridden the driver's global ones. Other types stay strings.
+ */
 const parsers: Readonly<Record<number, (text: string) => unknown>> = {
   16: (text) => text === "t",
   17: parseBytea,
@@ -118,8 +128,8 @@ export class Database {
   /**
    * Connects lazily, on the first statement. Throws `KRON_STORE_UNUSABLE` if `pg` isn't installed.
    *
-   * Given a `pg.Pool`, we copy its options instead of sharing its connections. The application's requests could hold all of them while
-   * waiting for Kron, which would deadlock.
+   * Given a `pg.Pool`, we copy its options instead of sharing its connections. The application's requests could hold
+   * all of them while waiting for Kron, which would deadlock.
    */
   static open(target: string | PgPool, maxConnections = defaultMaxConnections): Database {
     const limits = {
@@ -151,7 +161,8 @@ export class Database {
   }
 
   /**
-   * Like `open`, for work that requests wait on. If we have to share the caller's pool, reserves one connection unless it's the only one.
+   * Like `open`, for work that requests wait on. If we have to share the caller's pool, reserves one connection unless
+   * it's the only one.
    */
   static openReserved(target: string | PgPool): Database {
     const isShared = typeof target !== "string" && poolClassOf(target) === undefined;
@@ -159,12 +170,18 @@ export class Database {
     return shouldReserve ? new Database(new ReservingPool(target), undefined) : Database.open(target);
   }
 
-  /** Returns a view that never takes the reserved connection, for a transaction that waits for the log. It doesn't need closing. */
+  /**
+   * Returns a view that never takes the reserved connection, for a transaction that waits for the log. It doesn't need
+   * closing.
+   */
   withoutReservation(): Database {
     return this.#pool instanceof ReservingPool ? new Database(this.#pool.source, undefined) : this;
   }
 
-  /** Rejects with the driver's or server's error (see `isTransient`). In our own pool, retries a `select` once if its connection breaks. */
+  /**
+   * Rejects with the driver's or server's error (see `isTransient`). In our own pool, retries a `select` once if its
+   * connection breaks.
+   */
   async query(text: string, values: readonly unknown[] = []): Promise<PgResult> {
     const send = (): Promise<PgResult> => this.#withTimeout(this.#pool.query(text, [...values]));
     if (this.#ownPool === undefined || !text.startsWith("select")) return send();
@@ -172,8 +189,8 @@ export class Database {
   }
 
   /**
-   * Retries `work` for up to 30 seconds while the database is unavailable. Gives up after one second if we've never connected, since the
-   * address may be wrong. Rejects with the last error from `work`.
+   * Retries `work` for up to 30 seconds while the database is unavailable. Gives up after one second if we've never
+   * connected, since the address may be wrong. Rejects with the last error from `work`.
    */
   async retryWhileUnavailable<Result>(work: () => Promise<Result>, signal?: AbortSignal): Promise<Result> {
     const clock = systemClock();
@@ -259,7 +276,10 @@ export class Database {
     }
   }
 
-  /** Opens a transaction. The isolation level is explicit because a stricter server default would make concurrent writes fail. */
+  /**
+   * Opens a transaction. The isolation level is explicit because a stricter server default would make concurrent writes
+   * fail.
+   */
   async #begin(): Promise<Client> {
     const client = await this.#connect();
     client.on?.("error", ignore);
@@ -280,7 +300,10 @@ export class Database {
     return this.#isClosed;
   }
 
-  /** Whether the application runs its own code on each new connection, for example to set a role. `forThread` can't copy that. */
+  /**
+   * Whether the application runs its own code on each new connection, for example to set a role. `forThread` can't copy
+   * that.
+   */
   get hasHooks(): boolean {
     if (this.#ownPool === undefined) return true;
     const { onConnect, verify, Client } = this.#ownPool.options;
@@ -288,7 +311,10 @@ export class Database {
     return this.#ownPool.listeners("connect").length > 1 || (onConnect ?? verify ?? Client) !== undefined;
   }
 
-  /** Returns connection settings for another thread, or undefined if we're sharing the caller's pool or its options can't be cloned. */
+  /**
+   * Returns connection settings for another thread, or undefined if we're sharing the caller's pool or its options
+   * can't be cloned.
+   */
   forThread(): ThreadConnection | undefined {
     const options = this.#ownPool?.options;
     if (options === undefined || options.stream !== undefined) return undefined;
@@ -336,8 +362,8 @@ export class Database {
 }
 
 /**
- * A SQL condition that's true on a primary and fails on a read-only server, so that a connection that only reads doesn't stay on a standby.
- * It locks no rows, because `table` has no negative IDs.
+ * A SQL condition that's true on a primary and fails on a read-only server, so that a connection that only reads
+ * doesn't stay on a standby. It locks no rows, because `table` has no negative IDs.
  */
 export function requirePrimarySql(table: string): string {
   return `not exists (select from ${table} where id < 0 for update)`;
@@ -360,7 +386,8 @@ function isReadOnly(error: unknown): boolean {
 const preparedStatementErrorCodes: ReadonlySet<unknown> = new Set(["26000", "42P05"]);
 
 /**
- * An unhandled `error` event would crash the process. If a connection drops between statements, the next statement gets the error anyway.
+ * An unhandled `error` event would crash the process. If a connection drops between statements, the next statement gets
+ * the error anyway.
  */
 const ignore = (): void => undefined;
 
@@ -382,7 +409,9 @@ function loadDriver(): { readonly Pool: PoolClass; readonly path: string } {
   });
 }
 
-/** Returns the class of a `pg.Pool`, or undefined for any other object, including a subclass that overrides `connect`. */
+/**
+ * Returns the class of a `pg.Pool`, or undefined for any other object, including a subclass that overrides `connect`.
+ */
 function poolClassOf(pool: PgPool): PoolClass | undefined {
   let prototype: object = pool;
   while (!Object.hasOwn(prototype, "connect")) prototype = Object.getPrototypeOf(prototype);
@@ -407,7 +436,8 @@ export function isTransient(error: unknown): boolean {
   if (isStatementPoolingError(error)) return false;
   // Lock, idle-in-transaction and transaction timeouts.
   if (isReadOnly(error) || /^(55P03|25P03|25P04)$/.test(String(code))) return true;
-  // Network error codes such as ECONNRESET and EPIPE contain no digits, unlike SQLSTATEs. The driver's own errors have no code.
+  // Network error codes such as ECONNRESET and EPIPE contain no digits, unlike SQLSTATEs. The driver's own errors have
+  // no code.
   if (typeof code !== "string" || !/^(?=.*\d)[0-9A-Z]{5}$/.test(code)) return true;
   // Connection, rollback, resource, shutdown and system errors. A full disk (53100) is unlikely to clear up soon.
   return /^(08|40|53|57|58)/.test(code) && code !== "53100";

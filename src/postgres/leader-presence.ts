@@ -1,6 +1,7 @@
 /**
- * Tells whether a leader is gone before its lease has expired. The leader describes itself in `head.address`, and keeps that current. It's
- * gone if its process has exited, or if the description stays out of date: its connection has closed, or these tables are a copy.
+ * Tells whether a leader is gone before its lease has expired. The leader describes itself in `head.address`, and keeps
+ * that current. It's gone if its process has exited, or if the description stays out of date: its connection has
+ * closed, or these tables are a copy.
  *
  * A wrong guess only costs a failover, since the log's fencing doesn't depend on the lease.
  */
@@ -51,7 +52,10 @@ export function formatLeader({ host, pid }: LeaderPresence): string {
   return `${host} (pid ${pid})`;
 }
 
-/** Keeps the leader's description current, until the returned function is called. The row is only written when it has changed. */
+/**
+ * Keeps the leader's description current, until the returned function is called. The row is only written when it has
+ * changed.
+ */
 export function maintainPresence(table: LogTable, epoch: number, clock: Clock): () => void {
   const { database, schema } = table;
   const text = `update "${schema}".head set address = (address::jsonb || latest)::text
@@ -78,7 +82,10 @@ export function hasExited(leader: LeaderPresence): boolean {
   return leader.pidNamespace === pidNamespaceId() && !isStillRunning(leader);
 }
 
-/** Compares the leader's description with the database. Rejects with `KRON_STORE_FAILED`, including on a read-only server. */
+/**
+ * Compares the leader's description with the database. Rejects with `KRON_STORE_FAILED`, including on a read-only
+ * server.
+ */
 export async function checkPresence(table: LogTable, { database, backend }: LeaderPresence): Promise<PresenceState> {
   const text = `select case when $1 <> ${identitySql(table)} then 'moved'
     when $2::int is not null and not exists (select from pg_stat_get_activity($2)) then 'disconnected'
@@ -87,7 +94,10 @@ export async function checkPresence(table: LogTable, { database, backend }: Lead
   return rows[0]?.state as PresenceState;
 }
 
-/** Distinguishes these tables from any copy of them. A disk-level copy keeps every OID, but its server has a different start time. */
+/**
+ * Distinguishes these tables from any copy of them. A disk-level copy keeps every OID, but its server has a different
+ * start time.
+ */
 function identitySql({ schema }: LogTable): string {
   return `(select concat_ws(' ', extract(epoch from pg_postmaster_start_time()), oid, '"${schema}".head'::regclass::oid)
     from pg_database where datname = current_database())`;

@@ -1,6 +1,7 @@
 /**
- * Receives `NOTIFY` on one dedicated connection. A notification is only a hint that there's something to read: any role can send one, and
- * none arrive through a pooler. Subscribers therefore poll too, and more often while `isListening` is false.
+ * Receives `NOTIFY` on one dedicated connection. A notification is only a hint that there's something to read: any role
+ * can send one, and none arrive through a pooler. Subscribers therefore poll too, and more often while `isListening` is
+ * false.
  */
 
 import type { CancelWait, PgResult } from "../ports.ts";
@@ -21,7 +22,9 @@ const reconnectDelayMs = 250;
 /** A connection that only listens would never notice that the network has dropped it. */
 const checkIntervalMs = 10_000;
 
-/** A database's notifications. Holds a connection only while there are subscribers, and doesn't keep the process alive. */
+/**
+ * A database's notifications. Holds a connection only while there are subscribers, and doesn't keep the process alive.
+ */
 export class Notifications {
   /** Undefined if we can't listen. */
   #connect: (() => Promise<ListeningClient>) | undefined;
@@ -44,7 +47,10 @@ export class Notifications {
     return this.isListening ? this.#client?.processID : undefined;
   }
 
-  /** Calls `wake` for each notification on `channel`, and whenever one may have been missed. Returns a function that unsubscribes. */
+  /**
+   * Calls `wake` for each notification on `channel`, and whenever one may have been missed. Returns a function that
+   * unsubscribes.
+   */
   listen(channel: string, wake: () => void): () => void {
     const subscriber = { channel, wake };
     this.#subscribers.add(subscriber);
@@ -82,7 +88,9 @@ export class Notifications {
     for (const { channel, wake } of this.#subscribers) if (!previous.has(channel)) wake();
   }
 
-  /** Resolves to undefined behind a pooler, where `LISTEN` would affect a server connection that other clients share. */
+  /**
+   * Resolves to undefined behind a pooler, where `LISTEN` would affect a server connection that other clients share.
+   */
   async #open(connect: () => Promise<ListeningClient>): Promise<ListeningClient | undefined> {
     const client = await connect();
     this.#client = client;

@@ -1,6 +1,6 @@
 /**
- * The leader's log when the store is PostgreSQL. It acquires the lease, loads the state, and leads until it loses the lease. Other nodes
- * don't depend on anything in the leader's directory.
+ * The leader's log when the store is PostgreSQL. It acquires the lease, loads the state, and leads until it loses the
+ * lease. Other nodes don't depend on anything in the leader's directory.
  */
 
 import { maxLostRecordNumbers } from "../core/model/record.ts";
@@ -28,16 +28,21 @@ import {
 } from "./tables/snapshots.ts";
 
 /**
- * A new leader takes 0.2 s to replay its first 512 KiB of entries, before the JIT warms up, and then replays about 10 MiB per second. A
- * snapshot is therefore due after 512 KiB. Snapshots are uploaded in full, so for a large state the threshold is a fraction of its size
- * instead.
+ * A new leader takes 0.2 s to replay its first 512 KiB of entries, before the JIT warms up, and then replays about 10
+ * MiB per second. A snapshot is therefore due after 512 KiB. Snapshots are uploaded in full, so for a large state the
+ * threshold is a fraction of its size instead.
  */
 const minBytesBetweenSnapshots = 512 << 10;
 const snapshotSizeFraction = 1 / 16;
-/** A snapshot costs about as much as the jobs it covers, so we postpone it while at least `busyBytes` are written per `quietPeriodMs`. */
+/**
+ * A snapshot costs about as much as the jobs it covers, so we postpone it while at least `busyBytes` are written per
+ * `quietPeriodMs`.
+ */
 const busyBytes = 64 << 10;
 const quietPeriodMs = 500;
-/** After a failover, other processes replay the events that they missed from the entries that a snapshot would delete. */
+/**
+ * After a failover, other processes replay the events that they missed from the entries that a snapshot would delete.
+ */
 const quietPeriodAfterFailoverMs = 20_000;
 /** Once a snapshot is overdue by this many bytes, we request a standby (see `standby.ts`). */
 const overdueBytes = 2 << 20;
@@ -99,10 +104,11 @@ export class PostgresJournal implements RuntimeJournal {
   }
 
   /**
-   * Acquires the log and downloads the latest snapshot into the directory. `exitedEpoch` is the epoch of a leader known to have exited,
-   * whose lease can be ignored. See `LogTable.acquire` for `address`.
+   * Acquires the log and downloads the latest snapshot into the directory. `exitedEpoch` is the epoch of a leader known
+   * to have exited, whose lease can be ignored. See `LogTable.acquire` for `address`.
    *
-   * Rejects with `KRON_STORE_LOCKED` while another node is the leader, with `KRON_STORE_FAILED`, or with an error from loading the state.
+   * Rejects with `KRON_STORE_LOCKED` while another node is the leader, with `KRON_STORE_FAILED`, or with an error from
+   * loading the state.
    */
   static async lock(
     table: LogTable,
@@ -121,7 +127,8 @@ export class PostgresJournal implements RuntimeJournal {
     let followed: StandbyState | undefined;
     const abandon = async (): Promise<void> => {
       followed?.state.close();
-      // If this process was suspended in the meantime, the failure came from reading the next leader's entries and snapshots.
+      // If this process was suspended in the meantime, the failure came from reading the next leader's entries and
+      // snapshots.
       const isSuperseded = await table.head().then(
         ({ epoch }) => epoch !== leaderTerm.epoch,
         () => false,
@@ -261,8 +268,8 @@ export class PostgresJournal implements RuntimeJournal {
   }
 
   /**
-   * Uploads a snapshot and deletes the entries it covers. Rejects with `KRON_STOPPED` if the log closes first, since shutdown doesn't wait
-   * for the upload.
+   * Uploads a snapshot and deletes the entries it covers. Rejects with `KRON_STOPPED` if the log closes first, since
+   * shutdown doesn't wait for the upload.
    */
   dropBefore(index: number, writtenBytes: number): Promise<void> {
     const upload = (): Promise<void> =>
@@ -305,7 +312,8 @@ export class PostgresJournal implements RuntimeJournal {
 
   async #cleanUp(): Promise<void> {
     const { table, succession } = this.#opened;
-    // A successor would have to start over without the entries that it's reading. The next snapshot deletes them instead.
+    // A successor would have to start over without the entries that it's reading. The next snapshot deletes them
+    // instead.
     if (this.#pendingCleanup === undefined || succession?.isSuccessorLoading === true) return;
 
     await deleteBefore(table, this.#pendingCleanup);
@@ -333,7 +341,8 @@ export class PostgresJournal implements RuntimeJournal {
 }
 
 /**
- * Returns the standby's state, unless the entries after it were deleted, the database has lost entries it includes, or its file is gone.
+ * Returns the standby's state, unless the entries after it were deleted, the database has lost entries it includes, or
+ * its file is gone.
  */
 async function usableStandbyState(
   table: LogTable,
@@ -347,8 +356,9 @@ async function usableStandbyState(
 }
 
 /**
- * Run IDs and fencing tokens are record numbers. A database can lose entries without a trace, and the same backup can be restored twice.
- * To avoid reusing a number, each leader skips ahead to the current time in microseconds, which no earlier leader can have reached.
+ * Run IDs and fencing tokens are record numbers. A database can lose entries without a trace, and the same backup can
+ * be restored twice. To avoid reusing a number, each leader skips ahead to the current time in microseconds, which no
+ * earlier leader can have reached.
  */
 function numbersToSkip({ epoch, mayLackEntries }: LeaderTerm, recordCount: number): number {
   if (epoch > recordCount) return epoch - recordCount;

@@ -1,6 +1,6 @@
 /**
- * The engine's `Log`, backed by PostgreSQL. Entries use the journal's frame format. Proposals that arrive during a write form the next
- * batch, so one statement carries many entries.
+ * The engine's `Log`, backed by PostgreSQL. Entries use the journal's frame format. Proposals that arrive during a
+ * write form the next batch, so one statement carries many entries.
  *
  *   propose ─▶ backlog ─▶ append: one statement, conditional on epoch and position ─▶ committed
  *                            ├─ no row         leadership is lost, unless an earlier attempt wrote the batch
@@ -105,7 +105,10 @@ export class PostgresLog implements Log {
     return new Promise((resolve) => this.#idleWaiters.push(resolve));
   }
 
-  /** Waits for pending proposals as long as the database makes progress. If it stalls, the outcome of the batch in flight is unknown. */
+  /**
+   * Waits for pending proposals as long as the database makes progress. If it stalls, the outcome of the batch in
+   * flight is unknown.
+   */
   async close(): Promise<void> {
     this.#isClosed = true;
     const { clock, lease } = this.#deps;

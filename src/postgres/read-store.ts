@@ -33,8 +33,8 @@ export interface StoreReadResult {
 }
 
 /**
- * Loads the latest snapshot, and passes each later entry to the function that `createReplay` returns. Rejects like `readSnapshot` or
- * `readLog`.
+ * Loads the latest snapshot, and passes each later entry to the function that `createReplay` returns. Rejects like
+ * `readSnapshot` or `readLog`.
  */
 export async function readStoreState(node: StoreNode, createReplay = replayWithHistory): Promise<StoreReadResult> {
   const { table } = node;

@@ -1,6 +1,7 @@
 /**
- * Reserves one connection from the application's pool for Kron. Otherwise the application's requests could hold every connection while
- * waiting for Kron, which would deadlock. Only used for pools whose options we can't copy (see `Database.openReserved`).
+ * Reserves one connection from the application's pool for Kron. Otherwise the application's requests could hold every
+ * connection while waiting for Kron, which would deadlock. Only used for pools whose options we can't copy (see
+ * `Database.openReserved`).
  */
 
 import type { PgPool, PgResult } from "../ports.ts";

@@ -1,6 +1,7 @@
 /**
- * Keeps failover fast, whatever the backlog. A standby is a follower that has loaded the snapshot, and applies entries as they arrive. The
- * leader nominates one (see `succession.ts`) when it's shutting down, or too busy to take snapshots, so an idle store has none.
+ * Keeps failover fast, whatever the backlog. A standby is a follower that has loaded the snapshot, and applies entries
+ * as they arrive. The leader nominates one (see `succession.ts`) when it's shutting down, or too busy to take
+ * snapshots, so an idle store has none.
  */
 
 import { join } from "node:path";
@@ -66,7 +67,10 @@ export class Standby {
     this.#result = this.#followWithRetries(this.#stopping.signal);
   }
 
-  /** Stops following the log. The first call resolves to the state so far, if there is one, and its caller must close that. */
+  /**
+   * Stops following the log. The first call resolves to the state so far, if there is one, and its caller must close
+   * that.
+   */
   async finish(): Promise<StandbyState | undefined> {
     const result = this.#result;
     this.#result = undefined;

@@ -1,9 +1,9 @@
 /**
- * A store runs on its database's clock. Due times never move backward, so a leader whose clock was ahead would otherwise stall timers for
- * its successor.
+ * A store runs on its database's clock. Due times never move backward, so a leader whose clock was ahead would
+ * otherwise stall timers for its successor.
  *
- * A process uses its local clock as long as it agrees with the database, so that due times match `Date.now()`. If they disagree, it logs a
- * warning and extrapolates from the database's time using the monotonic clock.
+ * A process uses its local clock as long as it agrees with the database, so that due times match `Date.now()`. If they
+ * disagree, it logs a warning and extrapolates from the database's time using the monotonic clock.
  */
 
 import type { CancelWait, Clock, Logger } from "../ports.ts";
@@ -57,7 +57,8 @@ export class StoreClock implements Clock {
     const sentMs = this.#localClock.monotonicMs();
     const text = "select extract(epoch from clock_timestamp()) * 1000 as ms";
     const databaseMs = Number((await this.#database.query(text).catch(throwStoreError)).rows[0]?.ms);
-    // The database read its clock at some point during the call. Clamping to that range keeps a slow response from shifting the estimate.
+    // The database read its clock at some point during the call. Clamping to that range keeps a slow response from
+    // shifting the estimate.
     this.#baseMs = Math.min(Math.max(this.#baseMs, databaseMs - this.#localClock.monotonicMs()), databaseMs - sentMs);
 
     const { aheadMs } = this;

@@ -1,11 +1,12 @@
 /**
- * One of the processes that share a store. The leader writes the log and runs the engine. Followers attach to it, just as apps do on a
- * single machine, and one of them becomes the leader when it exits.
+ * One of the processes that share a store. The leader writes the log and runs the engine. Followers attach to it, just
+ * as apps do on a single machine, and one of them becomes the leader when it exits.
  *
- * Followers reach the leader through the database (`relay/relay.ts`). They try to acquire the log when its lease expires, or sooner if
- * they can tell that it's gone (`leader-presence.ts`).
+ * Followers reach the leader through the database (`relay/relay.ts`). They try to acquire the log when its lease
+ * expires, or sooner if they can tell that it's gone (`leader-presence.ts`).
  *
- * Each node has a temporary directory for its engine's snapshots and socket. Other nodes don't depend on anything in it.
+ * Each node has a temporary directory for its engine's snapshots and socket. Other nodes don't depend on anything in
+ * it.
  */
 
 import { createHash } from "node:crypto";
@@ -53,7 +54,9 @@ export interface StoreNodeDeps {
   readonly random: Random;
   /** Set for a runtime, but not for a CLI command. */
   readonly logger?: Logger;
-  /** Keeps a lease alive while the event loop is blocked, until the returned function is called. Commands don't need it. */
+  /**
+   * Keeps a lease alive while the event loop is blocked, until the returned function is called. Commands don't need it.
+   */
   readonly startHeartbeat?: (lease: LeaderLease, connection: ThreadConnection | undefined) => () => void;
   /** Aborts waiting for the database. */
   readonly signal?: AbortSignal;
@@ -121,8 +124,8 @@ export class StoreNode {
   }
 
   /**
-   * Connects to the database and, unless `requiresTables` is set, creates any missing tables. Rejects with `KRON_STORE_FAILED`,
-   * `KRON_STORE_UNUSABLE`, `KRON_DATA_VERSION` or `KRON_JOURNAL_CORRUPT`.
+   * Connects to the database and, unless `requiresTables` is set, creates any missing tables. Rejects with
+   * `KRON_STORE_FAILED`, `KRON_STORE_UNUSABLE`, `KRON_DATA_VERSION` or `KRON_JOURNAL_CORRUPT`.
    */
   static async open(settings: StoreSettings, deps: StoreNodeDeps): Promise<StoreNode> {
     const database = Database.openReserved(settings.connection);
@@ -154,15 +157,18 @@ export class StoreNode {
     );
   }
 
-  /** The log's location, for CLI commands. Undefined if the store was given as a pool, which only the application can use. */
+  /**
+   * The log's location, for CLI commands. Undefined if the store was given as a pool, which only the application can
+   * use.
+   */
   get logLocation(): { readonly url: string; readonly schema: string } | undefined {
     const { connection, schema } = this.#settings;
     return typeof connection === "string" ? { url: connection, schema } : undefined;
   }
 
   /**
-   * Acquires the log if there's no leader, or if `dial` found that the leader has exited. Rejects like `PostgresJournal.lock`, or with
-   * `KRON_DIR_UNUSABLE`.
+   * Acquires the log if there's no leader, or if `dial` found that the leader has exited. Rejects like
+   * `PostgresJournal.lock`, or with `KRON_DIR_UNUSABLE`.
    */
   readonly lockJournal = async (options: JournalOptions, handover?: Handover): Promise<LockedLog<RuntimeJournal>> => {
     if ((await this.findVacancy()) === undefined) throw storeLockedError();
@@ -206,7 +212,9 @@ export class StoreNode {
     }
   };
 
-  /** Resolves to undefined while there's a leader, unless `dial` found that it has exited. Rejects like `LogTable.head`. */
+  /**
+   * Resolves to undefined while there's a leader, unless `dial` found that it has exited. Rejects like `LogTable.head`.
+   */
   async findVacancy(): Promise<{ readonly journalId: string; readonly exitedEpoch: number | undefined } | undefined> {
     const { uuid, epoch, hasLeader } = await this.table.head();
     if (hasLeader && epoch !== this.#exitedEpoch) return undefined;
@@ -236,7 +244,8 @@ export class StoreNode {
     if (lease === undefined || !this.#canServe) return;
 
     const stepDown = (): void => lease.lose("Other processes can't connect to this one");
-    // An engine that outlasted a database outage would give up on the followers' runs. The next one waits for them to attach.
+    // An engine that outlasted a database outage would give up on the followers' runs. The next one waits for them to
+    // attach.
     const tables = this.#relayTables(lease.epoch);
     this.#server = new RelayServer({ tables, clock, accept: (socket) => server.admit(socket), onOutage: stepDown });
   }
@@ -262,8 +271,8 @@ export class StoreNode {
   }
 
   /**
-   * Connects to the leader. The socket is destroyed when the leader is gone or replaced. `route` is undefined if only this thread can use
-   * the database. Rejects with `KRON_UNREACHABLE`, or like `LogTable.head`.
+   * Connects to the leader. The socket is destroyed when the leader is gone or replaced. `route` is undefined if only
+   * this thread can use the database. Rejects with `KRON_UNREACHABLE`, or like `LogTable.head`.
    */
   async dial(): Promise<{ readonly socket: IpcSocket; readonly route: LeaderRoute | undefined }> {
     const leader = await this.#findLeader();

@@ -50,7 +50,10 @@ export async function readStoreSummary(database: Database, schema: string): Prom
   };
 }
 
-/** Checks the server for an unsupported version and for settings that could lose committed changes. Rejects with `KRON_STORE_FAILED`. */
+/**
+ * Checks the server for an unsupported version and for settings that could lose committed changes. Rejects with
+ * `KRON_STORE_FAILED`.
+ */
 export async function findProblems(database: Database): Promise<StoreProblem[]> {
   const { rows } = await database
     .query(

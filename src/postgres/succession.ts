@@ -1,6 +1,6 @@
 /**
- * How the leader chooses a standby (see `standby.ts`). Each process that could lead keeps a link open to it, and closes that when it starts
- * to drain. The newest one is nominated, because in a rolling deploy it'll be around the longest.
+ * How the leader chooses a standby (see `standby.ts`). Each process that could lead keeps a link open to it, and closes
+ * that when it starts to drain. The newest one is nominated, because in a rolling deploy it'll be around the longest.
  *
  *   leader ──▶ candidate    "standby"   load the state, and follow the log
  *                           "defer"     another process is the standby, so give it a head start in a failover
@@ -12,7 +12,9 @@ import type { IpcMethod } from "../ipc/methods.ts";
 import type { CancelWait, Clock, Link } from "../ports.ts";
 import { Conditions } from "../system/waiting.ts";
 
-/** The method that opens a candidate's link. Its parameter is the number of milliseconds since the candidate started. */
+/**
+ * The method that opens a candidate's link. Its parameter is the number of milliseconds since the candidate started.
+ */
 export const candidateMethod = "store.candidate";
 
 /** What the leader asks of a candidate. */

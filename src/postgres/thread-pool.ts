@@ -3,7 +3,10 @@ import type { DriverPool, ThreadConnection } from "./database.ts";
 
 const ignore = (): undefined => undefined;
 
-/** Opens a pool of one connection from the result of `Database.forThread`. `Database.open` can copy it into a larger one. */
+/**
+ * Opens a pool of one connection from the result of `Database.forThread`. `Database.open` can copy it into a larger
+ * one.
+ */
 export function openThreadPool({ driver, options, password }: ThreadConnection): DriverPool {
   const { Pool } = createRequire(driver)(driver);
   const credentials = password && { password: () => Buffer.from(password).toString().split("\0")[0] };

@@ -1,21 +1,28 @@
 /**
  * Makes conflicting calls take effect in the order they were made.
  *
- * A call takes a ticket synchronously, before any validation or import that could delay it, and names its scope. It starts once the earlier
- * calls that it conflicts with have settled, and keeps its place until it settles, however often it retries. A ticket only ever waits for
- * earlier ones, so there's no deadlock as long as a call doesn't wait for a handler, or for another call to the same queue.
+ * A call takes a ticket synchronously, before any validation or import that could delay it, and names its scope. It
+ * starts once the earlier calls that it conflicts with have settled, and keeps its place until it settles, however
+ * often it retries. A ticket only ever waits for earlier ones, so there's no deadlock as long as a call doesn't wait
+ * for a handler, or for another call to the same queue.
  */
 
 import { ChurnMap, ChurnSet } from "./churn-map.ts";
 import { KronError } from "./errors.ts";
 
-/** What a call may change. Two calls conflict unless their keys, tenants, or queues set them apart. An omitted field means "any". */
+/**
+ * What a call may change. Two calls conflict unless their keys, tenants, or queues set them apart. An omitted field
+ * means "any".
+ */
 export interface Scope {
   /** Usually timer IDs. IDs that were just generated can be left out, because no other call can name them. */
   readonly keys?: readonly string[] | undefined;
   readonly tenant?: string | null | undefined;
   readonly queue?: string | undefined;
-  /** Calls that have keys and the same pipeline start in order, but don't wait for each other to settle, so they can share a write. */
+  /**
+   * Calls that have keys and the same pipeline start in order, but don't wait for each other to settle, so they can
+   * share a write.
+   */
   readonly pipeline?: string | undefined;
 }
 
@@ -64,8 +71,8 @@ export class AdmissionQueue {
   }
 
   /**
-   * Makes the call when it's its turn, synchronously if there's nothing to wait for. It also waits for `ready`, and fails if that rejects.
-   * Rejects with `KRON_BACKLOG_FULL` if too many calls are waiting.
+   * Makes the call when it's its turn, synchronously if there's nothing to wait for. It also waits for `ready`, and
+   * fails if that rejects. Rejects with `KRON_BACKLOG_FULL` if too many calls are waiting.
    */
   run<Result>(scope: Scope, call: () => Promise<Result>, ready?: Promise<unknown>): Promise<Result> {
     if (this.#waitingCount >= maxWaitingCalls && this.#hasConflict(scope)) {
@@ -78,7 +85,10 @@ export class AdmissionQueue {
     return this.#startLater(ticket, call, ready);
   }
 
-  /** Makes later calls wait for the ones in flight on these keys after all. A call needs this if it can't write at once, or may retry. */
+  /**
+   * Makes later calls wait for the ones in flight on these keys after all. A call needs this if it can't write at once,
+   * or may retry.
+   */
   closePipeline(keys: readonly string[]): void {
     for (const key of keys) {
       const line = this.#lines.get(key);

@@ -1,6 +1,6 @@
 /**
- * Assertions check for things that can't happen. They stay on in production, because a process with corrupt state must not acknowledge any
- * more work.
+ * Assertions check for things that can't happen. They stay on in production, because a process with corrupt state must
+ * not acknowledge any more work.
  */
 
 /** Signals a bug in Kron itself. Never catch it in order to continue. */

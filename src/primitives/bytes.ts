@@ -1,6 +1,6 @@
 /**
- * Helpers for short byte ranges and UTF-8. A `DataView` reads and writes four bytes as fast as one and, unlike `Uint8Array.set`, needs no
- * subarray object, so it copies 20 to 50 bytes in a third of the time.
+ * Helpers for short byte ranges and UTF-8. A `DataView` reads and writes four bytes as fast as one and, unlike
+ * `Uint8Array.set`, needs no subarray object, so it copies 20 to 50 bytes in a third of the time.
  */
 
 /** Copies `length` bytes from offset `from` in `source` to offset `at` in `target`. */
@@ -28,8 +28,8 @@ export function isAscii(bytes: DataView, from: number, to: number): boolean {
 }
 
 /**
- * Writes `text` to `target` as UTF-8 and returns the end offset. It takes up to three bytes per code unit, and preserves lone surrogates.
- * The core can't use `TextEncoder`.
+ * Writes `text` to `target` as UTF-8 and returns the end offset. It takes up to three bytes per code unit, and
+ * preserves lone surrogates. The core can't use `TextEncoder`.
  */
 export function writeUtf8(text: string, target: DataView, at: number): number {
   let to = at;

@@ -1,9 +1,9 @@
 /**
  * A map and a set for thousands of insertions and deletions per second.
  *
- * When a `Map`'s backing table fills up with deleted entries, V8 replaces it, and the old table keeps a pointer to the new one. Once an old
- * table has been promoted to the old generation, it keeps every entry alive until a full collection. These classes switch to a fresh `Map`
- * instead, which nothing else points to.
+ * When a `Map`'s backing table fills up with deleted entries, V8 replaces it, and the old table keeps a pointer to the
+ * new one. Once an old table has been promoted to the old generation, it keeps every entry alive until a full
+ * collection. These classes switch to a fresh `Map` instead, which nothing else points to.
  */
 
 /** An insertion-ordered map. Entries may be deleted during iteration, but not added. */

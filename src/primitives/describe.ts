@@ -7,7 +7,10 @@ const unsafeClass = "\\u0000-\\u001f\\u007f-\\u009f\\u061c\\u200e\\u200f\\u2028-
 const unsafePattern = new RegExp(`[${unsafeClass}]`);
 const unsafeGlobalPattern = new RegExp(`[${unsafeClass}]`, "g");
 
-/** Matches characters that must not reach a terminal: the unsafe ones, plus lone surrogates. It's global, for use with `replace`. */
+/**
+ * Matches characters that must not reach a terminal: the unsafe ones, plus lone surrogates. It's global, for use with
+ * `replace`.
+ */
 export const unsafeOnTerminal = new RegExp(`[${unsafeClass}\\p{Cs}]`, "gu");
 
 /** Returns the index of the first control, separator, or bidirectional control character, or -1. */
@@ -20,7 +23,10 @@ export function codePointName(code: number): string {
   return `U+${code.toString(16).toUpperCase().padStart(4, "0")}`;
 }
 
-/** Describes a value for an error message, as a short quoted string, a number, or its type ("an array", "a Date", "undefined"). */
+/**
+ * Describes a value for an error message, as a short quoted string, a number, or its type ("an array", "a Date",
+ * "undefined").
+ */
 export function describe(value: unknown): string {
   switch (typeof value) {
     case "string":

@@ -1,195 +1,216 @@
 /**
- * Every error code with its summary. Codes are part of the API, so add new ones but never rename them. `npm run docs` turns the summaries
- * and docstrings into docs/reference/errors.md.
+ * Every error code with its summary. Codes are part of the API, so add new ones but never rename them. `npm run docs`
+ * turns the summaries and docstrings into docs/reference/errors.md.
  */
 export const ERROR_CODES = {
   /**
-   * - **When**: You call `start()` after `shutdown()`. Calling it while Kron is starting or running is a no-op. A `Worker` also throws
-   *   this if you add a task or queue after it has started.
-   * - **What to do**: Create a new instance with `new Kron()`. `kron.state` shows the state of this one. On a worker, add all tasks before
-   *   you start it.
+   * - **When**: You call `start()` after `shutdown()`. Calling it while Kron is starting or running is a no-op. A
+   *   `Worker` also throws this if you add a task or queue after it has started.
+   * - **What to do**: Create a new instance with `new Kron()`. `kron.state` shows the state of this one. On a worker,
+   *   add all tasks before you start it.
    */
   KRON_ALREADY_STARTED: "`start()` was called on an instance that has been shut down",
   /**
-   * - **When**: During `kron supervise`, `kron reload`, or `kron restart`, the new process exited or wasn't ready within `--ready-timeout`.
+   * - **When**: During `kron supervise`, `kron reload`, or `kron restart`, the new process exited or wasn't ready
+   *   within `--ready-timeout`.
    * - **What to do**: Check its output in `logs/app.log` in the data directory. The app must reach `kron.start()` or
-   *   `process.send("ready")`. During a reload, it must also listen on as many ports as the old process. If a reload fails, the old process
-   *   keeps running, whereas `kron restart` stops it first.
+   *   `process.send("ready")`. During a reload, it must also listen on as many ports as the old process. If a reload
+   *   fails, the old process keeps running, whereas `kron restart` stops it first.
    */
   KRON_APP_FAILED: "a supervised app didn't become ready",
   /**
-   * - **When**: `kron audit` finds a record that was changed, removed, or added, or can't find the record given by `--known`. A server also
-   *   reports this if it can't find the last record at startup. The message says which.
-   * - **What to do**: Keep the files, and find out who had write access to them. To start a new log, move `kron.audit.*` to another
-   *   directory. See [audit-format.md](docs/internals/audit-format.md).
+   * - **When**: `kron audit` finds a record that was changed, removed, or added, or can't find the record given by
+   *   `--known`. A server also reports this if it can't find the last record at startup. The message says which.
+   * - **What to do**: Keep the files, and find out who had write access to them. To start a new log, move
+   *   `kron.audit.*` to another directory. See [audit-format.md](docs/internals/audit-format.md).
    */
   KRON_AUDIT_TAMPERED: "the audit log was tampered with",
   /**
-   * - **When**: An app makes changes faster than the disk, the database, or a cluster's majority can store them, usually because it doesn't
-   *   await them. The rejected call had no effect.
-   * - **What to do**: Await each call, or keep at most a few hundred in flight. In a cluster, check `kron server status` for nodes that are
-   *   down or slow.
+   * - **When**: An app makes changes faster than the disk, the database, or a cluster's majority can store them,
+   *   usually because it doesn't await them. The rejected call had no effect.
+   * - **What to do**: Await each call, or keep at most a few hundred in flight. In a cluster, check
+   *   `kron server status` for nodes that are down or slow.
    */
   KRON_BACKLOG_FULL: "too many changes are waiting to be written to disk",
   /**
-   * - **When**: For example, `kron backup` or `kron restore` can't verify what it wrote. The message gives the reason, and nothing is
-   *   left at the destination.
+   * - **When**: For example, `kron backup` or `kron restore` can't verify what it wrote. The message gives the reason,
+   *   and nothing is left at the destination.
    * - **What to do**: Follow the hint, or run `kron doctor` on the source.
    */
   KRON_BACKUP_FAILED: "a backup couldn't be written or restored",
   /**
-   * - **When**: A request was cancelled, for example because a command was interrupted. It's also a handler's abort reason when its
-   *   run is cancelled or replaced.
+   * - **When**: A request was cancelled, for example because a command was interrupted. It's also a handler's abort
+   *   reason when its run is cancelled or replaced.
    * - **What to do**: Nothing. The request may still have taken effect.
    */
   KRON_CANCELLED: "the caller cancelled the request before it got a response",
   /**
-   * - **When**: With `store`, logged and emitted as a `warning` event after a database failover, restore, or crash. `details` has
-   *   `isCertain` and `lastChangeAtMs`, the time of the last change that the database still has.
-   * - **What to do**: Repeat the calls you made after that time. See [lost changes](docs/operations/postgres.md#lost-changes).
+   * - **When**: With `store`, logged and emitted as a `warning` event after a database failover, restore, or crash.
+   *   `details` has `isCertain` and `lastChangeAtMs`, the time of the last change that the database still has.
+   * - **What to do**: Repeat the calls you made after that time. See
+   *   [lost changes](docs/operations/postgres.md#lost-changes).
    */
   KRON_CHANGES_LOST: "the database has lost, or may have lost, acknowledged changes",
   /**
-   * - **When**: A `command` attempt fails. The error appears in the history and in events. `details` has `exitCode` or `signal`, and the
-   *   tail of `stderr`. If the program couldn't be started, `cause` has the system error code.
-   * - **What to do**: Run `kron timer logs <timer>` to see the full output. `SIGKILL` without a timeout usually means that the machine ran
-   *   out of memory.
+   * - **When**: A `command` attempt fails. The error appears in the history and in events. `details` has `exitCode` or
+   *   `signal`, and the tail of `stderr`. If the program couldn't be started, `cause` has the system error code.
+   * - **What to do**: Run `kron timer logs <timer>` to see the full output. `SIGKILL` without a timeout usually means
+   *   that the machine ran out of memory.
    */
   KRON_COMMAND_FAILED: "a command couldn't be started, exited with a nonzero code, or was killed by a signal",
   /**
-   * - **When**: `kron runtime start`, `kron sync`, `kron config print`, or another command loads `kron.config.*`. `details` is `{ file,
-   *   problems: [{ path, message, hint? }] }` and lists every problem.
-   * - **What to do**: Fix the options named in the message. Nothing was started or changed. See [config.md](docs/guide/config.md).
+   * - **When**: `kron runtime start`, `kron sync`, `kron config print`, or another command loads `kron.config.*`.
+   *   `details` is `{ file, problems: [{ path, message, hint? }] }` and lists every problem.
+   * - **What to do**: Fix the options named in the message. Nothing was started or changed. See
+   *   [config.md](docs/guide/config.md).
    */
   KRON_CONFIG_INVALID: "a config file is missing, can't be loaded, or has invalid values",
   /**
-   * - **When**: A change kept losing to concurrent changes to the same timer, or `Client.schedule()` with `ifAbsent` found an existing
-   *   timer. It's also the error from overlapping `advance()` calls on a virtual clock. You also get it if a token's name is taken, if
-   *   you run a cluster command outside a cluster, or if a node can't be removed or leadership can't be transferred.
+   * - **When**: A change kept losing to concurrent changes to the same timer, or `Client.schedule()` with `ifAbsent`
+   *   found an existing timer. It's also the error from overlapping `advance()` calls on a virtual clock. You also get
+   *   it if a token's name is taken, if you run a cluster command outside a cluster, or if a node can't be removed or
+   *   leadership can't be transferred.
    * - **What to do**: Check `status(id)` and try again. In tests, await each `advance()`.
    */
   KRON_CONFLICT: "a concurrent change got in the way",
   /**
-   * - **When**: `schedule()`, `kron explain`, a config file, or a crontab has an invalid expression. `details` is `{ field, offset, length
-   *   }` and locates the error.
+   * - **When**: `schedule()`, `kron explain`, a config file, or a crontab has an invalid expression. `details` is
+   *   `{ field, offset, length }` and locates the error.
    * - **What to do**: Fix the field named in the message. You can test expressions with `kron explain "<cron>"`. See
    *   [cron.md](docs/guide/cron.md) for the syntax.
    */
   KRON_CRON_INVALID: "a cron expression is malformed, or can never match",
   /**
-   * - **When**: An older version of Kron opens a directory, database, cluster, or backup in a newer format. The data isn't damaged, and
-   *   Kron leaves it unchanged. Directories from Kron for Python or from a pre-release build are rejected with this code too.
+   * - **When**: An older version of Kron opens a directory, database, cluster, or backup in a newer format. The data
+   *   isn't damaged, and Kron leaves it unchanged. Directories from Kron for Python or from a pre-release build are
+   *   rejected with this code too.
    * - **What to do**: Use the version that wrote the data, or a newer one. To downgrade, see
    *   [upgrades](docs/operations/upgrading.md).
    */
   KRON_DATA_VERSION: "the data was written by an incompatible version of Kron",
   /**
-   * - **When**: Kron is running but didn't respond in time, a command timed out waiting for it to start, or a cluster's majority didn't
-   *   confirm a read or membership change in time.
-   * - **What to do**: Check `kron runtime status` and the machine's load. The request may still take effect, so check before you retry.
+   * - **When**: Kron is running but didn't respond in time, a command timed out waiting for it to start, or a cluster's
+   *   majority didn't confirm a read or membership change in time.
+   * - **What to do**: Check `kron runtime status` and the machine's load. The request may still take effect, so check
+   *   before you retry.
    */
   KRON_DEADLINE: "the request timed out",
   /**
-   * - **When**: It's the error of a job that never started, because a job in its `dependsOn` is dead, or was cancelled, missed, or removed.
-   *   `details.dependencyId` is that job, and `details.rootId` is the one that failed first.
+   * - **When**: It's the error of a job that never started, because a job in its `dependsOn` is dead, or was cancelled,
+   *   missed, or removed. `details.dependencyId` is that job, and `details.rootId` is the one that failed first.
    * - **What to do**: Retry `rootId`. The jobs that died because of it go back to waiting for it.
    */
   KRON_DEPENDENCY_FAILED: "a job that this job depends on didn't complete",
   /**
-   * - **When**: `dependsOn` names an unknown or expired job, another tenant's job, or a recurring timer, or a job would depend on itself.
-   *   Nothing is enqueued.
+   * - **When**: `dependsOn` names an unknown or expired job, another tenant's job, or a recurring timer, or a job would
+   *   depend on itself. Nothing is enqueued.
    * - **What to do**: Enqueue the dependency first, or list it earlier in the same `enqueueMany`.
    */
   KRON_DEPENDENCY_INVALID: "a dependency doesn't exist, or would create a cycle",
   /**
-   * - **When**: `kron.start()` without `cluster`, or a command that writes, opens a node's directory, which has a `kron.vote` file.
-   * - **What to do**: Start the node with `kron server start` or the `cluster` option, and make changes through the cluster.
+   * - **When**: `kron.start()` without `cluster`, or a command that writes, opens a node's directory, which has a
+   *   `kron.vote` file.
+   * - **What to do**: Start the node with `kron server start` or the `cluster` option, and make changes through the
+   *   cluster.
    */
   KRON_DIR_CLUSTERED: "the data directory belongs to a cluster node, and only that node may change it",
   /**
-   * - **When**: You call `start()`, or run a command that changes a directory, while another process is using it. `details` is `{
-   *   directory, pid }`.
-   * - **What to do**: Stop that process, attach to it with `start({ attach: true })`, or use a different `dataDir`. The lock is released
-   *   when the process exits, so there's no file to delete. The exception is a [service](docs/guide/embedded.md#several-processes), which
-   *   keeps its directory reserved while it's stopped. `details.service` then has its name.
+   * - **When**: You call `start()`, or run a command that changes a directory, while another process is using it.
+   *   `details` is `{ directory, pid }`.
+   * - **What to do**: Stop that process, attach to it with `start({ attach: true })`, or use a different `dataDir`. The
+   *   lock is released when the process exits, so there's no file to delete. The exception is a
+   *   [service](docs/guide/embedded.md#several-processes), which keeps its directory reserved while it's stopped.
+   *   `details.service` then has its name.
    */
   KRON_DIR_LOCKED: "the data directory is locked by another process",
   /**
-   * - **When**: Kron can't [re-create its directory](docs/operations/production.md#deployments). If a different directory is now at that
-   *   path, Kron fails without writing to it, and `details.savedIn` points to a copy of the deleted files. Otherwise it rejects changes
-   *   until the directory is writable, and saves such a copy if it exits first. An attached process also emits this as a `warning` if it
-   *   can't find its journal during a failover, or connects to a leader that has a different one.
-   * - **What to do**: Follow the hint. In the future, stop the process before you delete, move, or restore its directory.
+   * - **When**: Kron can't [re-create its directory](docs/operations/production.md#deployments). If a different
+   *   directory is now at that path, Kron fails without writing to it, and `details.savedIn` points to a copy of the
+   *   deleted files. Otherwise it rejects changes until the directory is writable, and saves such a copy if it exits
+   *   first. An attached process also emits this as a `warning` if it can't find its journal during a failover, or
+   *   connects to a leader that has a different one.
+   * - **What to do**: Follow the hint. In the future, stop the process before you delete, move, or restore its
+   *   directory.
    */
   KRON_DIR_LOST: "the data directory was deleted, moved, or replaced while in use",
   /**
-   * - **When**: The directory isn't writable, contains Kron files owned by another user, is a file or symbolic link, is on a file system
-   *   without locks, or is inside build output such as `.next`, where the next build would delete it. Node's `--permission` flag doesn't
-   *   let Kron sync files. A server that's joining a cluster needs an empty directory. You also get this code if a server can't read or
-   *   repair its audit log at startup, or if the temporary directory isn't writable with `store`.
-   * - **What to do**: The message gives the reason. Fix the owner and mode (`chmod 700`), use a local file system, or use an empty
-   *   directory. With `--permission`, an app can still [attach to another process](docs/guide/embedded.md#several-processes).
+   * - **When**: The directory isn't writable, contains Kron files owned by another user, is a file or symbolic link, is
+   *   on a file system without locks, or is inside build output such as `.next`, where the next build would delete it.
+   *   Node's `--permission` flag doesn't let Kron sync files. A server that's joining a cluster needs an empty
+   *   directory. You also get this code if a server can't read or repair its audit log at startup, or if the temporary
+   *   directory isn't writable with `store`.
+   * - **What to do**: The message gives the reason. Fix the owner and mode (`chmod 700`), use a local file system, or
+   *   use an empty directory. With `--permission`, an app can still
+   *   [attach to another process](docs/guide/embedded.md#several-processes).
    */
   KRON_DIR_UNUSABLE: "the data directory is missing, owned by another user, or accessible to other users",
   /**
    * - **When**: Kron shut down or was killed between a request and its response.
-   * - **What to do**: Check the result before you retry, because repeating a call that requests a run can create a second one. See
-   *   `KRON_OUTCOME_UNKNOWN` for the list. An attached app retries automatically, without creating a duplicate run.
+   * - **What to do**: Check the result before you retry, because repeating a call that requests a run can create a
+   *   second one. See `KRON_OUTCOME_UNKNOWN` for the list. An attached app retries automatically, without creating a
+   *   duplicate run.
    */
   KRON_DISCONNECTED: "the connection was lost before the response; the request may or may not have taken effect",
   /**
-   * - **When**: There's no space for `schedule()`, `trigger()`, another change, a checkpoint, or a backup. Reads still work. When Kron
-   *   starts rejecting changes, the `writable` event fires with `false`.
-   * - **What to do**: Free up some space. Kron deletes old journal segments automatically. Once it can write again, `writable` fires with
-   *   `true`. No acknowledged change is lost.
+   * - **When**: There's no space for `schedule()`, `trigger()`, another change, a checkpoint, or a backup. Reads still
+   *   work. When Kron starts rejecting changes, the `writable` event fires with `false`.
+   * - **What to do**: Free up some space. Kron deletes old journal segments automatically. Once it can write again,
+   *   `writable` fires with `true`. No acknowledged change is lost.
    */
   KRON_DISK_FULL: "the disk is full, so changes are rejected until there's space",
   /**
-   * - **When**: An option such as `every`, `timeout`, or `retry.base` has an invalid value. `details.option` says which.
-   * - **What to do**: Use a string such as `"500ms"`, `"30s"`, `"1h30m"`, or `"2d"`, ISO 8601 (`"PT1H30M"`), or an integer number of
-   *   milliseconds. See [durations](docs/guide/api.md#durations-sizes-and-instants).
+   * - **When**: An option such as `every`, `timeout`, or `retry.base` has an invalid value. `details.option` says
+   *   which.
+   * - **What to do**: Use a string such as `"500ms"`, `"30s"`, `"1h30m"`, or `"2d"`, ISO 8601 (`"PT1H30M"`), or an
+   *   integer number of milliseconds. See [durations](docs/guide/api.md#durations-sizes-and-instants).
    */
   KRON_DURATION_INVALID: "a duration is malformed or out of range",
   /**
-   * - **When**: A client defines a module, command, or HTTP timer, or passes a payload to one, without permission. That takes `--allow`
-   *   and, on a server, an admin token that has no tenant. The dashboard uses this code when it denies a request. You also get it if
-   *   `within(tx).schedule` would change a timer that isn't a one-time job for the same task. Use `kron.schedule` for that. A tenant
-   *   gets it for trying to change a shared queue's limits.
-   * - **What to do**: Use a task that a worker executes, or grant the permission. See [tokens.md](docs/operations/tokens.md).
+   * - **When**: A client defines a module, command, or HTTP timer, or passes a payload to one, without permission. That
+   *   takes `--allow` and, on a server, an admin token that has no tenant. The dashboard uses this code when it denies
+   *   a request. You also get it if `within(tx).schedule` would change a timer that isn't a one-time job for the same
+   *   task. Use `kron.schedule` for that. A tenant gets it for trying to change a shared queue's limits.
+   * - **What to do**: Use a task that a worker executes, or grant the permission. See
+   *   [tokens.md](docs/operations/tokens.md).
    */
   KRON_FORBIDDEN: "the token is valid but doesn't allow this request, or this change isn't allowed in a transaction",
   /**
-   * - **When**: A cluster node receives a malformed message. Other bad frames are usually reported as `KRON_JOURNAL_CORRUPT` or
-   *   `KRON_IPC_PROTOCOL`.
+   * - **When**: A cluster node receives a malformed message. Other bad frames are usually reported as
+   *   `KRON_JOURNAL_CORRUPT` or `KRON_IPC_PROTOCOL`.
    * - **What to do**: Run `kron doctor`.
    */
   KRON_FRAME_INVALID: "the data isn't a valid frame",
   /**
-   * - **When**: An `http` attempt fails. `details` has `status`, `retryAfter`, and the start of the `body`, or else a `cause` such as
-   *   `ECONNREFUSED`. A `Client` also throws this if it can't understand the server's response.
-   * - **What to do**: Inspect the response with `kron timer history <timer> --json`. Use `http.success` to choose which status codes count
-   *   as success.
+   * - **When**: An `http` attempt fails. `details` has `status`, `retryAfter`, and the start of the `body`, or else a
+   *   `cause` such as `ECONNREFUSED`. A `Client` also throws this if it can't understand the server's response.
+   * - **What to do**: Inspect the response with `kron timer history <timer> --json`. Use `http.success` to choose which
+   *   status codes count as success.
    */
   KRON_HTTP_FAILED: "an HTTP request got no response, or an unsuccessful status",
   /**
-   * - **When**: You pass an invalid ID to `schedule()` or a command. An ID must be 1 to 1,024 bytes of UTF-8, with no control characters
-   *   and no leading or trailing whitespace. The `kron:` prefix is reserved for jobs that Kron creates.
+   * - **When**: You pass an invalid ID to `schedule()` or a command. An ID must be 1 to 1,024 bytes of UTF-8, with no
+   *   control characters and no leading or trailing whitespace. The `kron:` prefix is reserved for jobs that Kron
+   *   creates.
    * - **What to do**: Use a short, readable name such as `reports:daily`.
    */
   KRON_ID_INVALID: "a timer ID is empty, too long, or contains invalid characters",
   /**
-   * - **When**: `enqueue()` uses an ID that belongs to another task's job, or to a timer that isn't a job. `schedule()` after `start()`
-   *   also rejects another task's ID if either timer is a one-time job. Nothing was changed, and an outbox row stays in its table.
-   * - **What to do**: Prefix IDs with their task's name, as in `invoice:42`. To reuse an ID for another task, `remove()` its timer first.
+   * - **When**: `enqueue()` uses an ID that belongs to another task's job, or to a timer that isn't a job. `schedule()`
+   *   after `start()` also rejects another task's ID if either timer is a one-time job. Nothing was changed, and an
+   *   outbox row stays in its table.
+   * - **What to do**: Prefix IDs with their task's name, as in `invoice:42`. To reuse an ID for another task,
+   *   `remove()` its timer first.
    */
   KRON_ID_TAKEN: "the job ID belongs to another task or timer",
   /**
-   * - **When**: A request fails unexpectedly. If the socket returned a code that this version doesn't know, it's in `details.code`.
+   * - **When**: A request fails unexpectedly. If the socket returned a code that this version doesn't know, it's in
+   *   `details.code`.
    * - **What to do**: Check the scheduler's log. If it's a bug in Kron, please report it with that log.
    */
   KRON_INTERNAL: "the other process failed with an unexpected error",
   /**
-   * - **When**: At startup. A supervisor, server, or cluster node fails to start. Otherwise it's a `warning`, and the CLI can't connect.
+   * - **When**: At startup. A supervisor, server, or cluster node fails to start. Otherwise it's a `warning`, and the
+   *   CLI can't connect.
    * - **What to do**: Check `kron.sock` in the data directory, and find the process that's using it.
    */
   KRON_IPC_ENDPOINT: "the socket can't be created because another file or process is using its path",
@@ -205,7 +226,8 @@ export const ERROR_CODES = {
   KRON_IPC_METHOD_UNKNOWN: "the other process doesn't support this method",
   /**
    * - **When**: There are too many concurrent connections or requests, or a client isn't reading its responses.
-   * - **What to do**: Send fewer requests concurrently, and read the responses. See [the limits](docs/internals/ipc-protocol.md#limits).
+   * - **What to do**: Send fewer requests concurrently, and read the responses. See
+   *   [the limits](docs/internals/ipc-protocol.md#limits).
    */
   KRON_IPC_OVERLOADED: "a connection limit was reached",
   /**
@@ -219,84 +241,92 @@ export const ERROR_CODES = {
    */
   KRON_IPC_VERSION: "the two processes have no protocol version in common",
   /**
-   * - **When**: You await `result()`, and the job or triggered run ends up dead, cancelled, or missed. `details` has its `id` and `state`.
-   *   If it's dead, `cause` is the last attempt's error.
+   * - **When**: You await `result()`, and the job or triggered run ends up dead, cancelled, or missed. `details` has
+   *   its `id` and `state`. If it's dead, `cause` is the last attempt's error.
    * - **What to do**: Fix the cause, then call `kron.retry(id)`. To wait without an exception, use `finished()`.
    */
   KRON_JOB_FAILED: "the job finished without completing",
   /**
-   * - **When**: At startup, or when a command reads the files. `details` identifies the segment, offset, and entries. A torn write from a
-   *   crash doesn't cause this error, because the next start removes it. Neither does damage to entries that the snapshot already covers.
-   * - **What to do**: Run `kron doctor`, then restore a backup with `kron restore`. If you have no backup, `kron journal repair
-   *   --accept-loss` keeps the data from before the damage.
+   * - **When**: At startup, or when a command reads the files. `details` identifies the segment, offset, and entries. A
+   *   torn write from a crash doesn't cause this error, because the next start removes it. Neither does damage to
+   *   entries that the snapshot already covers.
+   * - **What to do**: Run `kron doctor`, then restore a backup with `kron restore`. If you have no backup,
+   *   `kron journal repair --accept-loss` keeps the data from before the damage.
    */
   KRON_JOURNAL_CORRUPT: "acknowledged data in the journal is damaged",
   /**
-   * - **When**: The disk returned an error from fsync, or couldn't read back a waiting payload. Kron enters the `failed` state, rejects all
-   *   changes, and emits an `error` event.
+   * - **When**: The disk returned an error from fsync, or couldn't read back a waiting payload. Kron enters the
+   *   `failed` state, rejects all changes, and emits an `error` event.
    * - **What to do**: Check the disk and the system log, then restart. Synced changes are safe.
    */
   KRON_JOURNAL_FAILED: "the disk failed, so Kron has stopped",
   /**
-   * - **When**: A `task` attempt fails because its worker crashed, hung, or lost its connection. The run is retried if its retry policy
-   *   allows it. A worker or attached app that has lost its lease aborts the handler's `signal` with this code.
-   * - **What to do**: Nothing, if the worker was restarted. If your tasks block the event loop for a long time, use a longer lease.
+   * - **When**: A `task` attempt fails because its worker crashed, hung, or lost its connection. The run is retried if
+   *   its retry policy allows it. A worker or attached app that has lost its lease aborts the handler's `signal` with
+   *   this code.
+   * - **What to do**: Nothing, if the worker was restarted. If your tasks block the event loop for a long time, use a
+   *   longer lease.
    */
   KRON_LEASE_LOST: "the worker's lease expired without a heartbeat",
   /**
-   * - **When**: `kron server start` finds that the port is in use, the address doesn't belong to this machine, or the address is reachable
-   *   from other machines and there's no certificate. `start()` also reports this if it can't use the `metrics` address
-   *   or its cluster address, and so does `kron ui` if it can't use its port.
-   * - **What to do**: Choose another address with `--http`, or pass `--tls-cert` and `--tls-key`. On a private network, you can use
-   *   `--insecure` instead.
+   * - **When**: `kron server start` finds that the port is in use, the address doesn't belong to this machine, or the
+   *   address is reachable from other machines and there's no certificate. `start()` also reports this if it can't use
+   *   the `metrics` address or its cluster address, and so does `kron ui` if it can't use its port.
+   * - **What to do**: Choose another address with `--http`, or pass `--tls-cert` and `--tls-key`. On a private network,
+   *   you can use `--insecure` instead.
    */
   KRON_LISTEN_FAILED: "the server can't listen on its address, or needs a certificate for it",
   /**
-   * - **When**: A `module` attempt fails because the file doesn't exist, throws while loading, or doesn't have the export, or because Kron
-   *   was bundled into the app. `kron worker start` also reports this if it can't load its tasks. For a task's module, the error
-   *   comes from `task()`, `start()`, or `Worker.run()`, and the jobs keep waiting.
+   * - **When**: A `module` attempt fails because the file doesn't exist, throws while loading, or doesn't have the
+   *   export, or because Kron was bundled into the app. `kron worker start` also reports this if it can't load its
+   *   tasks. For a task's module, the error comes from `task()`, `start()`, or `Worker.run()`, and the jobs keep
+   *   waiting.
    * - **What to do**: Check `baseDir` (relative paths are resolved against it), `export`, and the cause in the history.
    */
   KRON_MODULE_UNUSABLE: "a task's or timer's module can't be loaded, or doesn't export a function with that name",
   /**
-   * - **When**: The node was offline for a long time. While it loads the full state, requests get this error with status 503.
+   * - **When**: The node was offline for a long time. While it loads the full state, requests get this error with
+   *   status 503.
    * - **What to do**: Nothing. The node recovers automatically, and you can use another node in the meantime.
    */
   KRON_NODE_BEHIND: "a cluster node fell too far behind, and is loading the full state",
   /**
-   * - **When**: A node's data directory belongs to a node with a different ID, or another node with the same ID is running. This usually
-   *   means that a disk image was copied after the node had started.
-   * - **What to do**: Give the node its own ID, delete its data directory, and start it again. It joins the cluster automatically.
+   * - **When**: A node's data directory belongs to a node with a different ID, or another node with the same ID is
+   *   running. This usually means that a disk image was copied after the node had started.
+   * - **What to do**: Give the node its own ID, delete its data directory, and start it again. It joins the cluster
+   *   automatically.
    */
   KRON_NODE_CLONED: "a cluster node has another node's ID or data directory",
   /**
-   * - **When**: The node was removed from the cluster, or its files were lost and re-created. It no longer knows how it voted, so it can't
-   *   safely vote as the old node.
+   * - **When**: The node was removed from the cluster, or its files were lost and re-created. It no longer knows how it
+   *   voted, so it can't safely vote as the old node.
    * - **What to do**: Rejoin as a new node with an empty directory. Remove the old node if it's still listed.
    */
   KRON_NODE_REPLACED: "this node is no longer in the cluster, or another node has its ID",
   /**
    * - **When**: A change, or a worker's request for runs, was sent to a follower.
-   * - **What to do**: Send it to `details.leaderHttp` (`leader_http` in an HTTP response). `Client` and `Worker` do this automatically.
+   * - **What to do**: Send it to `details.leaderHttp` (`leader_http` in an HTTP response). `Client` and `Worker` do
+   *   this automatically.
    */
   KRON_NOT_LEADER: "only the cluster's leader accepts this request",
   /**
-   * - **When**: Before `start()`, you call a method that needs a running scheduler, such as `trigger()`, `enqueue()`, `finished()`,
-   *   `retry()`, `retryRun()`, `cancelRun()`, `checkpoint()`, or `metrics()`.
-   * - **What to do**: Call `await kron.start()` first. Methods that schedule, change, or read timers work before that. See the
-   *   [API](docs/guide/api.md#lifecycle).
+   * - **When**: Before `start()`, you call a method that needs a running scheduler, such as `trigger()`, `enqueue()`,
+   *   `finished()`, `retry()`, `retryRun()`, `cancelRun()`, `checkpoint()`, or `metrics()`.
+   * - **What to do**: Call `await kron.start()` first. Methods that schedule, change, or read timers work before that.
+   *   See the [API](docs/guide/api.md#lifecycle).
    */
   KRON_NOT_STARTED: "Kron hasn't been started",
   /**
-   * - **When**: Any call or command gets an invalid option. The message says what's wrong, and `details.option` has the option's name.
+   * - **When**: Any call or command gets an invalid option. The message says what's wrong, and `details.option` has the
+   *   option's name.
    * - **What to do**: Fix the option. If you used another scheduler's name for it, the hint suggests Kron's.
    */
   KRON_OPTION_INVALID: "an option is unknown, missing, or invalid",
   /**
-   * - **When**: A cluster's leader lost its majority after receiving the change. A `Client`, an attached app, or an instance with a `store`
-   *   also reports this if it gets no response, even after retrying.
-   * - **What to do**: Check the state before you retry. Repeating `trigger()`, `retry()`, `schedule()` with `after`, or `enqueue()` without
-   *   an `id` or with `unique: "waiting"` can create a second run.
+   * - **When**: A cluster's leader lost its majority after receiving the change. A `Client`, an attached app, or an
+   *   instance with a `store` also reports this if it gets no response, even after retrying.
+   * - **What to do**: Check the state before you retry. Repeating `trigger()`, `retry()`, `schedule()` with `after`, or
+   *   `enqueue()` without an `id` or with `unique: "waiting"` can create a second run.
    */
   KRON_OUTCOME_UNKNOWN: "the change was sent but not confirmed, so it may or may not have taken effect",
   /**
@@ -307,14 +337,15 @@ export const ERROR_CODES = {
   KRON_PATH_NOT_FOUND: "there is no data directory or backup at the given path",
   /**
    * - **When**: A job's or timer's `payload`, or an `http` body, is invalid. `details.path` locates the problem. A run
-   *   whose payload matches no process's schema dies with this error, without retries. An invalid result isn't an error: the history has a
-   *   note instead.
-   * - **What to do**: Use only null, booleans, finite numbers, 64-bit bigints, strings, `Uint8Array`s, arrays, and plain objects, up to 256
-   *   KiB. Convert a `Date` to a string or number.
+   *   whose payload matches no process's schema dies with this error, without retries. An invalid result isn't an
+   *   error: the history has a note instead.
+   * - **What to do**: Use only null, booleans, finite numbers, 64-bit bigints, strings, `Uint8Array`s, arrays, and
+   *   plain objects, up to 256 KiB. Convert a `Date` to a string or number.
    */
   KRON_PAYLOAD_INVALID: "a payload isn't plain data, is too large, or doesn't match its task's schema",
   /**
-   * - **When**: The nodes of a new cluster were given different peer lists, or a node isn't at the address that the list has for it.
+   * - **When**: The nodes of a new cluster were given different peer lists, or a node isn't at the address that the
+   *   list has for it.
    * - **What to do**: Give every node the same `cluster.peers` or `--peers`.
    */
   KRON_PEERS_MISMATCH: "a cluster node's peer list doesn't match the other nodes",
@@ -324,83 +355,92 @@ export const ERROR_CODES = {
    */
   KRON_PLATFORM_UNSUPPORTED: "this version of Node.js is too old for Kron",
   /**
-   * - **When**: Only used internally, when Raft drops a change. You'll see `KRON_NOT_LEADER` or `KRON_BACKLOG_FULL` instead. The rejected
-   *   change had no effect.
+   * - **When**: Only used internally, when Raft drops a change. You'll see `KRON_NOT_LEADER` or `KRON_BACKLOG_FULL`
+   *   instead. The rejected change had no effect.
    * - **What to do**: Try again in a moment.
    */
   KRON_PROPOSAL_DROPPED:
     "the cluster can't accept changes right now: it has no leader, or too many changes are pending",
   /**
-   * - **When**: A call would take the [backlog](docs/guide/queues.md#limit-the-backlog) past `maxBacklog`, or past what memory or the
-   *   disk can hold, as `details.resource` says. Or `trigger()` finds that `maxWaiting` of the timer's runs are already waiting; that limit
-   *   is one unless `overlap` is `"allow"` or `"replace"`. You also get this code if there are too many tokens, paused tenants, paused or
-   *   overridden queues, or [concurrent dashboard queries](docs/operations/dashboard.md#performance). The call had no effect.
-   * - **What to do**: Try again once some work has finished. If it keeps happening, raise `concurrency` or the limit, or clear a queue.
+   * - **When**: A call would take the [backlog](docs/guide/queues.md#limit-the-backlog) past `maxBacklog`, or past what
+   *   memory or the disk can hold, as `details.resource` says. Or `trigger()` finds that `maxWaiting` of the timer's
+   *   runs are already waiting; that limit is one unless `overlap` is `"allow"` or `"replace"`. You also get this code
+   *   if there are too many tokens, paused tenants, paused or overridden queues, or
+   *   [concurrent dashboard queries](docs/operations/dashboard.md#performance). The call had no effect.
+   * - **What to do**: Try again once some work has finished. If it keeps happening, raise `concurrency` or the limit,
+   *   or clear a queue.
    */
   KRON_QUEUE_FULL: "too much work is waiting",
   /**
-   * - **When**: You inspect or change a queue that no process has defined, and that isn't the name of a task with a handler or with jobs.
+   * - **When**: You inspect or change a queue that no process has defined, and that isn't the name of a task with a
+   *   handler or with jobs.
    * - **What to do**: Check the spelling. `kron.queues()` and `kron queue list` show every queue.
    */
   KRON_QUEUE_NOT_FOUND: "no queue has this name",
   /**
-   * - **When**: You await `result()`, and the handler returned more than 256 KiB, or a value that can't be stored. The job did complete.
+   * - **When**: You await `result()`, and the handler returned more than 256 KiB, or a value that can't be stored. The
+   *   job did complete.
    * - **What to do**: Store the data elsewhere and return its ID, or use `finished()` if you don't need the result.
    */
   KRON_RESULT_OMITTED: "the job completed, but its result couldn't be stored",
   /**
-   * - **When**: The run passed to `cancelRun()`, `retryRun()`, or `kron timer cancel --run` has finished or never existed. Calls that also accept a
-   *   finished run, such as `finished()`, report this if the run isn't in the history.
+   * - **When**: The run passed to `cancelRun()`, `retryRun()`, or `kron timer cancel --run` has finished or never
+   *   existed. Calls that also accept a finished run, such as `finished()`, report this if the run isn't in the
+   *   history.
    * - **What to do**: `kron.runs()` and `kron timer runs` show unfinished runs, and `history(id)` shows finished ones.
    */
   KRON_RUN_NOT_FOUND: "no unfinished run has this ID",
   /**
-   * - **When**: An attempt is interrupted by running out of memory, `process.exit()`, a crash, or a supervised app exiting. It also happens
-   *   if an attached app is unresponsive for its whole 10-second lease, or if a module would exceed the limit of 64 module hosts.
-   * - **What to do**: Check the output of the run and the app. Kron retries the run up to `retry.maxInterruptions` times, so use
-   *   `idempotencyKey` to make the work safe to repeat.
+   * - **When**: An attempt is interrupted by running out of memory, `process.exit()`, a crash, or a supervised app
+   *   exiting. It also happens if an attached app is unresponsive for its whole 10-second lease, or if a module would
+   *   exceed the limit of 64 module hosts.
+   * - **What to do**: Check the output of the run and the app. Kron retries the run up to `retry.maxInterruptions`
+   *   times, so use `idempotencyKey` to make the work safe to repeat.
    */
   KRON_RUNNER_LOST: "an attempt's process or thread exited before it finished",
   /**
-   * - **When**: An attempt runs longer than `timeout`. This is both the attempt's error and its signal's abort reason. If a module first
-   *   waited a second or more for a thread, `details.waitedMs` says how long.
+   * - **When**: An attempt runs longer than `timeout`. This is both the attempt's error and its signal's abort reason.
+   *   If a module first waited a second or more for a thread, `details.waitedMs` says how long.
    * - **What to do**: Pass `signal` to the calls that your handler awaits, so that it can stop, or raise `timeout`.
    */
   KRON_RUN_TIMEOUT: "an attempt didn't finish within its timeout",
   /**
-   * - **When**: During `shutdown()`, handlers outlasted `drain` and didn't stop when their signals were aborted. `details.runs` lists their
-   *   runs. The directory is closed regardless.
-   * - **What to do**: Make your handlers respect `signal`, or raise `drain`. These attempts are recorded as lost and retried.
+   * - **When**: During `shutdown()`, handlers outlasted `drain` and didn't stop when their signals were aborted.
+   *   `details.runs` lists their runs. The directory is closed regardless.
+   * - **What to do**: Make your handlers respect `signal`, or raise `drain`. These attempts are recorded as lost and
+   *   retried.
    */
   KRON_SHUTDOWN_TIMEOUT: "handlers were still running when the shutdown timed out",
   /**
-   * - **When**: At startup, or when a command reads the files. You also get it if damaged history hides a finished job, or the payload
-   *   that `retry` needs, or if the backup that you're restoring is damaged.
-   * - **What to do**: Run `kron doctor` to see which files are usable, then restore the latest backup with `kron restore`. Instead of
-   *   `retry`, use `trigger` with the payload.
+   * - **When**: At startup, or when a command reads the files. You also get it if damaged history hides a finished job,
+   *   or the payload that `retry` needs, or if the backup that you're restoring is damaged.
+   * - **What to do**: Run `kron doctor` to see which files are usable, then restore the latest backup with
+   *   `kron restore`. Instead of `retry`, use `trigger` with the payload.
    */
   KRON_SNAPSHOT_CORRUPT: "the snapshots are damaged, and the journal no longer has every entry",
   /**
-   * - **When**: `kron.checkpoint()` fails, `snapshot: "lmdb"` is set and LMDB doesn't work, or Kron can't read a snapshot at startup for a
-   *   reason other than damage, such as file permissions. It also reports an unreadable history file. If an automatic checkpoint fails,
-   *   Kron logs the error and tries again.
-   * - **What to do**: Free up space, check the disk and file permissions, or use `snapshot: "file"`. To move an existing LMDB snapshot to
-   *   a machine that can't run LMDB, use `kron backup` and `kron restore`. Nothing is lost.
+   * - **When**: `kron.checkpoint()` fails, `snapshot: "lmdb"` is set and LMDB doesn't work, or Kron can't read a
+   *   snapshot at startup for a reason other than damage, such as file permissions. It also reports an unreadable
+   *   history file. If an automatic checkpoint fails, Kron logs the error and tries again.
+   * - **What to do**: Free up space, check the disk and file permissions, or use `snapshot: "file"`. To move an
+   *   existing LMDB snapshot to a machine that can't run LMDB, use `kron backup` and `kron restore`. Nothing is lost.
    */
   KRON_SNAPSHOT_FAILED: "a snapshot couldn't be read or written",
   /**
    * - **When**: At startup, after files from one directory were copied into another.
-   * - **What to do**: Restore a snapshot and journal from the same directory, or restore a backup into an empty one. See [mismatched
-   *   files](docs/operations/backup.md#mismatched-files).
+   * - **What to do**: Restore a snapshot and journal from the same directory, or restore a backup into an empty one.
+   *   See [mismatched files](docs/operations/backup.md#mismatched-files).
    */
   KRON_SNAPSHOT_FOREIGN: "a snapshot and a journal belong to different directories",
   /**
-   * - **When**: You use a timer or job after `shutdown()` has closed the directory. It's also a handler's abort reason during a shutdown.
+   * - **When**: You use a timer or job after `shutdown()` has closed the directory. It's also a handler's abort reason
+   *   during a shutdown.
    * - **What to do**: Create a new instance with `new Kron()`. In a handler, finish as soon as you can.
    */
   KRON_STOPPED: "Kron has been shut down or has failed",
   /**
-   * - **When**: `start()` can't use the `store`. With `outbox`, this only happens if the settings are wrong, not if the database is down.
+   * - **When**: `start()` can't use the `store`. With `outbox`, this only happens if the settings are wrong, not if the
+   *   database is down.
    * - **What to do**: Check that PostgreSQL is running, and check the host, user, and password in its URL.
    */
   KRON_STORE_FAILED: "the store's database is unreachable, has reached a limit, or rejected a statement",
@@ -417,63 +457,67 @@ export const ERROR_CODES = {
     "the driver, the tables, or a privilege is missing, the schema has other tables, or the database may lose committed changes",
   /**
    * - **When**: `schedule()` or `enqueue()` would exceed the limit on timers and jobs.
-   * - **What to do**: Cancel the timers you no longer need. A single timer that you `trigger()` with different payloads can often replace
-   *   many.
+   * - **What to do**: Cancel the timers you no longer need. A single timer that you `trigger()` with different payloads
+   *   can often replace many.
    */
   KRON_TIMERS_FULL: "the timer limit has been reached",
   /**
-   * - **When**: You pass an unknown ID to `pause()`, `trigger()`, `history()`, or similar. `status()` returns `undefined` instead.
+   * - **When**: You pass an unknown ID to `pause()`, `trigger()`, `history()`, or similar. `status()` returns
+   *   `undefined` instead.
    * - **What to do**: `kron.list()` and `kron timer list` show all IDs. The CLI suggests the closest match.
    */
   KRON_TIMER_NOT_FOUND: "no timer has this ID",
   /**
-   * - **When**: You change or wait for a job that was never enqueued, was removed, or has expired, or the ID is a recurring timer's.
+   * - **When**: You change or wait for a job that was never enqueued, was removed, or has expired, or the ID is a
+   *   recurring timer's.
    * - **What to do**: Check the ID and the tenant with `jobs.list()` or `kron job list`.
    */
   KRON_JOB_NOT_FOUND: "no job has this ID",
   /**
-   * - **When**: For example, you `resume()` a finished timer, `trigger()` a running one that has `overlap: "skip"`, `retry()` one that
-   *   hasn't failed, or trigger a cancelled recurring timer.
-   * - **What to do**: Check the `state` in `status(id)`. To run a finished job again, call `trigger()`, or `retry()` if it didn't succeed.
-   *   To restart a cancelled recurring timer, call `schedule()`.
+   * - **When**: For example, you `resume()` a finished timer, `trigger()` a running one that has `overlap: "skip"`,
+   *   `retry()` one that hasn't failed, or trigger a cancelled recurring timer.
+   * - **What to do**: Check the `state` in `status(id)`. To run a finished job again, call `trigger()`, or `retry()` if
+   *   it didn't succeed. To restart a cancelled recurring timer, call `schedule()`.
    */
   KRON_TIMER_STATE: "the timer's state doesn't allow this change",
   /**
-   * - **When**: `kron server start` is given files that don't contain a PEM certificate and key, or a key that doesn't match the
-   *   certificate.
+   * - **When**: `kron server start` is given files that don't contain a PEM certificate and key, or a key that doesn't
+   *   match the certificate.
    * - **What to do**: Check the paths, and that the key belongs to the certificate.
    */
   KRON_TLS_INVALID: "a certificate or its key is missing or damaged, or they don't match",
   /**
    * - **When**: There's a problem with `kron.token` in the data directory, which the socket needs, with a server's
    *   `kron.tokens.json` or `kron.cluster-token`, or with a worker's token file.
-   * - **What to do**: Fix the owner and mode (0600). You can also delete `kron.token` and restart Kron to create a new one. For
-   *   `kron.tokens.json`, see [tokens.md](docs/operations/tokens.md).
+   * - **What to do**: Fix the owner and mode (0600). You can also delete `kron.token` and restart Kron to create a new
+   *   one. For `kron.tokens.json`, see [tokens.md](docs/operations/tokens.md).
    */
   KRON_TOKEN_INVALID: "a token file is missing, damaged, owned by another user, or accessible to other users",
   /**
-   * - **When**: A program connects to the socket with the wrong token, a server's client has no valid token, or a cluster node has a
-   *   different secret than its peers.
-   * - **What to do**: For the socket, run the command as the user who owns the data directory. For a server, check `KRON_TOKEN` and [the
-   *   server's tokens](docs/operations/tokens.md).
+   * - **When**: A program connects to the socket with the wrong token, a server's client has no valid token, or a
+   *   cluster node has a different secret than its peers.
+   * - **What to do**: For the socket, run the command as the user who owns the data directory. For a server, check
+   *   `KRON_TOKEN` and [the server's tokens](docs/operations/tokens.md).
    */
   KRON_UNAUTHORIZED: "the token is missing or wrong",
   /**
-   * - **When**: `start({ attach: true })`, a command that needs a running scheduler, or a `Client` call can't connect. An attached app's
-   *   calls also fail this way once it has been disconnected for 10 seconds. With `store`, the message names the leader's host. See
-   *   [networking](docs/operations/postgres.md#networking).
-   * - **What to do**: Start your app, `kron supervise`, `kron runtime start`, or the server. Check `--data-dir` and `KRON_HOME`. Lost
-   *   connections are restored automatically.
+   * - **When**: `start({ attach: true })`, a command that needs a running scheduler, or a `Client` call can't connect.
+   *   An attached app's calls also fail this way once it has been disconnected for 10 seconds. With `store`, the
+   *   message names the leader's host. See [networking](docs/operations/postgres.md#networking).
+   * - **What to do**: Start your app, `kron supervise`, `kron runtime start`, or the server. Check `--data-dir` and
+   *   `KRON_HOME`. Lost connections are restored automatically.
    */
   KRON_UNREACHABLE: "Kron isn't running in the data directory, or the server is unreachable",
   /**
-   * - **When**: A worker registers while 10,000 others are alive, or its tenant has used its share. One tenant can have at most half of
-   *   them.
-   * - **What to do**: Use one worker per process, with a higher concurrency. Workers that exit stop counting automatically.
+   * - **When**: A worker registers while 10,000 others are alive, or its tenant has used its share. One tenant can have
+   *   at most half of them.
+   * - **What to do**: Use one worker per process, with a higher concurrency. Workers that exit stop counting
+   *   automatically.
    */
   KRON_WORKERS_FULL: "the worker limit has been reached",
   /**
-   * - **When**: A worker polls with `auto_register: false`, but the server has no registration for it, usually because it was lost long ago.
+   * - **When**: A worker polls with `auto_register: false`, but the server has no registration for it, usually because
+   *   it was lost long ago.
    * - **What to do**: Register it again. `Worker` does that automatically.
    */
   KRON_WORKER_NOT_FOUND: "the worker isn't registered",
@@ -484,7 +528,8 @@ export const ERROR_CODES = {
   KRON_WRITE_FAILED: "a write failed, although the disk isn't full",
   /**
    * - **When**: `timezone`, `--tz`, or `KRON_TZ` has an unknown value. The hint suggests the closest name.
-   * - **What to do**: Use an IANA name such as `Europe/Riga`. Offsets such as `+02:00` aren't supported, so use `Etc/GMT-2` instead.
+   * - **What to do**: Use an IANA name such as `Europe/Riga`. Offsets such as `+02:00` aren't supported, so use
+   *   `Etc/GMT-2` instead.
    */
   KRON_ZONE_INVALID: "the time zone isn't a known IANA name",
 } as const;

@@ -46,7 +46,9 @@ export function watchNewErrors(listener: (error: KronError) => void): void {
   onNewError = listener;
 }
 
-/** Returns an error's `code`. It avoids `instanceof Error`, because under Jest, Node's errors come from another realm. */
+/**
+ * Returns an error's `code`. It avoids `instanceof Error`, because under Jest, Node's errors come from another realm.
+ */
 export function codeOf(error: unknown): unknown {
   return typeof error === "object" && error !== null && "code" in error ? error.code : undefined;
 }

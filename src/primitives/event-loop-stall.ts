@@ -5,8 +5,8 @@ const minStallMs = 100;
 const maxAllowanceMs = 1_000;
 
 /**
- * Returns how long to defer a deadline that was noticed `lateMs` late, from 0 to 1,000 ms. This gives us time to read any results that
- * arrived during the stall.
+ * Returns how long to defer a deadline that was noticed `lateMs` late, from 0 to 1,000 ms. This gives us time to read
+ * any results that arrived during the stall.
  */
 export function stallAllowanceMs(lateMs: number): number {
   return lateMs < minStallMs ? 0 : Math.min(lateMs, maxAllowanceMs);
@@ -22,8 +22,8 @@ export class StallAllowance {
   }
 
   /**
-   * Returns the time up to which deadlines should expire now, or 0 while they're still deferred. Later deadlines get their own allowance,
-   * since the process may have stalled again.
+   * Returns the time up to which deadlines should expire now, or 0 while they're still deferred. Later deadlines get
+   * their own allowance, since the process may have stalled again.
    */
   dueUntilMs(dueMs: number, nowMs: number): number {
     if (dueMs > this.#untilMs) this.#untilMs = nowMs + stallAllowanceMs(nowMs - dueMs);

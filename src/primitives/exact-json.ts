@@ -4,8 +4,8 @@ import { truncateText } from "./describe.ts";
 import { KronError } from "./errors.ts";
 
 /**
- * Matches escapes, quotes, and numbers. Matching whole strings instead would take quadratic time on an unterminated one, because the search
- * restarts at each escaped quote.
+ * Matches escapes, quotes, and numbers. Matching whole strings instead would take quadratic time on an unterminated
+ * one, because the search restarts at each escaped quote.
  */
 const tokens = /\\.|"|-?\d[\d.eE+-]*/gs;
 

@@ -1,8 +1,9 @@
 /**
- * Returns a stable, non-cryptographic 32-bit hash. `H` in cron expressions, jitter, and stored keys depend on it, so it must never change.
+ * Returns a stable, non-cryptographic 32-bit hash. `H` in cron expressions, jitter, and stored keys depend on it, so it
+ * must never change.
  *
- * It's FNV-1a over the UTF-16 code units, low byte first, with the offset basis 0x811C9DC5 XOR `seed`, followed by MurmurHash3's 32-bit
- * finalizer to improve the low bits.
+ * It's FNV-1a over the UTF-16 code units, low byte first, with the offset basis 0x811C9DC5 XOR `seed`, followed by
+ * MurmurHash3's 32-bit finalizer to improve the low bits.
  */
 export function stableHash(text: string, seed = 0): number {
   let hash = (0x811c9dc5 ^ seed) | 0;
@@ -18,8 +19,8 @@ export function stableHash(text: string, seed = 0): number {
 }
 
 /**
- * Writes a 64-bit hash to the two words of `hash`. It's unpredictable without the two-word `key`. Snapshots store these hashes, so it must
- * never change.
+ * Writes a 64-bit hash to the two words of `hash`. It's unpredictable without the two-word `key`. Snapshots store these
+ * hashes, so it must never change.
  *
  * It's HalfSipHash-2-4 (Aumasson and Bernstein) over the UTF-16 code units, low byte first.
  */
@@ -59,7 +60,10 @@ function rotateLeft(word: number, bits: number): number {
   return (word << bits) | (word >>> (32 - bits));
 }
 
-/** Returns a 12-bit hash of a task's name, enough to tell nearly all tasks apart. Tombstones store it instead of the name. */
+/**
+ * Returns a 12-bit hash of a task's name, enough to tell nearly all tasks apart. Tombstones store it instead of the
+ * name.
+ */
 export function taskHashOf(task: string | undefined): number {
   return stableHash(task ?? "") & 0xfff;
 }

@@ -2,8 +2,8 @@
 const maxWordLength = 64;
 
 /**
- * Returns the closest candidate, ignoring case, or undefined if it needs more than one edit per three letters. An edit inserts, deletes, or
- * replaces a letter, or swaps two adjacent ones.
+ * Returns the closest candidate, ignoring case, or undefined if it needs more than one edit per three letters. An edit
+ * inserts, deletes, or replaces a letter, or swaps two adjacent ones.
  */
 export function nearestWord(word: string, candidates: Iterable<string>): string | undefined {
   if (word.length === 0 || word.length > maxWordLength) return undefined;
@@ -22,7 +22,9 @@ export function nearestWord(word: string, candidates: Iterable<string>): string 
   return nearest;
 }
 
-/** Returns a "Did you mean" hint for the closest candidate, formatted by `format`, or undefined if none is close enough. */
+/**
+ * Returns a "Did you mean" hint for the closest candidate, formatted by `format`, or undefined if none is close enough.
+ */
 export function didYouMean(
   word: string,
   candidates: Iterable<string>,

@@ -1,4 +1,7 @@
-/** The context object that handlers receive. Rarely used properties, such as `signal` and `log`, are created on first access. */
+/**
+ * The context object that handlers receive. Rarely used properties, such as `signal` and `log`, are created on first
+ * access.
+ */
 
 import { inspect } from "node:util";
 import { isInterruption } from "../core/model/abort-reasons.ts";
@@ -17,7 +20,10 @@ import { runInRootContext } from "../system/async-context.ts";
 import { CursorSaver } from "./cursor-saver.ts";
 import { type DependencyReader, readDependencies } from "./dependencies.ts";
 
-/** The argument passed to a handler. You can destructure it (`({ signal, progress }) => …`) or spread it (`{ ...context, database }`). */
+/**
+ * The argument passed to a handler. You can destructure it (`({ signal, progress }) => …`) or spread it
+ * (`{ ...context, database }`).
+ */
 export interface RunContext<Payload = unknown, Cursor = unknown> extends AttemptInfo<Payload> {
   /** The time this occurrence was scheduled for. */
   readonly scheduledAt: ReturnType<ToDate>;
@@ -33,43 +39,50 @@ export interface RunContext<Payload = unknown, Cursor = unknown> extends Attempt
   readonly startedAtMs: number;
   /** How many occurrences were missed immediately before this one. */
   readonly missedCount: number;
-  /** Increases with every attempt. To guard against late writes from an abandoned attempt, have your database reject lower tokens. */
+  /**
+   * Increases with every attempt. To guard against late writes from an abandoned attempt, have your database reject
+   * lower tokens.
+   */
   readonly fencingToken: number;
   /**
-   * Aborted when the attempt times out, the run is cancelled or replaced, or Kron shuts down. Also aborted if this process loses its claim
-   * on the run.
+   * Aborted when the attempt times out, the run is cancelled or replaced, or Kron shuts down. Also aborted if this
+   * process loses its claim on the run.
    */
   readonly signal: AbortSignal;
-  /** Writes log lines, which are emitted as `log` events. Lines at `info` level and above are also stored with the run. */
+  /**
+   * Writes log lines, which are emitted as `log` events. Lines at `info` level and above are also stored with the run.
+   */
   readonly log: RunLog;
   /**
-   * Reports progress, either as a fraction from 0 to 1 or as an object such as `{ sent: 40, total: 90 }`. It's recorded with the run and
-   * emitted as a `progress` event. An object is stored as JSON, up to 4 KiB and 8 levels deep.
+   * Reports progress, either as a fraction from 0 to 1 or as an object such as `{ sent: 40, total: 90 }`. It's recorded
+   * with the run and emitted as a `progress` event. An object is stored as JSON, up to 4 KiB and 8 levels deep.
    *
    * It never throws. A percentage, or an object that can't be stored, adds a warning to the run's log.
    */
   readonly progress: (value: number | object, note?: string) => void;
   /**
-   * The last value that an earlier attempt of this run passed to `saveCursor`, or undefined if there's none. It survives retries, snoozes,
-   * crashes, and `retry` of a dead job. A follow-up request and a timer's next occurrence start without one.
+   * The last value that an earlier attempt of this run passed to `saveCursor`, or undefined if there's none. It
+   * survives retries, snoozes, crashes, and `retry` of a dead job. A follow-up request and a timer's next occurrence
+   * start without one.
    *
    * To give it a type, annotate the task's context, as in `RunContext<Payload, number>`.
    */
   readonly cursor: Cursor | undefined;
   /**
-   * Saves the position that the next attempt should resume from, and resolves once it's durable. A cursor can hold the same types as a
-   * payload, up to 64 KiB. Saving a new position resets the count toward `retry.maxInterruptions`. If there's no leader, it waits for one.
+   * Saves the position that the next attempt should resume from, and resolves once it's durable. A cursor can hold the
+   * same types as a payload, up to 64 KiB. Saving a new position resets the count toward `retry.maxInterruptions`. If
+   * there's no leader, it waits for one.
    *
-   * Let its errors propagate. During a shutdown, it saves and then rejects with `KRON_STOPPED`, and the run resumes elsewhere without using
-   * an attempt. An at-most-once run can't resume, so it isn't stopped early.
+   * Let its errors propagate. During a shutdown, it saves and then rejects with `KRON_STOPPED`, and the run resumes
+   * elsewhere without using an attempt. An at-most-once run can't resume, so it isn't stopped early.
    *
-   * @throws `KRON_PAYLOAD_INVALID` if the cursor is undefined, too large, or can't be stored, `KRON_LEASE_LOST` if the attempt has ended, or
-   * `signal.reason` if it has been aborted.
+   * @throws `KRON_PAYLOAD_INVALID` if the cursor is undefined, too large, or can't be stored, `KRON_LEASE_LOST` if the
+   *   attempt has ended, or `signal.reason` if it has been aborted.
    */
   saveCursor(cursor: Cursor): Promise<void>;
   /**
-   * Loads the state and result of each job in `dependsOn`, in that order and without duplicates. The list is empty if there are none. If
-   * there's no leader, it waits for one. See [Job dependencies](docs/guide/dependencies.md).
+   * Loads the state and result of each job in `dependsOn`, in that order and without duplicates. The list is empty if
+   * there are none. If there's no leader, it waits for one. See [Job dependencies](docs/guide/dependencies.md).
    *
    * @throws `KRON_RUN_NOT_FOUND` if the attempt has ended, or `signal.reason` if it's aborted while there's no leader.
    */
@@ -97,9 +110,15 @@ export interface OutputSink {
   readonly toDate: ToDate;
   line(spec: ContextSpec, level: LogLevel, message: string, fields: object | undefined, atMs: number): void;
   progress(spec: ContextSpec, progress: object, atMs: number): void;
-  /** Resolves once the cursor is durable. An attempt has one call in flight at most. Absent if the sink doesn't store anything. */
+  /**
+   * Resolves once the cursor is durable. An attempt has one call in flight at most. Absent if the sink doesn't store
+   * anything.
+   */
   saveCursor?(spec: ContextSpec, cursor: EncodedValue): Promise<void>;
-  /** The handler has started waiting in `finished()` for this timer or run ID or, for undefined, is no longer waiting for any. */
+  /**
+   * The handler has started waiting in `finished()` for this timer or run ID or, for undefined, is no longer waiting
+   * for any.
+   */
   awaiting?(spec: ContextSpec, id: string | undefined): void;
 }
 
@@ -296,8 +315,8 @@ export class CallbackContext implements RunContext, AttemptHandle {
   }
 
   /**
-   * Reports the attempt as waiting until `result` settles, naming its oldest wait. Rejects if a shutdown interrupts the attempt first. It's
-   * static to keep it off the context that handlers see.
+   * Reports the attempt as waiting until `result` settles, naming its oldest wait. Rejects if a shutdown interrupts the
+   * attempt first. It's static to keep it off the context that handlers see.
    */
   static whileAwaiting<Result>(context: CallbackContext, id: string, result: Promise<Result>): Promise<Result> {
     context.#waits ??= new Set();
@@ -318,7 +337,10 @@ export class CallbackContext implements RunContext, AttemptHandle {
     });
   }
 
-  /** Passes the attempt to another runner. Until that finishes, the context has the runner's `terminate` and `executingMs`. */
+  /**
+   * Passes the attempt to another runner. Until that finishes, the context has the runner's `terminate` and
+   * `executingMs`.
+   */
   static async delegate(
     runContext: RunContext,
     start: (done: (result: AttemptResult) => void) => AttemptHandle,
@@ -346,8 +368,8 @@ export class CallbackContext implements RunContext, AttemptHandle {
   }
 
   /**
-   * Fails an attempt that may have returned early. For a delegated attempt, adds what only its runner knows: how it was terminated, or why
-   * its result couldn't be stored.
+   * Fails an attempt that may have returned early. For a delegated attempt, adds what only its runner knows: how it was
+   * terminated, or why its result couldn't be stored.
    */
   static completeResult(context: CallbackContext, result: AttemptResult): AttemptResult {
     const delegated = context.#delegatedResult;
@@ -364,8 +386,8 @@ export class CallbackContext implements RunContext, AttemptHandle {
   }
 
   /**
-   * Returns the abort reason if the attempt was interrupted and its handler could tell. Such a handler may have returned with its work
-   * undone, whereas one that never read `signal` ran to completion.
+   * Returns the abort reason if the attempt was interrupted and its handler could tell. Such a handler may have
+   * returned with its work undone, whereas one that never read `signal` ran to completion.
    */
   static interruptionOf(context: CallbackContext): Error | undefined {
     return context.#controller !== undefined && isInterruption(context.#abortReason) ? context.#abortReason : undefined;
@@ -410,8 +432,9 @@ interface Wait {
 }
 
 /**
- * Wraps the context so that it behaves like a plain object: spreading copies every property, and middleware can assign properties. A real
- * plain object would need an `AbortSignal` for every attempt, which costs more than the rest of the run.
+ * Wraps the context so that it behaves like a plain object: spreading copies every property, and middleware can assign
+ * properties. A real plain object would need an `AbortSignal` for every attempt, which costs more than the rest of the
+ * run.
  */
 export function asRunContext(context: CallbackContext): RunContext {
   return new Proxy(context, plainObjectTraps);
@@ -442,8 +465,8 @@ function setOwn(object: object, name: string | symbol, value: unknown): boolean 
 }
 
 /**
- * Throws if reading an unknown property looks like a mistake. Kron for Python passes its workers only the payload, so a ported handler may
- * read a payload field from the context, and would otherwise silently get `undefined`.
+ * Throws if reading an unknown property looks like a mistake. Kron for Python passes its workers only the payload, so a
+ * ported handler may read a payload field from the context, and would otherwise silently get `undefined`.
  */
 function checkUnknownProperty(name: string, context: CallbackContext): void {
   const { payload } = context;
@@ -463,7 +486,8 @@ const maxFieldsBytes = 64 * 1024;
 const maxTextChars = 16 * 1024;
 
 /**
- * Prepares a log line's fields for another thread. Anything cloneable, including errors, is preserved. Otherwise falls back to a string.
+ * Prepares a log line's fields for another thread. Anything cloneable, including errors, is preserved. Otherwise falls
+ * back to a string.
  */
 export function clonableFields(fields: object): object {
   try {

@@ -1,6 +1,6 @@
 /**
- * Runs handlers in this process. An attempt finishes when its handler returns, throws, resolves or rejects. A handler can't be stopped from
- * outside, so cancellation is cooperative, through `signal`.
+ * Runs handlers in this process. An attempt finishes when its handler returns, throws, resolves or rejects. A handler
+ * can't be stopped from outside, so cancellation is cooperative, through `signal`.
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
@@ -16,7 +16,8 @@ import { asRunContext, type Callback, CallbackContext, type OutputSink } from ".
 import type { DependencyReader } from "./dependencies.ts";
 
 /**
- * Holds callbacks by timer index and task handlers by name. When an index is reused for another timer, its old callback no longer applies.
+ * Holds callbacks by timer index and task handlers by name. When an index is reused for another timer, its old callback
+ * no longer applies.
  */
 export class CallbackRunner implements Runner {
   readonly #callbacks: (Callback | undefined)[] = [];
@@ -62,7 +63,10 @@ export class CallbackRunner implements Runner {
     this.#taskNames = [...new Set(this.#taskNames).add(name)];
   }
 
-  /** Stops offering a task or, without one, all tasks and callbacks. Starts that have already been decided still go ahead. */
+  /**
+   * Stops offering a task or, without one, all tasks and callbacks. Starts that have already been decided still go
+   * ahead.
+   */
   remove(task?: string): void {
     this.#taskNames = task === undefined ? [] : this.#taskNames.filter((name) => name !== task);
     if (task === undefined) for (const [timerIndex] of this.all()) this.#removed.add(timerIndex);
@@ -111,8 +115,8 @@ export class CallbackRunner implements Runner {
 const currentAttempt = new AsyncLocalStorage<CallbackContext>();
 
 /**
- * Call with the result of `finished(id)`. If a handler is the caller, its attempt releases its shared slot until the result arrives, so
- * that handlers can't take every slot while waiting for jobs that need one.
+ * Call with the result of `finished(id)`. If a handler is the caller, its attempt releases its shared slot until the
+ * result arrives, so that handlers can't take every slot while waiting for jobs that need one.
  */
 export function lendSlotUntil<Result>(id: string, result: Promise<Result>): Promise<Result> {
   const context = currentAttempt.getStore();
@@ -123,7 +127,10 @@ function callAsCurrent(callback: Callback, context: CallbackContext): unknown {
   return currentAttempt.run(context, callback, asRunContext(context));
 }
 
-/** Calls `callback` inside `span` and reports the result, possibly synchronously. The attempt fails if there is no callback. */
+/**
+ * Calls `callback` inside `span` and reports the result, possibly synchronously. The attempt fails if there is no
+ * callback.
+ */
 export function executeCallback(
   callback: Callback | undefined,
   context: CallbackContext,
@@ -156,8 +163,8 @@ function call(callback: Callback | undefined, context: CallbackContext): Attempt
 }
 
 /**
- * Wraps `callback` so that it receives the payload as parsed by `schema`. An invalid payload isn't retried, since it would fail
- * the same way, but see `PayloadRejections`.
+ * Wraps `callback` so that it receives the payload as parsed by `schema`. An invalid payload isn't retried, since it
+ * would fail the same way, but see `PayloadRejections`.
  */
 export function withSchema(schema: StandardSchema | undefined, task: string, callback: Callback): Callback {
   if (schema === undefined) return callback;

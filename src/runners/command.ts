@@ -100,8 +100,8 @@ const drainMs = 1_000;
 /**
  * One attempt of a command. The process leads its own group, so that its children can be killed along with it.
  *
- * The attempt finishes once the process has exited and its output has been drained. A grandchild could hold the pipes open forever, so we
- * wait at most `drainMs`. Whatever remains of the group is then killed.
+ * The attempt finishes once the process has exited and its output has been drained. A grandchild could hold the pipes
+ * open forever, so we wait at most `drainMs`. Whatever remains of the group is then killed.
  */
 class CommandAttempt implements AttemptHandle {
   readonly #deps: CommandDeps;
@@ -208,7 +208,10 @@ class CommandAttempt implements AttemptHandle {
     child.once("close", () => this.#onClosed());
   }
 
-  /** Each chunk is written before the next is read. This backpressure keeps memory use flat, however much the process prints. */
+  /**
+   * Each chunk is written before the next is read. This backpressure keeps memory use flat, however much the process
+   * prints.
+   */
   #read(stream: Readable | null, ...tails: TailBuffer[]): void {
     stream?.on("data", (bytes: Buffer) => {
       for (const tail of tails) tail.add(bytes);
@@ -278,7 +281,10 @@ function canEnter(path: string): boolean {
   return isAbsolute(path) && existsSync(`${path}/.`);
 }
 
-/** Merges Kron's environment (minus its secrets), the target's `env`, and the variables that describe the run, in that order. */
+/**
+ * Merges Kron's environment (minus its secrets), the target's `env`, and the variables that describe the run, in that
+ * order.
+ */
 function commandEnvironment(
   target: CommandTarget,
   spec: AttemptSpec,
@@ -336,7 +342,9 @@ function toAttemptResult(target: CommandTarget, exit: CommandExit): AttemptResul
   return { kind: "failed", error };
 }
 
-/** The error for a command that failed to start. `isDirectoryAccessible` is whether its working directory is accessible. */
+/**
+ * The error for a command that failed to start. `isDirectoryAccessible` is whether its working directory is accessible.
+ */
 function startError(
   target: CommandTarget,
   directory: string,
@@ -401,12 +409,17 @@ function exitError(target: CommandTarget, exit: CommandExit, details: Readonly<R
   return new KronError("KRON_COMMAND_FAILED", message, { details, ...(signal === "SIGKILL" && { hint }) });
 }
 
-/** Quotes only the program's name. Errors end up in notifications and traces, and a command line could contain secrets. */
+/**
+ * Quotes only the program's name. Errors end up in notifications and traces, and a command line could contain secrets.
+ */
 function quoteCommand(text = ""): string {
   return quote(/^[\w./\\:-]*$/.test(text) ? text : commandName(text.slice(0, 1_000), "sh"));
 }
 
-/** Redacts the values of the command's `env` from its output. Skips short values such as `1` or `true`, which would match by accident. */
+/**
+ * Redacts the values of the command's `env` from its output. Skips short values such as `1` or `true`, which would
+ * match by accident.
+ */
 function redactOutput(output: string, values: readonly string[]): string {
   const secrets = values.filter(({ length }) => length >= 6).sort((a, b) => b.length - a.length);
   return redactCommandLine(secrets.reduce((text, secret) => text.replaceAll(secret, redactedPlaceholder), output));
@@ -441,8 +454,8 @@ class TailBuffer {
   }
 
   /**
-   * Decodes the retained bytes, skipping a partial character at the start. The result is at most `maxBytes` bytes, even though invalid
-   * UTF-8 expands to the three-byte U+FFFD.
+   * Decodes the retained bytes, skipping a partial character at the start. The result is at most `maxBytes` bytes, even
+   * though invalid UTF-8 expands to the three-byte U+FFFD.
    */
   text(): string {
     let start = 0;

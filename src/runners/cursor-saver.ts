@@ -3,7 +3,10 @@
 import type { EncodedValue } from "../core/values/encoded-value.ts";
 import { type Deferred, deferred } from "../system/waiting.ts";
 
-/** Sends one cursor at a time, so that saves can't be reordered or pile up. Calls made in the meantime share a save of the newest one. */
+/**
+ * Sends one cursor at a time, so that saves can't be reordered or pile up. Calls made in the meantime share a save of
+ * the newest one.
+ */
 export class CursorSaver {
   readonly #send: (cursor: EncodedValue) => Promise<void>;
   #sending: Deferred | undefined;

@@ -1,4 +1,7 @@
-/** Loads a job's dependencies for its handler. Their results can add up to far more than one message holds, so they arrive in pages. */
+/**
+ * Loads a job's dependencies for its handler. Their results can add up to far more than one message holds, so they
+ * arrive in pages.
+ */
 
 import type { DependencyPage, DependencyResult } from "../core/model/dependency-result.ts";
 import type { ContextSpec } from "../ports.ts";
@@ -17,7 +20,10 @@ const outageCodes: readonly KronErrorCode[] = [
   "KRON_NOT_LEADER",
 ];
 
-/** Reads every page. A failover shouldn't cost the job an attempt, so this keeps trying until `abortReason` returns an error. */
+/**
+ * Reads every page. A failover shouldn't cost the job an attempt, so this keeps trying until `abortReason` returns an
+ * error.
+ */
 export async function readDependencies(
   readPage: (offset: number) => Promise<DependencyPage>,
   abortReason: () => Error | undefined,

@@ -1,6 +1,6 @@
 /**
- * Filters the environment that child processes inherit, and resolves references such as `${env:TOKEN}` in timer definitions. References are
- * resolved for every attempt, so that their values aren't stored with the timer.
+ * Filters the environment that child processes inherit, and resolves references such as `${env:TOKEN}` in timer
+ * definitions. References are resolved for every attempt, so that their values aren't stored with the timer.
  */
 
 import { KronError } from "../primitives/errors.ts";
@@ -35,8 +35,8 @@ export function missingVariables(text: string, environment: Environment): string
 }
 
 /**
- * Replaces the references in `text` with their values. Throws `KRON_OPTION_INVALID`, naming the option `optionName`, if a variable isn't
- * set or is private to Kron.
+ * Replaces the references in `text` with their values. Throws `KRON_OPTION_INVALID`, naming the option `optionName`, if
+ * a variable isn't set or is private to Kron.
  */
 export function resolveReferences(text: string, environment: Environment, optionName: string): string {
   return text.replace(referencePattern, (reference, name: string) => {

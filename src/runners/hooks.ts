@@ -1,6 +1,7 @@
 /**
- * Sends webhook notifications and heartbeats. A webhook's URL is its secret, so errors never include any part of the URL or of the
- * response body, which might echo it. We don't follow redirects, because they'd turn the POST into a GET that delivers nothing.
+ * Sends webhook notifications and heartbeats. A webhook's URL is its secret, so errors never include any part of the
+ * URL or of the response body, which might echo it. We don't follow redirects, because they'd turn the POST into a GET
+ * that delivers nothing.
  */
 
 import { createHash } from "node:crypto";
@@ -72,8 +73,8 @@ export function detectFormat({ hostname, pathname }: URL): Format {
 }
 
 /**
- * Builds a notification's request body. IDs and error messages are untrusted, so they must not turn into mentions or disguised links. Link
- * previews are disabled so that the service doesn't fetch URLs found in errors.
+ * Builds a notification's request body. IDs and error messages are untrusted, so they must not turn into mentions or
+ * disguised links. Link previews are disabled so that the service doesn't fetch URLs found in errors.
  */
 export function createBody(format: Format, notification: Notification): object {
   const { text, event, url } = notification;
@@ -93,10 +94,12 @@ export function createBody(format: Format, notification: Notification): object {
       const content = fitLines(message.replace(/[\\*_~`|[\]<>#]/g, "\\$&"), 2_000, url && `<${url}>`);
       return { content, flags: suppressEmbeds, allowed_mentions: { parse: [] } };
     }
-    // https://developers.google.com/workspace/chat/format-messages. Unknown fields are rejected, and `<…>` can't be escaped.
+    // https://developers.google.com/workspace/chat/format-messages. Unknown fields are rejected, and `<…>` can't be
+    // escaped.
     case "google-chat":
       return { text: fitLines(message.replaceAll("<", "‹").replaceAll(">", "›"), 4_000, url) };
-    // For the Workflows trigger "When a Teams webhook request is received". Unlike a `TextBlock`, a `TextRun` doesn't interpret Markdown.
+    // For the Workflows trigger "When a Teams webhook request is received". Unlike a `TextBlock`, a `TextRun` doesn't
+    // interpret Markdown.
     case "teams": {
       const headline = { weight: "Bolder", color: event === "recovered" || event === "test" ? "Good" : "Attention" };
       const body = message.split("\n").map((line, at) => {
@@ -114,8 +117,8 @@ export function createBody(format: Format, notification: Notification): object {
 }
 
 /**
- * Fits `text` and then `link` into `maxChars` by shortening every line of the text. Truncating the end would hide the last timers. A link
- * that would take up half of the message is left out.
+ * Fits `text` and then `link` into `maxChars` by shortening every line of the text. Truncating the end would hide the
+ * last timers. A link that would take up half of the message is left out.
  */
 function fitLines(text: string, maxChars: number, link?: string): string {
   if (link !== undefined && link.length < maxChars / 2) return `${fitLines(text, maxChars - link.length - 1)}\n${link}`;
@@ -136,8 +139,8 @@ const maxPendingHeartbeats = 10_000;
 const closeTimeoutMs = 2_000;
 
 /**
- * Sends heartbeats, in order for each URL. They're deliberately not durable jobs: a heartbeat delivered after a restart would hide the
- * outage that the monitoring service is meant to detect.
+ * Sends heartbeats, in order for each URL. They're deliberately not durable jobs: a heartbeat delivered after a restart
+ * would hide the outage that the monitoring service is meant to detect.
  */
 export class Heartbeats {
   readonly #clock: Clock;
@@ -213,8 +216,8 @@ const cronitorState = { start: "run", success: "complete", failure: "fail" } as 
 const healthchecksPath = { start: "/start", success: "", failure: "/fail" } as const;
 
 /**
- * Builds a heartbeat's request in the protocol that the URL's path identifies, or returns undefined if that protocol has no such step. The
- * steps of a run are paired by a UUID, which is the same for every leader.
+ * Builds a heartbeat's request in the protocol that the URL's path identifies, or returns undefined if that protocol
+ * has no such step. The steps of a run are paired by a UUID, which is the same for every leader.
  */
 function heartbeatRequest({ url: template, step, runKey }: Heartbeat): OutboundRequest | undefined {
   const url = hookUrl(template, "heartbeat");
@@ -249,7 +252,10 @@ function hookUrl(template: string, optionName: string): URL {
   throw new KronError("KRON_OPTION_INVALID", `${optionName} must be an http:// or https:// URL`);
 }
 
-/** Resolves to the status of a 2xx response. Rejects with `KRON_HTTP_FAILED`, a proxy configuration error, or the signal's reason. */
+/**
+ * Resolves to the status of a 2xx response. Rejects with `KRON_HTTP_FAILED`, a proxy configuration error, or the
+ * signal's reason.
+ */
 async function sendRequest(connections: OutboundHttp, request: OutboundRequest, signal: AbortSignal): Promise<number> {
   const headers = { "user-agent": "kron", ...request.headers };
   const { status, headers: responseHeaders } = await connections

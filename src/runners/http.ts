@@ -1,6 +1,6 @@
 /**
- * Runs HTTP targets. Connections are kept alive between attempts and closed at shutdown, which isn't possible with `fetch`
- * because its connection pool is process-wide.
+ * Runs HTTP targets. Connections are kept alive between attempts and closed at shutdown, which isn't possible with
+ * `fetch` because its connection pool is process-wide.
  */
 
 import type { IncomingHttpHeaders } from "node:http";
@@ -114,7 +114,10 @@ function isAccepted({ success }: HttpTarget, status: number): boolean {
 
 /** How much of a response body we read. We don't wait for the rest. */
 const maxBodyReadBytes = 64 * 1024;
-/** The maximum size of the body in a result, as MessagePack. It's well below the limit for a result, since every run stores one. */
+/**
+ * The maximum size of the body in a result, as MessagePack. It's well below the limit for a result, since every run
+ * stores one.
+ */
 const maxResultBodyBytes = 14 * 1024;
 /** The maximum size of the body in a failure's details, which must fit in 2 KiB. */
 const maxErrorBodyBytes = 1_536;
@@ -188,7 +191,9 @@ function pickStoredHeaders(headers: IncomingHttpHeaders): Readonly<Record<string
   return stored;
 }
 
-/** Returns the body as parsed JSON if it has a JSON content type and fits in a result, and as truncated text otherwise. */
+/**
+ * Returns the body as parsed JSON if it has a JSON content type and fits in a result, and as truncated text otherwise.
+ */
 function storedBody(response: HttpResponse): Readonly<Record<string, unknown>> {
   if (response.body.length === 0) return {};
 
@@ -239,7 +244,8 @@ const bodyTypes: Readonly<Record<"text" | "bytes" | "json", string>> = {
 const bodyHeaders = ["content-type", "content-length", "content-encoding", "content-language", "content-location"];
 
 /**
- * Builds an attempt's request. Throws `KRON_OPTION_INVALID` for an unset environment variable, or `KRON_HTTP_FAILED` for an invalid URL.
+ * Builds an attempt's request. Throws `KRON_OPTION_INVALID` for an unset environment variable, or `KRON_HTTP_FAILED`
+ * for an invalid URL.
  */
 function createRequest(target: HttpTarget, spec: AttemptSpec, environment: Environment): HttpRequest {
   const body = bodyOf(target, spec);
@@ -269,8 +275,9 @@ function createRequest(target: HttpTarget, spec: AttemptSpec, environment: Envir
 }
 
 /**
- * Builds the request that follows a redirect, using the same rules as `fetch`: a 303, or a 301 or 302 after a POST, becomes a GET with no
- * body. Cross-origin redirects drop `secretHeaders`. Returns undefined if `location` isn't a valid HTTP URL.
+ * Builds the request that follows a redirect, using the same rules as `fetch`: a 303, or a 301 or 302 after a POST,
+ * becomes a GET with no body. Cross-origin redirects drop `secretHeaders`. Returns undefined if `location` isn't a
+ * valid HTTP URL.
  */
 function followRedirect(request: HttpRequest, status: number, location: string): HttpRequest | undefined {
   const url = URL.canParse(location, request.url.href) ? new URL(location, request.url) : undefined;

@@ -23,7 +23,9 @@ export function parseMiddleware(option: unknown = []): readonly Middleware[] {
   throw optionError("middleware", message, "For example: middleware: [(context, next) => next()]");
 }
 
-/** Wraps `handler` in `middleware`, with the first one outermost. Returns `handler` itself if there is no middleware. */
+/**
+ * Wraps `handler` in `middleware`, with the first one outermost. Returns `handler` itself if there is no middleware.
+ */
 export function withMiddleware(middleware: readonly Middleware[], handler: Callback): Callback {
   return middleware.reduceRight<Callback>(
     (inner, outer) => (context) => outer(context, async () => inner(context)),

@@ -1,6 +1,6 @@
 /**
- * Sends the requests of `http` timers, webhooks and heartbeats, honoring `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`. Traffic between Kron's
- * own processes doesn't come through here, and is never proxied.
+ * Sends the requests of `http` timers, webhooks and heartbeats, honoring `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
+ * Traffic between Kron's own processes doesn't come through here, and is never proxied.
  */
 
 import type { Agent, IncomingMessage } from "node:http";
@@ -33,14 +33,17 @@ export class OutboundHttp {
   readonly #connecting = new Set<AbortController>();
 
   /**
-   * `maxSockets` limits the direct connections per server. Proxy agents get no limit, because Node would reconnect for a queued request in
-   * an endless loop if the proxy denied the tunnel.
+   * `maxSockets` limits the direct connections per server. Proxy agents get no limit, because Node would reconnect for
+   * a queued request in an endless loop if the proxy denied the tunnel.
    */
   constructor(maxSockets = Number.POSITIVE_INFINITY) {
     this.#direct = new HttpConnections({}, maxSockets);
   }
 
-  /** Like `HttpConnections.send`. Also rejects with `KRON_OPTION_INVALID` if the proxy variable isn't an HTTP or HTTPS URL. */
+  /**
+   * Like `HttpConnections.send`. Also rejects with `KRON_OPTION_INVALID` if the proxy variable isn't an HTTP or HTTPS
+   * URL.
+   */
   async send({ url, ...request }: OutboundRequest, signal: AbortSignal): Promise<IncomingMessage> {
     const isSecure = url.protocol === "https:";
     const message = { ...urlToHttpOptions(url), ...request, isSecure };
@@ -71,7 +74,10 @@ export class OutboundHttp {
     for (const controller of this.#connecting) controller.abort();
   }
 
-  /** Neither the request nor the agent owns a socket until `connect` resolves, so an unresponsive proxy would keep it open forever. */
+  /**
+   * Neither the request nor the agent owns a socket until `connect` resolves, so an unresponsive proxy would keep it
+   * open forever.
+   */
   #limitConnect(agent: ProxyAgent): Agent {
     const connect = agent.connect.bind(agent);
     agent.connect = async (...args) => {
@@ -113,7 +119,10 @@ function proxyFor(url: URL): URL | undefined {
   });
 }
 
-/** An IP address isn't sent as the TLS server name, so inside a tunnel Node would check the certificate against the proxy's name. */
+/**
+ * An IP address isn't sent as the TLS server name, so inside a tunnel Node would check the certificate against the
+ * proxy's name.
+ */
 function identityCheckFor(hostname: string): object {
   if (isIP(hostname) === 0) return {};
   return {

@@ -1,4 +1,6 @@
-/** Checks that the files and programs a target needs exist on this machine. In a cluster, any node may have to run it. */
+/**
+ * Checks that the files and programs a target needs exist on this machine. In a cluster, any node may have to run it.
+ */
 
 import { existsSync } from "node:fs";
 import { delimiter, isAbsolute, join, resolve } from "node:path";
@@ -16,7 +18,10 @@ export interface PreflightOptions {
   readonly searchPath: string | undefined;
 }
 
-/** Describes what's missing, such as `directory /srv/app not found`. Returns undefined if nothing is, or if we can't tell in advance. */
+/**
+ * Describes what's missing, such as `directory /srv/app not found`. Returns undefined if nothing is, or if we can't
+ * tell in advance.
+ */
 export function findMissingDependency(target: TargetSpec, options: PreflightOptions): string | undefined {
   if (target.kind === "command") return missingForCommand(target, options);
   // Relative paths are resolved from the runtime's directory, which may differ from ours.
@@ -26,8 +31,8 @@ export function findMissingDependency(target: TargetSpec, options: PreflightOpti
 }
 
 /**
- * Returns a function that applies `findMissingDependency` to a timer index, skipping unused indexes and finished timers. Each target is
- * checked once.
+ * Returns a function that applies `findMissingDependency` to a timer index, skipping unused indexes and finished
+ * timers. Each target is checked once.
  */
 export function createPreflightCheck(
   state: State,

@@ -4,9 +4,9 @@ import type { IsMethod, Primitive, Unstorable } from "../core/options/storable.t
 import type { ToDate } from "../ports.ts";
 
 /**
- * What a payload or result of type `Value` arrives as. JSON values, `Date`, `bigint`, and `Buffer` keep their types. Any `Uint8Array`
- * becomes a `Buffer`, a value with `toJSON` becomes what that returns, and a class instance loses its methods. It also loses its getters,
- * which TypeScript can't tell from properties.
+ * What a payload or result of type `Value` arrives as. JSON values, `Date`, `bigint`, and `Buffer` keep their types.
+ * Any `Uint8Array` becomes a `Buffer`, a value with `toJSON` becomes what that returns, and a class instance loses its
+ * methods. It also loses its getters, which TypeScript can't tell from properties.
  */
 export type Received<Value> = IsUnchanged<Value> extends true ? Value : Converted<Value>;
 

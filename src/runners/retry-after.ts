@@ -2,8 +2,9 @@ import type { IncomingHttpHeaders } from "node:http";
 import { parseHttpDate, systemClock } from "../system/system.ts";
 
 /**
- * Returns the delay that a response's `Retry-After` header asks for, as a decimal number of seconds, or undefined if the header is missing
- * or invalid (RFC 9110, 10.2.3). A date is compared with the response's `Date` header if there is one, since the server's clock may differ.
+ * Returns the delay that a response's `Retry-After` header asks for, as a decimal number of seconds, or undefined if
+ * the header is missing or invalid (RFC 9110, 10.2.3). A date is compared with the response's `Date` header if there is
+ * one, since the server's clock may differ.
  */
 export function parseRetryAfter({ "retry-after": value = "", date = "" }: IncomingHttpHeaders): string | undefined {
   if (/^\d+$/.test(value)) return String(Math.min(Number(value), Number.MAX_SAFE_INTEGER));

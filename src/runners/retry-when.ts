@@ -1,6 +1,6 @@
 /**
- * Implements `retry.when`, which decides whether to retry in the process where the error was thrown. Its decision is attached to the error,
- * just like a `RetryAfterError`'s delay.
+ * Implements `retry.when`, which decides whether to retry in the process where the error was thrown. Its decision is
+ * attached to the error, just like a `RetryAfterError`'s delay.
  */
 
 import { fromLoggedError, toLoggedError, withInstruction } from "../core/model/logged-error.ts";
@@ -11,8 +11,8 @@ import { isKronError } from "../primitives/errors.ts";
 import type { Callback, RunContext } from "./callback-context.ts";
 
 /**
- * Removes `retry.when` from the options, since a function can't be stored in the log, and wraps `callback` so that it's applied to
- * failures. Throws `KRON_OPTION_INVALID`.
+ * Removes `retry.when` from the options, since a function can't be stored in the log, and wraps `callback` so that it's
+ * applied to failures. Throws `KRON_OPTION_INVALID`.
  */
 export function extractRetryWhen<Options extends object, Handler extends Callback | undefined>(
   options: Options,

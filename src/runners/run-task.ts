@@ -10,7 +10,9 @@ import { omitUndefined } from "../primitives/omit-undefined.ts";
 import { systemClock, toDate } from "../system/system.ts";
 import { asRunContext, type Callback, CallbackContext, type OutputSink, type RunContext } from "./callback-context.ts";
 
-/** A handler with its schema and middleware. It omits `retry.when`, which would replace the errors that a test expects. */
+/**
+ * A handler with its schema and middleware. It omits `retry.when`, which would replace the errors that a test expects.
+ */
 export interface StandaloneTask {
   readonly handler: Callback;
   readonly task?: string;
@@ -23,7 +25,10 @@ export const standaloneTasks = new WeakMap<object, StandaloneTask>();
 
 const discardedOutput: OutputSink = { toDate, line: () => undefined, progress: () => undefined };
 
-/** Implements `runTask`. The payload and result are encoded and decoded, so that a test sees the same types as production. */
+/**
+ * Implements `runTask`. The payload and result are encoded and decoded, so that a test sees the same types as
+ * production.
+ */
 export async function runStandalone(
   target: object,
   payload: unknown,

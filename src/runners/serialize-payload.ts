@@ -2,7 +2,9 @@
 
 import { stringifyJson } from "../core/values/json.ts";
 
-/** A serialized payload. Strings and bytes are sent as they are, other data as JSON, and null or undefined not at all. */
+/**
+ * A serialized payload. Strings and bytes are sent as they are, other data as JSON, and null or undefined not at all.
+ */
 export type SerializedPayload =
   | { readonly kind: "text" | "bytes" | "json"; readonly bytes: Uint8Array }
   | { readonly kind: "none" };

@@ -1,4 +1,7 @@
-/** Routes each attempt to the runner for its kind of target. The module, command and HTTP runners are loaded on first use. */
+/**
+ * Routes each attempt to the runner for its kind of target. The module, command and HTTP runners are loaded on first
+ * use.
+ */
 
 import { isHandlerTarget, type TargetSpec } from "../core/model/definition.ts";
 import type { RunLogs } from "../logs/run-logs.ts";
@@ -218,8 +221,9 @@ function withoutDuration(handle: AttemptHandle): AttemptHandle {
 }
 
 /**
- * Loads a runner on its first attempt, so that apps without such timers don't pay for it. Attempts that arrive during the load wait for it.
- * If the load fails they're interrupted, since a later load may succeed. A `KronError` is permanent, so it fails them instead.
+ * Loads a runner on its first attempt, so that apps without such timers don't pay for it. Attempts that arrive during
+ * the load wait for it. If the load fails they're interrupted, since a later load may succeed. A `KronError` is
+ * permanent, so it fails them instead.
  */
 export class LazyRunner implements TargetRunner {
   readonly #load: () => Promise<TargetRunner>;
@@ -319,7 +323,10 @@ export class RunnerSet implements Runner {
   readonly #closeResources: () => Promise<void>;
   #isRetired = false;
 
-  /** `functions` runs callbacks and tasks. `closeResources` releases the target runners' shared resources after they've closed. */
+  /**
+   * `functions` runs callbacks and tasks. `closeResources` releases the target runners' shared resources after they've
+   * closed.
+   */
   constructor(
     functions: Runner,
     targets: TargetRunners,

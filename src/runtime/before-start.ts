@@ -32,7 +32,10 @@ export class BeforeStart {
   #queue: QueuedChange[] = [];
   /** The changes that the current start has applied. */
   #applied = new Set<QueuedChange>();
-  /** The changes that the current start has sent without getting a response. Its next attempt resends them with the same request IDs. */
+  /**
+   * The changes that the current start has sent without getting a response. Its next attempt resends them with the same
+   * request IDs.
+   */
   readonly #unanswered = new Map<QueuedChange, PendingCall>();
   #session: ClientSession | undefined;
   readonly #openCopy: () => Promise<StateCopy>;
@@ -159,8 +162,8 @@ export class BeforeStart {
 }
 
 /**
- * Applies the changes in batches as large as a runtime accepts, preserving each timer's order. A change is added to `applied` once it and
- * all of its timer's earlier changes have been acknowledged.
+ * Applies the changes in batches as large as a runtime accepts, preserving each timer's order. A change is added to
+ * `applied` once it and all of its timer's earlier changes have been acknowledged.
  */
 async function applyChanges(
   apply: (queued: QueuedChange) => Promise<unknown>,

@@ -23,13 +23,15 @@ export interface StartOptions {
   /** The data directory. Defaults to the one passed to the constructor. */
   readonly dataDir?: string | undefined;
   /**
-   * Attach to the process that holds the data directory instead of opening it. Handlers still run in this process. Defaults to false, but
-   * an app run by `kron supervise` attaches to its supervisor regardless, unless it specifies a different data directory.
+   * Attach to the process that holds the data directory instead of opening it. Handlers still run in this process.
+   * Defaults to false, but an app run by `kron supervise` attaches to its supervisor regardless, unless it specifies a
+   * different data directory.
    */
   readonly attach?: boolean | undefined;
   /**
-   * Shut down gracefully on SIGINT (Ctrl-C) and SIGTERM, then exit with code 0, or 1 if the shutdown failed. A second signal exits
-   * immediately, with code 130 or 143. If your app also listens for the signal, it's responsible for exiting. Defaults to false.
+   * Shut down gracefully on SIGINT (Ctrl-C) and SIGTERM, then exit with code 0, or 1 if the shutdown failed. A second
+   * signal exits immediately, with code 130 or 143. If your app also listens for the signal, it's responsible for
+   * exiting. Defaults to false.
    */
   readonly signals?: boolean | undefined;
 }
@@ -62,15 +64,17 @@ export function parseId(id: unknown): string {
 }
 
 /**
- * Validates `trigger`'s options and copies the payload. An undefined payload means the timer's own. Throws `KRON_OPTION_INVALID` or
- * `KRON_PAYLOAD_INVALID`.
+ * Validates `trigger`'s options and copies the payload. An undefined payload means the timer's own. Throws
+ * `KRON_OPTION_INVALID` or `KRON_PAYLOAD_INVALID`.
  */
 export function parseTrigger(options: unknown): ReturnType<typeof parseTriggerOptions> {
   const { payload, by } = parseTriggerOptions(options);
   return { payload: copyPayload(payload), by };
 }
 
-/** Validates `start`'s options. `defaultDir` is the directory passed to the constructor. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Validates `start`'s options. `defaultDir` is the directory passed to the constructor. Throws `KRON_OPTION_INVALID`.
+ */
 export function parseStartOptions(
   options: unknown,
   defaultDir: string | undefined,

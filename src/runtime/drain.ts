@@ -1,6 +1,6 @@
 /**
- * The first phase of a graceful shutdown. No new runs start in this process, but calls still work. The drain waits for everything that
- * might make a call: first the runs, then in-flight HTTP requests, and finally the calls themselves.
+ * The first phase of a graceful shutdown. No new runs start in this process, but calls still work. The drain waits for
+ * everything that might make a call: first the runs, then in-flight HTTP requests, and finally the calls themselves.
  */
 
 import type { Clock, Logger } from "../ports.ts";
@@ -77,7 +77,10 @@ export class InFlightCalls {
     if (this.#count === 0) this.#onIdle?.();
   }
 
-  /** Resolves once no calls are in flight and the last response hasn't triggered another. Only one caller may wait at a time. */
+  /**
+   * Resolves once no calls are in flight and the last response hasn't triggered another. Only one caller may wait at a
+   * time.
+   */
   async whenIdle(): Promise<void> {
     await yieldToEventLoop();
     while (this.#count > 0) {

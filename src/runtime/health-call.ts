@@ -13,7 +13,10 @@ const leaderTimeoutMs = 8_000;
 
 const loadAssess = lazily(() => import("../core/health/assess.ts"));
 
-/** Asks the leader for its health. If the leader is another process and doesn't respond in time, reports that as the issue. */
+/**
+ * Asks the leader for its health. If the leader is another process and doesn't respond in time, reports that as the
+ * issue.
+ */
 export async function callHealth(runtime: Runtime, tenant: string | undefined, clock: Clock): Promise<Health> {
   const response = runtime.execute("health", { tenant }).catch((error: unknown) => {
     if (isKronError(error, "KRON_UNREACHABLE") || isKronError(error, "KRON_NOT_LEADER")) return undefined;

@@ -1,6 +1,6 @@
 /**
- * The worker thread behind `heartbeat.ts`. Most processes never block their event loop for long, so it doesn't load the database driver or
- * the IPC client, or open a connection, until the main thread falls behind.
+ * The worker thread behind `heartbeat.ts`. Most processes never block their event loop for long, so it doesn't load the
+ * database driver or the IPC client, or open a connection, until the main thread falls behind.
  */
 
 import { parentPort } from "node:worker_threads";
@@ -17,7 +17,10 @@ import type { AppHeartbeat, HeartbeatMessage, LeaderHeartbeat, Route } from "./h
 
 /** No runs start anywhere while the leader is blocked, so after this many lease periods we allow a failover. */
 const maxBlockedLeases = 30;
-/** The thread steps in when this fraction of the lease has passed without a renewal. The main thread renews after a quarter. */
+/**
+ * The thread steps in when this fraction of the lease has passed without a renewal. The main thread renews after a
+ * quarter.
+ */
 const lateFraction = 0.4;
 const deadlineMs = 3_000;
 

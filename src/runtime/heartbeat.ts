@@ -1,13 +1,16 @@
 /**
- * Keeps this process's leases alive while a handler blocks the event loop. From another machine, a CPU-bound process looks the same as a
- * suspended one: it would lose its lease, its result would be rejected, and the next process would repeat the work and fail the same way.
+ * Keeps this process's leases alive while a handler blocks the event loop. From another machine, a CPU-bound process
+ * looks the same as a suspended one: it would lose its lease, its result would be rejected, and the next process would
+ * repeat the work and fail the same way.
  *
  * One worker thread (`heartbeat-thread.ts`) sends both kinds of heartbeat:
  *
- * - `leader` renews the leader's lease in PostgreSQL, if its engine has to share the app's thread (see `node/on-demand-engine.ts`).
+ * - `leader` renews the leader's lease in PostgreSQL, if its engine has to share the app's thread (see
+ *   `node/on-demand-engine.ts`).
  * - `app` renews this process's lease with a leader on another machine or in another container.
  *
- * The thread takes about 10 MB, so it only runs while there is a heartbeat to send. Suspending the process suspends the thread too.
+ * The thread takes about 10 MB, so it only runs while there is a heartbeat to send. Suspending the process suspends the
+ * thread too.
  */
 
 import { Worker } from "node:worker_threads";
@@ -51,8 +54,9 @@ let lastKey = 0;
 let thread: Worker | undefined;
 
 /**
- * Renews `lease` whenever the main thread can't, and warns when a blocked event loop puts it at risk. `connection` is undefined if the
- * application's pool can't be copied to a thread, which leaves only the warning. Returns a function that stops the heartbeat.
+ * Renews `lease` whenever the main thread can't, and warns when a blocked event loop puts it at risk. `connection` is
+ * undefined if the application's pool can't be copied to a thread, which leaves only the warning. Returns a function
+ * that stops the heartbeat.
  */
 export function startLeaderHeartbeat(
   lease: LeaderLease,
@@ -84,7 +88,8 @@ export function startLeaderHeartbeat(
 }
 
 /**
- * Tells the runtime at `route` that the application is alive whenever the main thread can't. Returns a function that stops the heartbeat.
+ * Tells the runtime at `route` that the application is alive whenever the main thread can't. Returns a function that
+ * stops the heartbeat.
  */
 export function startAppHeartbeat(appId: string, route: Route, logger: Logger): () => void {
   const { ticks, stop: stopTicking } = startTicking();

@@ -1,8 +1,10 @@
 /**
- * Supports hot reloading, where a dev server re-evaluates a changed module in the same process. The new `Kron` instance replaces the one
- * that the same code started for the same directory. If different code starts a second instance, the directory lock rejects it as usual.
+ * Supports hot reloading, where a dev server re-evaluates a changed module in the same process. The new `Kron` instance
+ * replaces the one that the same code started for the same directory. If different code starts a second instance, the
+ * directory lock rejects it as usual.
  *
- * A reload looks just like one function that starts two instances, so nothing is replaced if `NODE_ENV` is `production`.
+ * A reload looks just like one function that starts two instances, so nothing is replaced if `NODE_ENV` is
+ * `production`.
  */
 
 import type { Logger } from "../ports.ts";
@@ -66,8 +68,8 @@ export function findCallSite(callee: (...args: never[]) => unknown): CallSite | 
 }
 
 /**
- * Opens `dataDir` for `runtime`, which was started at `callSite`. First shuts down any instance started by an earlier evaluation of the
- * same code.
+ * Opens `dataDir` for `runtime`, which was started at `callSite`. First shuts down any instance started by an earlier
+ * evaluation of the same code.
  */
 export async function openWithHotReload<Opened>(
   dataDir: string,

@@ -1,4 +1,7 @@
-/** How the package's other entry points (the dashboard, the test helpers, and the CLI) reach the runtime behind a `Kron`. */
+/**
+ * How the package's other entry points (the dashboard, the test helpers, and the CLI) reach the runtime behind a
+ * `Kron`.
+ */
 
 import { optionError } from "../core/options/option-parser.ts";
 import type { Logger } from "../ports.ts";

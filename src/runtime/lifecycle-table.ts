@@ -1,6 +1,6 @@
 /**
- * The lifecycle of a `Kron` instance, as a table of states and events. Each cell holds the next state and, optionally, an action for
- * `Lifecycle` to take.
+ * The lifecycle of a `Kron` instance, as a table of states and events. Each cell holds the next state and, optionally,
+ * an action for `Lifecycle` to take.
  *
  * ```
  *         start              opened          shutdown             drained            closed

@@ -1,5 +1,6 @@
 /**
- * Starts and stops the runtime behind a `Kron` instance, and routes calls to it. `lifecycle-table.ts` has the state transitions.
+ * Starts and stops the runtime behind a `Kron` instance, and routes calls to it. `lifecycle-table.ts` has the state
+ * transitions.
  *
  * `modes/open-runtime.ts` decides which kind of runtime a start opens.
  */
@@ -55,7 +56,10 @@ import { FailureLog } from "./warnings.ts";
 /** How many times a start is retried because the outcome of a queued change is unknown. */
 const maxStartRetries = 5;
 
-/** The pipeline for changes to single timers. A runtime delivers them in order, and its engine admits them as they arrive. */
+/**
+ * The pipeline for changes to single timers. A runtime delivers them in order, and its engine admits them as they
+ * arrive.
+ */
 export const timerPipeline = "timers";
 
 /** Read when Kron is loaded, so that child processes aren't mistaken for the supervised app. */
@@ -111,13 +115,17 @@ export class Lifecycle {
   #isForwardingListeners = false;
   #stopMetrics: (() => void) | undefined;
   #stopTrackingHttp: (() => void) | undefined;
-  /** After a signal, whether the application has yet to close its web servers. Cleared when it calls `shutdown` itself. */
+  /**
+   * After a signal, whether the application has yet to close its web servers. Cleared when it calls `shutdown` itself.
+   */
   #isAppClosingServers: (() => boolean) | undefined;
   /** Where `start()` was called, which is how a hot reload is recognized. */
   #startCallSite: CallSite | undefined;
   #startAbort = new AbortController();
   #starting: Promise<void> | undefined;
-  /** The result of the latest `start()`. Unlike `#starting`, it also waits for a shutdown that interrupted the start. */
+  /**
+   * The result of the latest `start()`. Unlike `#starting`, it also waits for a shutdown that interrupted the start.
+   */
   #started: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
 
@@ -183,8 +191,8 @@ export class Lifecycle {
   }
 
   /**
-   * Makes a change in its turn: after `validation`, a start in progress, and this instance's earlier changes that conflict with `scope`.
-   * Call it before any `await`. A shutdown waits for the change.
+   * Makes a change in its turn: after `validation`, a start in progress, and this instance's earlier changes that
+   * conflict with `scope`. Call it before any `await`. A shutdown waits for the change.
    */
   admit<Result>(scope: Scope, change: () => Promise<Result>, validation?: Promise<unknown>): Promise<Result> {
     const { producer } = this;
@@ -195,7 +203,10 @@ export class Lifecycle {
     return this.#admitJobs(scope, afterOwnJobs, validation);
   }
 
-  /** Like `admit`, but doesn't wait for a producer's earlier jobs to leave the outbox, since new ones can follow them there. */
+  /**
+   * Like `admit`, but doesn't wait for a producer's earlier jobs to leave the outbox, since new ones can follow them
+   * there.
+   */
   #admitJobs<Result>(scope: Scope, change: () => Promise<Result>, validation?: Promise<unknown>): Promise<Result> {
     const starting = this.#starting;
     const ready = validation?.then(() => starting) ?? starting;
@@ -203,7 +214,10 @@ export class Lifecycle {
     return this.#admission.run(this.producer ? { ...scope, pipeline: undefined } : scope, change, ready);
   }
 
-  /** Like `#admitJobs`, for jobs with `dependsOn`. A dependency may still be in the outbox, and a call that's made twice can't be pipelined. */
+  /**
+   * Like `#admitJobs`, for jobs with `dependsOn`. A dependency may still be in the outbox, and a call that's made twice
+   * can't be pipelined.
+   */
   #admitDependents<Result>(
     scope: Scope,
     enqueue: () => Promise<Result>,
@@ -226,21 +240,26 @@ export class Lifecycle {
   }
 
   /**
-   * Returns the pipeline for a new trigger of this timer. With an outbox, a trigger that finds no timer is made again, so other changes
-   * have to wait for it. The first of a burst goes alone, and gets the timer out of the outbox, so that the rest can share a write.
+   * Returns the pipeline for a new trigger of this timer. With an outbox, a trigger that finds no timer is made again,
+   * so other changes have to wait for it. The first of a burst goes alone, and gets the timer out of the outbox, so
+   * that the rest can share a write.
    */
   triggerPipelineOf(id: string): string | undefined {
     if (this.#deps.outbox === undefined) return timerPipeline;
     return this.#admission.lastTicketOf(id) === undefined ? undefined : "trigger";
   }
 
-  /** Like `call`, for a change that `admit` has let through. If it was made before `start()`, throws `KRON_NOT_STARTED`. */
+  /**
+   * Like `call`, for a change that `admit` has let through. If it was made before `start()`, throws `KRON_NOT_STARTED`.
+   */
   changeStarted<Result>(request: (runtime: Runtime) => Promise<Result>): Promise<Result> {
     this.requireRuntime();
     return this.call(request);
   }
 
-  /** Calls the runtime, after waiting for a start in progress. With `calls: null`, a shutdown doesn't wait for the call. */
+  /**
+   * Calls the runtime, after waiting for a start in progress. With `calls: null`, a shutdown doesn't wait for the call.
+   */
   async call<Result>(
     request: (runtime: Runtime) => Promise<Result>,
     calls: InFlightCalls | null = this.calls,
@@ -265,7 +284,10 @@ export class Lifecycle {
     }
   }
 
-  /** Collects the metrics. A cluster node reports its own, so that they're still available without a quorum, even during the start. */
+  /**
+   * Collects the metrics. A cluster node reports its own, so that they're still available without a quorum, even during
+   * the start.
+   */
   metrics(input: InputOf<"runtime.metrics">): Promise<readonly Metric[]> {
     return this.#node?.metrics(input) ?? this.call((runtime) => runtime.execute("runtime.metrics", input));
   }
@@ -340,8 +362,8 @@ export class Lifecycle {
   }
 
   /**
-   * Call before `start` to run as `kron runtime start`: every timer counts as declared, and no run starts until the caller invokes the
-   * runtime's `ready`. `drainMs` returns the drain timeout for a shutdown requested by a command.
+   * Call before `start` to run as `kron runtime start`: every timer counts as declared, and no run starts until the
+   * caller invokes the runtime's `ready`. `drainMs` returns the drain timeout for a shutdown requested by a command.
    */
   configureAsService(drainMs: () => number): void {
     this.#isService = true;

@@ -8,7 +8,10 @@ import type { Logger } from "../ports.ts";
 import type { KronError } from "../primitives/errors.ts";
 import { runInRootContext } from "../system/async-context.ts";
 
-/** Creates a sink that emits on `emitter`, and derives the `job:` events from `run` events. An `error` without a listener is logged. */
+/**
+ * Creates a sink that emits on `emitter`, and derives the `job:` events from `run` events. An `error` without a
+ * listener is logged.
+ */
 export function createListenerSink(emitter: EventEmitter<KronEvents>, getLogger: () => Logger): EventSink {
   const hasListener = (name: keyof KronEvents): boolean => emitter.listenerCount(name) > 0;
 

@@ -26,8 +26,9 @@ export interface TaskHandler {
 export type TimerCalls = Pick<Runtime, "schedule" | "execute">;
 
 /**
- * A started runtime. Changes reach the engine in the order they were made. See `Kron` for the methods that share a name. A caller that
- * may resend a change passes a `requestId`. Without one, a runtime that may have to resend it adds its own.
+ * A started runtime. Changes reach the engine in the order they were made. See `Kron` for the methods that share a
+ * name. A caller that may resend a change passes a `requestId`. Without one, a runtime that may have to resend it adds
+ * its own.
  */
 export interface Runtime {
   /** Whether the log has failed permanently, after which nothing more is acknowledged. */
@@ -59,15 +60,15 @@ export interface Runtime {
   /** Registers a task's handler in this process. */
   task(name: string, task: TaskHandler): void;
   /**
-   * Stops taking runs for a task or, without one, for all tasks and callbacks. Resolves once the runs that were already on their way here
-   * have started. Never rejects.
+   * Stops taking runs for a task or, without one, for all tasks and callbacks. Resolves once the runs that were already
+   * on their way here have started. Never rejects.
    */
   removeHandlers(task?: string): Promise<void>;
   /** Resolves once the results of the attempts that have finished so far are in the log. Never rejects. */
   whenRecorded(): Promise<void>;
   /**
-   * Creates the jobs atomically. `areIdsNew` means that Kron has just generated their IDs and hasn't sent them anywhere, which saves a
-   * tombstone lookup.
+   * Creates the jobs atomically. `areIdsNew` means that Kron has just generated their IDs and hasn't sent them
+   * anywhere, which saves a tombstone lookup.
    */
   enqueue(
     jobs: readonly Registration[],

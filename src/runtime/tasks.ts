@@ -53,7 +53,10 @@ export interface Task<Payload = unknown, Result = unknown> extends TaskDefinitio
   readonly queue: Queue;
   /** Enqueues a job, and resolves once it's durable: `await remind.enqueue({ to: "ada" }, { id: "remind:ada" })`. */
   readonly enqueue: (...args: EnqueueArguments<Payload>) => Promise<EnqueuedJob<Result>>;
-  /** Enqueues up to 10,000 jobs atomically, and returns them in order: `await remind.enqueueMany([{ payload: { to: "ada" } }])`. */
+  /**
+   * Enqueues up to 10,000 jobs atomically, and returns them in order:
+   * `await remind.enqueueMany([{ payload: { to: "ada" } }])`.
+   */
   enqueueMany(jobs: readonly TaskJobInput<Payload>[]): Promise<readonly EnqueuedJob<Result>[]>;
   /** Like `kron.schedule`, for this task. The timer's ID defaults to the task's name. */
   schedule(options: TaskTimerOptions<Payload>): Promise<ScheduleResult>;
@@ -61,9 +64,9 @@ export interface Task<Payload = unknown, Result = unknown> extends TaskDefinitio
   /** Like `kron.finished`, with a typed result. */
   finished(id: string, options?: FinishedOptions): Promise<RunResult<Result>>;
   /**
-   * Stops running the task in this process, and resolves once its running jobs have finished. You can then define it again. Enqueuing keeps
-   * working, and other processes aren't affected. Jobs that outlast `drain` are interrupted, as in `kron.shutdown()`. Don't await this from
-   * the task's own handler.
+   * Stops running the task in this process, and resolves once its running jobs have finished. You can then define it
+   * again. Enqueuing keeps working, and other processes aren't affected. Jobs that outlast `drain` are interrupted, as
+   * in `kron.shutdown()`. Don't await this from the task's own handler.
    *
    * @throws `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs. The task is stopped regardless.
    */
@@ -149,7 +152,10 @@ export class Tasks {
     return this.#unloaded.size > 0;
   }
 
-  /** Call before the start. Loads the modules one at a time, so that they can share a thread. Rejects with `KRON_MODULE_UNUSABLE`. */
+  /**
+   * Call before the start. Loads the modules one at a time, so that they can share a thread. Rejects with
+   * `KRON_MODULE_UNUSABLE`.
+   */
   async loadModules(): Promise<void> {
     for (const [name, { module }] of this.#unloaded) {
       await this.#modules.load(name, module);
@@ -192,8 +198,8 @@ export class Tasks {
   }
 
   /**
-   * Returns a queue's validated name. With `options`, also defines the queue, and declares it to `runtime` if there is one. Throws as `add`
-   * does.
+   * Returns a queue's validated name. With `options`, also defines the queue, and declares it to `runtime` if there is
+   * one. Throws as `add` does.
    */
   addQueue(name: unknown, options: unknown, runtime: TaskRuntime | undefined): string {
     const queue = parseQueueName(name);
@@ -212,8 +218,8 @@ export class Tasks {
   }
 
   /**
-   * Adds a task from `[callback]`, `[options, callback]`, or `[options]`, and registers it with `runtime` if there is one. Throws
-   * `KRON_OPTION_INVALID`, or any error that a timer's options can cause.
+   * Adds a task from `[callback]`, `[options, callback]`, or `[options]`, and registers it with `runtime` if there is
+   * one. Throws `KRON_OPTION_INVALID`, or any error that a timer's options can cause.
    */
   add(name: unknown, args: readonly unknown[], runtime: TaskRuntime | undefined): AddedTask {
     try {
@@ -258,7 +264,10 @@ export class Tasks {
     return { task, schema: settings.schema, queue: settings.placement.queue ?? task };
   }
 
-  /** Removes a task or, without one, all tasks, once `drain` settles. Ignores the handle of a task that has since been defined again. */
+  /**
+   * Removes a task or, without one, all tasks, once `drain` settles. Ignores the handle of a task that has since been
+   * defined again.
+   */
   async stop(handle: Task | undefined, drain: () => Promise<void>): Promise<void> {
     if (
       handle !== undefined &&
@@ -285,7 +294,10 @@ export class Tasks {
     standaloneTasks.set(handle, this.#standalone.get(handle.name) as StandaloneTask);
   }
 
-  /** Returns the queue that all of the jobs go to. Undefined if there are several, or if this process doesn't define their task. */
+  /**
+   * Returns the queue that all of the jobs go to. Undefined if there are several, or if this process doesn't define
+   * their task.
+   */
   queueOf(jobs: readonly Registration[]): string | undefined {
     let shared: string | undefined;
     for (const { definition } of jobs) {
@@ -303,8 +315,8 @@ export class Tasks {
 
   /**
    * Validates a payload against its task's schema, returning a promise only if it has to wait. Throws or rejects with
-   * `KRON_PAYLOAD_INVALID`. The parsed value may not be plain data, so it's discarded, and each run parses the payload again.
-   * `definedSchema` comes from a `TaskDefinition`, for a task that may have no handler in this process.
+   * `KRON_PAYLOAD_INVALID`. The parsed value may not be plain data, so it's discarded, and each run parses the payload
+   * again. `definedSchema` comes from a `TaskDefinition`, for a task that may have no handler in this process.
    */
   check(
     { definition: { target }, payload }: Pick<Registration, "definition" | "payload">,

@@ -29,8 +29,8 @@ export class FailureLog {
   }
 
   /**
-   * Logs the failures that this process's engine records, until the returned function is called. Events from another process bypass a
-   * hub's subscribers, so each failure is logged once, however many apps listen for it.
+   * Logs the failures that this process's engine records, until the returned function is called. Events from another
+   * process bypass a hub's subscribers, so each failure is logged once, however many apps listen for it.
    */
   follow(events: EventHub): () => void {
     return events.subscribe(new Set(["run"]), (_, event) => this.onRunEvent(event as RunEvent), {
@@ -76,7 +76,10 @@ const minDelayToWarnMs = 60_000;
 /** Each file is checked once, up to this many files. */
 const maxCheckedFiles = 1_000;
 
-/** Warns about likely mistakes in `schedule` calls: a callback that a restart would lose, a missing file, or a `cron` with no time zone. */
+/**
+ * Warns about likely mistakes in `schedule` calls: a callback that a restart would lose, a missing file, or a `cron`
+ * with no time zone.
+ */
 export class ScheduleWarnings {
   readonly #settings: KronSettings;
   readonly #files = new Set<string>();

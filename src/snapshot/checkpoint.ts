@@ -1,7 +1,7 @@
 /**
- * A checkpoint atomically writes everything that has changed since the previous one to the snapshot, as of a single index. It runs in time
- * slices of about 2 ms, so the engine keeps going. If a page is about to change before the checkpoint has reached it, it's written first
- * (copy-on-write; see `core/state/changes.ts`).
+ * A checkpoint atomically writes everything that has changed since the previous one to the snapshot, as of a single
+ * index. It runs in time slices of about 2 ms, so the engine keeps going. If a page is about to change before the
+ * checkpoint has reached it, it's written first (copy-on-write; see `core/state/changes.ts`).
  */
 
 import { encodeDefinition } from "../core/model/definition-codec.ts";
@@ -30,17 +30,23 @@ const definitionBytes = 256;
 const keyBytes = 32;
 const pageBytes = 4_096;
 
-/** The part of the history that checkpoints use. Its rows can be rebuilt from the journal only until their entries are dropped. */
+/**
+ * The part of the history that checkpoints use. Its rows can be rebuilt from the journal only until their entries are
+ * dropped.
+ */
 export interface CheckpointedHistory {
-  /** The size of the rows added since the snapshot was loaded. A replay has to rebuild those since the last checkpoint. Default: 0. */
+  /**
+   * The size of the rows added since the snapshot was loaded. A replay has to rebuild those since the last checkpoint.
+   * Default: 0.
+   */
   readonly addedBytes?: number;
   /** Called at the checkpoint's index, so that recovery can truncate the history to that point. */
   closeBlocks(): void;
   /** Resolves once the first `count` rows are durable. */
   flush(count: number): Promise<void>;
   /**
-   * Enforces retention as of `nowMs`, and returns the time at which more will expire, or Infinity. Awaits `syncLog` before it drops
-   * anything. Must not run concurrently with `flush` or `acceptMissingRows`.
+   * Enforces retention as of `nowMs`, and returns the time at which more will expire, or Infinity. Awaits `syncLog`
+   * before it drops anything. Must not run concurrently with `flush` or `acceptMissingRows`.
    */
   prune(nowMs: number, syncLog: () => Promise<void>): Promise<number>;
   /** Records missing rows as permanently lost, so they're no longer reported. */
@@ -75,8 +81,8 @@ interface FrozenState {
 }
 
 /**
- * Writes checkpoint number `serial + 1`, as of whichever index is applied once the backend is ready. Rejects with errors from the backend,
- * the journal, or the history, in which case the changes stay dirty for the next attempt.
+ * Writes checkpoint number `serial + 1`, as of whichever index is applied once the backend is ready. Rejects with
+ * errors from the backend, the journal, or the history, in which case the changes stay dirty for the next attempt.
  */
 export async function writeCheckpoint(context: CheckpointContext, serial: number): Promise<SnapshotMeta> {
   const { state, backend, clock } = context;
@@ -197,8 +203,8 @@ async function writePages(
 }
 
 /**
- * Writes each frozen page and payload once: either when the checkpoint reaches it, or just before `apply` changes it. Errors are deferred to
- * `throwIfFailed`, because throwing would abort `apply`.
+ * Writes each frozen page and payload once: either when the checkpoint reaches it, or just before `apply` changes it.
+ * Errors are deferred to `throwIfFailed`, because throwing would abort `apply`.
  */
 class PageWriter implements Capture {
   readonly #state: State;
@@ -251,8 +257,8 @@ class PageWriter implements Capture {
   }
 }
 
-// A timer can have thousands of live runs, and encoding them all at once could block the event loop for a second. Such pages are written
-// last, in time slices. A run that's about to change is encoded first.
+// A timer can have thousands of live runs, and encoding them all at once could block the event loop for a second. Such
+// pages are written last, in time slices. A run that's about to change is encoded first.
 
 /** A run's rough cost, in bytes, to charge against the time slice. */
 const runBytes = 256;

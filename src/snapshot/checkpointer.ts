@@ -1,15 +1,17 @@
 /**
- * Schedules checkpoints: after enough records, journal bytes, or time, as well as on demand and at shutdown. After a checkpoint, it may
- * copy the snapshot to become the older generation, then drop the journal segments that neither generation needs.
+ * Schedules checkpoints: after enough records, journal bytes, or time, as well as on demand and at shutdown. After a
+ * checkpoint, it may copy the snapshot to become the older generation, then drop the journal segments that neither
+ * generation needs.
  *
  *     journal    ├── sealed ──┼── sealed ──┼── sealed ──┼── active ──▶
  *     snapshot                        ▲ older generation      ▲ newest
  *                dropped ─────┘
  *
- * Because we retain the older generation and every segment after it, a single damaged snapshot loses no acknowledged data.
+ * Because we retain the older generation and every segment after it, a single damaged snapshot loses no acknowledged
+ * data.
  *
- * A checkpoint that would rewrite a large snapshot waits until the changes are in proportion to it, as Redis does with its append-only file.
- * Total writes then stay linear while a backlog grows or drains.
+ * A checkpoint that would rewrite a large snapshot waits until the changes are in proportion to it, as Redis does with
+ * its append-only file. Total writes then stay linear while a backlog grows or drains.
  */
 
 import { doubledMs } from "../core/model/retry.ts";
@@ -35,7 +37,10 @@ export interface CheckpointedJournal {
   synced(index: number): Promise<void>;
   /** `writtenBytes` is that counter's value when the checkpoint started. */
   dropBefore(index: number, writtenBytes: number): Promise<unknown>;
-  /** Whether to `compact` now, regardless of the triggers. The PostgreSQL log uses this to limit how many entries startup has to replay. */
+  /**
+   * Whether to `compact` now, regardless of the triggers. The PostgreSQL log uses this to limit how many entries
+   * startup has to replay.
+   */
   isCompactionDue?(): boolean;
 }
 
@@ -54,7 +59,9 @@ export interface CheckpointerContext {
   readonly members?: (() => Uint8Array) | undefined;
   readonly progress?: Progress | undefined;
   readonly logger?: Pick<Logger, "debug"> | undefined;
-  /** Whether recovery skipped damage in the journal. The older generation may depend on those entries, so we replace it. */
+  /**
+   * Whether recovery skipped damage in the journal. The older generation may depend on those entries, so we replace it.
+   */
   readonly isJournalDamaged?: boolean;
 }
 
@@ -160,8 +167,9 @@ export class Checkpointer {
   }
 
   /**
-   * Writes a checkpoint and a new older generation, so that all earlier segments can be dropped. Rejects if the checkpoint fails. Missing
-   * history can't be rebuilt from the journal afterward, and `acceptMissingRows` records it as lost.
+   * Writes a checkpoint and a new older generation, so that all earlier segments can be dropped. Rejects if the
+   * checkpoint fails. Missing history can't be rebuilt from the journal afterward, and `acceptMissingRows` records it
+   * as lost.
    */
   async compact({ acceptMissingRows = false } = {}): Promise<void> {
     await this.#whenIdle(async () => {
@@ -180,7 +188,8 @@ export class Checkpointer {
       await this.#pruneHistory();
     };
 
-    // `onApplied` does nothing while we're busy, so a checkpoint may be due once pruning finishes. This only rejects after shutdown.
+    // `onApplied` does nothing while we're busy, so a checkpoint may be due once pruning finishes. This only rejects
+    // after shutdown.
     this.#whenIdle(prune).then(
       () => this.onApplied(),
       () => undefined,
@@ -188,8 +197,8 @@ export class Checkpointer {
   }
 
   /**
-   * Frees space on a full or nearly full disk, by writing a checkpoint and dropping every segment it covers. Failures are reported, and
-   * retried with backoff.
+   * Frees space on a full or nearly full disk, by writing a checkpoint and dropping every segment it covers. Failures
+   * are reported, and retried with backoff.
    */
   reclaimSpace(): void {
     if (this.#isReclaimingSpace) return;
@@ -208,7 +217,10 @@ export class Checkpointer {
     this.#cancelRetry = clock.wakeAfter(waitMs, () => this.reclaimSpace(), false);
   }
 
-  /** Writes a final checkpoint, if that's worthwhile, and closes the history. A failed checkpoint is reported, not thrown. */
+  /**
+   * Writes a final checkpoint, if that's worthwhile, and closes the history. A failed checkpoint is reported, not
+   * thrown.
+   */
   async close(): Promise<void> {
     this.#stop();
     await this.#running?.catch(() => undefined);
@@ -224,7 +236,9 @@ export class Checkpointer {
     await this.#context.history?.close();
   }
 
-  /** Runs `work` once nothing else is running. Waiters resume in FIFO order, so all but the first go back to waiting. */
+  /**
+   * Runs `work` once nothing else is running. Waiters resume in FIFO order, so all but the first go back to waiting.
+   */
   async #whenIdle(work: () => Promise<void>): Promise<void> {
     while (this.#running !== undefined) await this.#running.catch(() => undefined);
     if (this.#isClosed) throw new KronError("KRON_STOPPED", "Kron has been shut down");
@@ -248,7 +262,10 @@ export class Checkpointer {
     );
   }
 
-  /** How much a replay would have to read or rebuild. A drain adds little to the journal, but copies every payload to the history. */
+  /**
+   * How much a replay would have to read or rebuild. A drain adds little to the journal, but copies every payload to
+   * the history.
+   */
   get #replayBytes(): number {
     const { journal, history } = this.#context;
     return Math.max(journal.writtenBytes - this.#lastBytes, (history?.addedBytes ?? 0) - this.#lastHistoryBytes);
@@ -290,7 +307,8 @@ export class Checkpointer {
       if (this.#failures === 1) report({ kind: "checkpoint-failed", cause });
 
       if (this.#mustReplaceOlderSnapshot && !this.#isClosed) {
-        // There's no usable fallback snapshot, so don't wait for another change. The extra 1 ms allows for a timer that fires early.
+        // There's no usable fallback snapshot, so don't wait for another change. The extra 1 ms allows for a timer that
+        // fires early.
         this.#cancelWake?.();
         this.#cancelWake = clock.wakeAfter(delayMs + 1, () => this.#onWake(), false);
       }
@@ -389,8 +407,8 @@ export class Checkpointer {
   }
 
   /**
-   * Pruning can't be undone, so it ignores a clock step until that has settled. The log can't vouch for time that passed without entries,
-   * but the monotonic clock can.
+   * Pruning can't be undone, so it ignores a clock step until that has settled. The log can't vouch for time that
+   * passed without entries, but the monotonic clock can.
    */
   #trustedNowMs(): number {
     const { state, clock } = this.#context;

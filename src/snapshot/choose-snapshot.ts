@@ -43,13 +43,16 @@ export interface Generations<Newest, Older> {
   readonly disk: Disk;
   /** Opens the newest snapshot, if there is one. */
   newest(): Promise<Generation<Newest>>;
-  /** Opens the older generation of the given kind. Resolves to undefined if there is none, or if the journal doesn't continue from it. */
+  /**
+   * Opens the older generation of the given kind. Resolves to undefined if there is none, or if the journal doesn't
+   * continue from it.
+   */
   older(kind: SnapshotBackend["kind"]): Promise<Generation<Older> | undefined>;
 }
 
 /**
- * The chosen source. `cause` is what's wrong with the newest snapshot, and `damage` is any damage found in the journal after the chosen
- * source.
+ * The chosen source. `cause` is what's wrong with the newest snapshot, and `damage` is any damage found in the journal
+ * after the chosen source.
  */
 export type GenerationChoice<Newest, Older> = { readonly cause: unknown; readonly damage?: Damage | undefined } & (
   | { readonly kind: "newest"; readonly opened: Newest }
@@ -60,8 +63,8 @@ export type GenerationChoice<Newest, Older> = { readonly cause: unknown; readonl
 type SourceFacts = FactsOf<typeof sourceTable>;
 
 /**
- * Chooses a generation without modifying any files. Fallback sources are examined only if the decision depends on them. If nothing is
- * usable, rejects with the newest snapshot's error. Can also reject with `KRON_DATA_VERSION`.
+ * Chooses a generation without modifying any files. Fallback sources are examined only if the decision depends on them.
+ * If nothing is usable, rejects with the newest snapshot's error. Can also reject with `KRON_DATA_VERSION`.
  */
 export async function chooseGeneration<Newest, Older>(
   generations: Generations<Newest, Older>,
@@ -143,16 +146,17 @@ function damageAfter(
 }
 
 /**
- * Whether `error` means the snapshot is damaged, so another generation might help. A snapshot from a newer version doesn't count, since
- * that version wrote the journal too.
+ * Whether `error` means the snapshot is damaged, so another generation might help. A snapshot from a newer version
+ * doesn't count, since that version wrote the journal too.
  */
 export function isSnapshotCorrupt(error: unknown): boolean {
   return isKronError(error, "KRON_SNAPSHOT_CORRUPT");
 }
 
 /**
- * Loads the snapshot's state, which the caller must close. Rejects with `KRON_SNAPSHOT_CORRUPT` if it's damaged, or if it's empty but the
- * journal's first entries have been dropped, with `KRON_SNAPSHOT_FOREIGN` if it belongs to another journal, or with `KRON_DATA_VERSION`.
+ * Loads the snapshot's state, which the caller must close. Rejects with `KRON_SNAPSHOT_CORRUPT` if it's damaged, or if
+ * it's empty but the journal's first entries have been dropped, with `KRON_SNAPSHOT_FOREIGN` if it belongs to another
+ * journal, or with `KRON_DATA_VERSION`.
  */
 export async function loadState(
   backend: SnapshotBackend | undefined,

@@ -1,6 +1,6 @@
 /**
- * Notices about snapshot and history problems that were handled but that an operator should know about, and errors for the snapshot
- * backends.
+ * Notices about snapshot and history problems that were handled but that an operator should know about, and errors for
+ * the snapshot backends.
  */
 
 import { constants } from "node:os";
@@ -35,8 +35,8 @@ export type SnapshotNotice =
   /** Old history couldn't be pruned. Pruning is retried after a minute, or at the next checkpoint if that's sooner. */
   | { readonly kind: "history-not-dropped"; readonly cause: unknown }
   /**
-   * A checkpoint failed and will be retried. Nothing is lost, because the journal still has every entry. Not reported again until a
-   * checkpoint has succeeded.
+   * A checkpoint failed and will be retried. Nothing is lost, because the journal still has every entry. Not reported
+   * again until a checkpoint has succeeded.
    */
   | { readonly kind: "checkpoint-failed"; readonly cause: unknown };
 
@@ -80,8 +80,8 @@ const { ENOSPC, EDQUOT, EIO } = constants.errno;
 const mapFull = -30792;
 
 /**
- * LMDB reports a partial write as EIO, just like a failing disk, so we treat EIO as a full disk if there's less free space than this. That
- * doesn't detect an exhausted quota.
+ * LMDB reports a partial write as EIO, just like a failing disk, so we treat EIO as a full disk if there's less free
+ * space than this. That doesn't detect an exhausted quota.
  */
 const minFreeBytes = 1024 * 1024;
 

@@ -1,6 +1,6 @@
 /**
- * Inspects every snapshot file in a directory, to find out whether it's usable, what it contains, and which one startup would choose.
- * Read-only, and doesn't take the lock.
+ * Inspects every snapshot file in a directory, to find out whether it's usable, what it contains, and which one startup
+ * would choose. Read-only, and doesn't take the lock.
  */
 
 import { digest } from "../core/state/digest.ts";
@@ -30,7 +30,10 @@ export interface InspectedSnapshot {
   readonly verified?: { readonly values: number; readonly bytes: number };
 }
 
-/** Inspects all snapshot files. The newest generation comes first, and within a generation, LMDB comes before the plain file. */
+/**
+ * Inspects all snapshot files. The newest generation comes first, and within a generation, LMDB comes before the plain
+ * file.
+ */
 export async function inspectSnapshots(
   context: ReadSnapshotOptions,
   journal: JournalSummary,

@@ -30,8 +30,8 @@ export function readMeta(backend: SnapshotBackend): SnapshotMeta | undefined {
 }
 
 /**
- * Loads the snapshot described by `meta` into a fresh `state`, in time slices. Rejects with `KRON_SNAPSHOT_CORRUPT`, or an error from
- * decoding a definition. After a failure, the state is unusable.
+ * Loads the snapshot described by `meta` into a fresh `state`, in time slices. Rejects with `KRON_SNAPSHOT_CORRUPT`, or
+ * an error from decoding a definition. After a failure, the state is unusable.
  */
 export async function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta, state: State): Promise<void> {
   const slice = new TimeSlice(systemClock());

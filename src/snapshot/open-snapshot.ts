@@ -1,6 +1,7 @@
 /**
- * Picks the state to start from: the newest snapshot if it's usable, else the older generation, else the journal alone if it's still
- * complete. A damaged newest snapshot is renamed and reported, never deleted. Startup fails rather than lose acknowledged state.
+ * Picks the state to start from: the newest snapshot if it's usable, else the older generation, else the journal alone
+ * if it's still complete. A damaged newest snapshot is renamed and reported, never deleted. Startup fails rather than
+ * lose acknowledged state.
  */
 
 import type { State, StateLimits } from "../core/state/state.ts";
@@ -45,9 +46,9 @@ export interface OpenedSnapshot {
 }
 
 /**
- * Opens the snapshot in a directory that the caller has locked. Rejects with `KRON_SNAPSHOT_CORRUPT` or `KRON_JOURNAL_CORRUPT` if
- * acknowledged state would be lost. Can also reject with `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, `KRON_DISK_FULL`, or
- * `KRON_SNAPSHOT_FAILED`.
+ * Opens the snapshot in a directory that the caller has locked. Rejects with `KRON_SNAPSHOT_CORRUPT` or
+ * `KRON_JOURNAL_CORRUPT` if acknowledged state would be lost. Can also reject with `KRON_DATA_VERSION`,
+ * `KRON_SNAPSHOT_FOREIGN`, `KRON_DISK_FULL`, or `KRON_SNAPSHOT_FAILED`.
  */
 export async function openSnapshot(context: SnapshotContext, journal: JournalSummary): Promise<OpenedSnapshot> {
   const { directory, disk, clock, limits } = context;

@@ -1,6 +1,6 @@
 /**
- * Loads a directory's snapshot without taking the lock, for the CLI and backups. It's read-only and safe with a concurrent writer, and
- * picks the same generation that startup would.
+ * Loads a directory's snapshot without taking the lock, for the CLI and backups. It's read-only and safe with a
+ * concurrent writer, and picks the same generation that startup would.
  */
 
 import type { State, StateLimits } from "../core/state/state.ts";
@@ -41,8 +41,9 @@ export interface LoadedSnapshot {
 }
 
 /**
- * Reads the snapshot that startup would choose. Rejects with `KRON_SNAPSHOT_CORRUPT` if neither generation is usable and the journal alone
- * isn't enough. Can also reject with `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or `KRON_SNAPSHOT_FAILED`.
+ * Reads the snapshot that startup would choose. Rejects with `KRON_SNAPSHOT_CORRUPT` if neither generation is usable
+ * and the journal alone isn't enough. Can also reject with `KRON_DATA_VERSION`, `KRON_SNAPSHOT_FOREIGN`, or
+ * `KRON_SNAPSHOT_FAILED`.
  */
 export async function readSnapshot(context: ReadSnapshotOptions, journal: JournalSummary): Promise<LoadedSnapshot> {
   const readNewest = async (): Promise<LoadedSnapshot> => {
@@ -101,7 +102,10 @@ export async function openForReading(
   return await openBackend(path, kind, { disk, clock, readOnly: true });
 }
 
-/** Loads the older generation of the given kind. Returns undefined if there is none, or if the journal doesn't continue from it. */
+/**
+ * Loads the older generation of the given kind. Returns undefined if there is none, or if the journal doesn't continue
+ * from it.
+ */
 export async function readOlder(
   context: ReadSnapshotOptions,
   kind: SnapshotBackend["kind"],

@@ -1,9 +1,11 @@
 /**
- * Disposable files for the payloads and history rows that don't fit in memory. The journal and the snapshot can rebuild all of them, so a
- * file is never synced, and is unlinked as soon as it's open. There's nothing to recover, back up, or replicate.
+ * Disposable files for the payloads and history rows that don't fit in memory. The journal and the snapshot can rebuild
+ * all of them, so a file is never synced, and is unlinked as soon as it's open. There's nothing to recover, back up, or
+ * replicate.
  *
- * Values are appended to the newest file, and a file is closed when its last value is freed. Jobs mostly finish in order, so that's usually
- * enough. If stragglers keep the files less than half full, they're moved to the newest file in the background.
+ * Values are appended to the newest file, and a file is closed when its last value is freed. Jobs mostly finish in
+ * order, so that's usually enough. If stragglers keep the files less than half full, they're moved to the newest file
+ * in the background.
  */
 
 import { join } from "node:path";

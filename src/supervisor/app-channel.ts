@@ -1,6 +1,7 @@
 /**
- * The channel between a supervisor and the code it preloads into an app (`app-preload.cts`). Any of the app's threads and Node processes
- * can connect, including a server started by npm. Messages are JSON lines, and the first must include the app's key.
+ * The channel between a supervisor and the code it preloads into an app (`app-preload.cts`). Any of the app's threads
+ * and Node processes can connect, including a server started by npm. Messages are JSON lines, and the first must
+ * include the app's key.
  *
  * A thread has one connection for its state, and one for each shared socket:
  *
@@ -20,8 +21,8 @@ import { randomId } from "../system/system.ts";
 export const channelVariable = "KRON_APP_CHANNEL";
 
 /**
- * Whether the channel can only carry messages. Sharing sockets and delaying SIGTERM rely on Node's internals on Unix, so on Windows, Bun
- * and Deno each app process binds its own sockets.
+ * Whether the channel can only carry messages. Sharing sockets and delaying SIGTERM rely on Node's internals on Unix,
+ * so on Windows, Bun and Deno each app process binds its own sockets.
  */
 export const lacksSocketPassing =
   process.platform === "win32" || "bun" in process.versions || "deno" in process.versions;
@@ -40,14 +41,23 @@ export interface ReadyRule {
 export interface ChannelSettings extends ReadyRule {
   readonly path: string;
   readonly key: string;
-  /** The parent PID of the app's main process. Null under a command such as `npm start`, where any process could be the main one. */
+  /**
+   * The parent PID of the app's main process. Null under a command such as `npm start`, where any process could be the
+   * main one.
+   */
   readonly parentPid: number | null;
-  /** The parent PID of a package manager that launches the app. That process goes idle long before the app does, so it must not report. */
+  /**
+   * The parent PID of a package manager that launches the app. That process goes idle long before the app does, so it
+   * must not report.
+   */
   readonly managerParentPid: number | null;
   readonly lacksSocketPassing: boolean;
 }
 
-/** A server's bind address, as Node normalizes it from the `listen` arguments. For a Unix socket, it's the path and port -1. */
+/**
+ * A server's bind address, as Node normalizes it from the `listen` arguments. For a Unix socket, it's the path and port
+ * -1.
+ */
 export type Binding = readonly [address: string | null, port: number, type: number, flags: number];
 
 /** A message from the app. */
@@ -67,7 +77,8 @@ export type AppMessage =
   | { readonly kron: "closed" };
 
 /**
- * A message to the app. If the supervisor disconnects instead of sending `bound`, the app binds the socket itself and gets the real error.
+ * A message to the app. If the supervisor disconnects instead of sending `bound`, the app binds the socket itself and
+ * gets the real error.
  */
 export type SupervisorMessage =
   /** `address` is empty for a Unix socket. */
@@ -80,7 +91,9 @@ export type SupervisorMessage =
 
 /** One connection from an app. */
 export interface AppPeer {
-  /** Does nothing once the connection is closed. `socket` is an internal Node handle, which is duplicated into the app. */
+  /**
+   * Does nothing once the connection is closed. `socket` is an internal Node handle, which is duplicated into the app.
+   */
   send(message: SupervisorMessage, socket?: object): void;
   close(): void;
 }
@@ -183,8 +196,8 @@ function parseLine(line: string): (AppMessage & { readonly key?: unknown }) | un
 }
 
 /**
- * Upgrades a connection so that it can pass sockets. Node only supports that on a child process's IPC channel, using a handle created in
- * IPC mode, so we open a second handle on the same descriptor.
+ * Upgrades a connection so that it can pass sockets. Node only supports that on a child process's IPC channel, using a
+ * handle created in IPC mode, so we open a second handle on the same descriptor.
  */
 function enableSocketPassing(accepted: Socket): { socket: Socket; sendWith(line: string, handle: object): void } {
   const first = (accepted as unknown as { _handle: Pipe })._handle;
@@ -217,7 +230,8 @@ function enableSocketPassing(accepted: Socket): { socket: Socket; sendWith(line:
 const leakedHandles: Socket[] = [];
 
 /**
- * Opens /dev/null as descriptor `fd`, or returns false if that number is taken. Relies on the OS always assigning the lowest free number.
+ * Opens /dev/null as descriptor `fd`, or returns false if that number is taken. Relies on the OS always assigning the
+ * lowest free number.
  */
 function reserveDescriptor(fd: number): boolean {
   const opened: number[] = [];

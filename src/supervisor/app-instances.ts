@@ -1,6 +1,6 @@
 /**
- * Manages all of an app's instances: starts them together, replaces them one at a time, and finishes when the last one has exited. Changed
- * files and excessive memory use trigger a reload.
+ * Manages all of an app's instances: starts them together, replaces them one at a time, and finishes when the last one
+ * has exited. Changed files and excessive memory use trigger a reload.
  */
 
 import { existsSync } from "node:fs";
@@ -21,7 +21,9 @@ export interface AppInstancesOptions {
   readonly policy: ChildPolicy;
   readonly clock: Clock;
   readonly report: (instance: number, report: ChildReport, pid: number | undefined) => void;
-  /** Called with true when no instance can accept runs but one soon will, and with false when that's no longer the case. */
+  /**
+   * Called with true when no instance can accept runs but one soon will, and with false when that's no longer the case.
+   */
   readonly onAwaitedChange: (isAwaited: boolean) => void;
 }
 
@@ -85,9 +87,10 @@ export class AppInstances {
   }
 
   /**
-   * Performs a rolling reload, waiting for each instance to become ready before moving on. Rejects with `KRON_APP_FAILED` at the first one
-   * that doesn't, in which case it and the remaining instances keep their old processes. Identical calls made during a reload or restart
-   * share one follow-up. With `mayRestart`, an instance is restarted instead if its new process can't run alongside the old one.
+   * Performs a rolling reload, waiting for each instance to become ready before moving on. Rejects with
+   * `KRON_APP_FAILED` at the first one that doesn't, in which case it and the remaining instances keep their old
+   * processes. Identical calls made during a reload or restart share one follow-up. With `mayRestart`, an instance is
+   * restarted instead if its new process can't run alongside the old one.
    */
   reload(mayRestart = false): Promise<void> {
     return this.#roll(mayRestart ? "reload-or-restart" : "reload", (driver) =>
@@ -129,8 +132,9 @@ export class AppInstances {
   }
 
   /**
-   * Reloads an instance that has exceeded `maxBytes`, or restarts it if the new process can't run alongside the old one. If the new process
-   * fails for any other reason, a restart might fail too, so the old one stays until it reaches twice the limit.
+   * Reloads an instance that has exceeded `maxBytes`, or restarts it if the new process can't run alongside the old
+   * one. If the new process fails for any other reason, a restart might fail too, so the old one stays until it reaches
+   * twice the limit.
    */
   onMemoryHigh(instance: number, bytes: number, maxBytes: number): void {
     const driver = this.#drivers[instance];
@@ -168,7 +172,9 @@ export class AppInstances {
     return queued;
   }
 
-  /** Instances that exited on their own are started last. They may exit again immediately, so we don't wait for them. */
+  /**
+   * Instances that exited on their own are started last. They may exit again immediately, so we don't wait for them.
+   */
   async #rollEach(replace: (driver: ChildDriver) => Promise<void>): Promise<void> {
     for (const driver of this.#drivers) if (driver.state !== "stopped" || this.#isStopping) await replace(driver);
     if (!this.#isStopping) this.start();

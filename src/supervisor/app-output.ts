@@ -1,6 +1,6 @@
 /**
- * Prints an app's output line by line, prefixed with the instance and stream, and writes it to `logs/app.log`. Output is always read
- * immediately, so the app never blocks on a slow terminal.
+ * Prints an app's output line by line, prefixed with the instance and stream, and writes it to `logs/app.log`. Output
+ * is always read immediately, so the app never blocks on a slow terminal.
  */
 
 import type { Readable, Writable } from "node:stream";

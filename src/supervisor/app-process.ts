@@ -1,10 +1,11 @@
 /**
- * Starts the processes for one app instance, and stops them along with their descendants. Each leads its own process group, which is
- * registered with the reaper. The supervisor reads its output, listens for `process.send("ready")`, and passes settings through its
- * environment.
+ * Starts the processes for one app instance, and stops them along with their descendants. Each leads its own process
+ * group, which is registered with the reaper. The supervisor reads its output, listens for `process.send("ready")`, and
+ * passes settings through its environment.
  *
- * An app's _main_ process is the one with its runs and servers. That's either the process we spawned or, under a command such as `npm
- * start`, one of its descendants. It's stopped first, so that it can still use its own children. The rest are stopped once it has exited.
+ * An app's _main_ process is the one with its runs and servers. That's either the process we spawned or, under a
+ * command such as `npm start`, one of its descendants. It's stopped first, so that it can still use its own children.
+ * The rest are stopped once it has exited.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -68,7 +69,10 @@ export class AppProcesses implements ChildProcesses {
   readonly #options: AppProcessesOptions;
   /** A process stays here until all of its descendants have exited. */
   readonly #processes = new Map<string, AppProcess>();
-  /** Whether the previous process signaled readiness explicitly or by listening. If so, we expect the same from the next one. */
+  /**
+   * Whether the previous process signaled readiness explicitly or by listening. If so, we expect the same from the next
+   * one.
+   */
   #signalsReadiness: boolean | undefined;
 
   constructor(options: AppProcessesOptions) {
@@ -159,7 +163,10 @@ interface Peer {
   isListening: boolean;
 }
 
-/** A SIGTERM sent to the whole service reaches the supervisor within this time. If none does, the signal was meant for the app alone. */
+/**
+ * A SIGTERM sent to the whole service reaches the supervisor within this time. If none does, the signal was meant for
+ * the app alone.
+ */
 const signalGraceMs = 250;
 /** How long a wrapper command gets to flush its output and exit after its main process has. */
 const commandExitTimeoutMs = 1_000;
@@ -270,8 +277,8 @@ export class AppProcess implements ChildProcessHandle {
   }
 
   /**
-   * Asks the main process to exit, or kills it. Its descendants get their own timeout afterward, except that a kill includes them if the
-   * app is a command or the platform has no process groups.
+   * Asks the main process to exit, or kills it. Its descendants get their own timeout afterward, except that a kill
+   * includes them if the app is a command or the platform has no process groups.
    */
   signal(signal: "term" | "kill"): void {
     const mains = this.#mains();
@@ -396,8 +403,8 @@ export class AppProcess implements ChildProcessHandle {
   async #onExit(exit: ExitInfo): Promise<void> {
     this.#hasExited = true;
     this.#descendantsGone = this.#stopDescendants();
-    // After a crash, the next process starts immediately. After a planned stop we wait for the descendants, which may hold something it
-    // needs. We also wait if a wrapper command exited before its main process.
+    // After a crash, the next process starts immediately. After a planned stop we wait for the descendants, which may
+    // hold something it needs. We also wait if a wrapper command exited before its main process.
     if (this.#isStopRequested || this.#mains().some(({ pid }) => pid !== this.#child.pid)) await this.#descendantsGone;
 
     const output = this.#lastOutput.toString("utf8");
@@ -438,7 +445,8 @@ export class AppProcess implements ChildProcessHandle {
       lacksSocketPassing,
     };
 
-    // Only `NODE_OPTIONS` reaches the Node processes that a command starts. Node interprets double quotes and backslashes in it.
+    // Only `NODE_OPTIONS` reaches the Node processes that a command starts. Node interprets double quotes and
+    // backslashes in it.
     const nodeOptions = [
       environment.NODE_OPTIONS ?? "",
       ...nodeArgs.map((arg) => `"${arg.replace(/["\\]/g, "\\$&")}"`),
@@ -462,7 +470,8 @@ export class AppProcess implements ChildProcessHandle {
           [supervisionVariable]: JSON.stringify({ dataDir, instance, key }),
           [markName]: mark,
         },
-        // Give it its own process group, so that we can kill the whole group, and so that Ctrl-C reaches only the supervisor.
+        // Give it its own process group, so that we can kill the whole group, and so that Ctrl-C reaches only the
+        // supervisor.
         ...ownProcessGroup,
         stdio: ["ignore", "pipe", "pipe", "ipc"],
       },
@@ -482,7 +491,10 @@ export class AppProcess implements ChildProcessHandle {
   }
 }
 
-/** The file that's preloaded into an app. Falls back to a copy if a deploy has deleted the release that Kron was started from. */
+/**
+ * The file that's preloaded into an app. Falls back to a copy if a deploy has deleted the release that Kron was started
+ * from.
+ */
 export class Preload {
   readonly #original = fileURLToPath(new URL("./app-preload.cjs", import.meta.url));
   readonly #text = readFileSync(this.#original);

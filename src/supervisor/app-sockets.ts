@@ -1,9 +1,9 @@
 /**
- * The listening sockets that an app's processes share. The supervisor binds them but never accepts connections. The OS delivers each
- * connection straight to a process that's accepting, and queues it while there is none.
+ * The listening sockets that an app's processes share. The supervisor binds them but never accepts connections. The OS
+ * delivers each connection straight to a process that's accepting, and queues it while there is none.
  *
- * A Unix socket has two names, hard-linked to one file. Apps tend to delete theirs before listening and on exit, so we restore it from the
- * spare.
+ * A Unix socket has two names, hard-linked to one file. Apps tend to delete theirs before listening and on exit, so we
+ * restore it from the spare.
  */
 
 import { linkSync, rmSync, statSync, unlinkSync } from "node:fs";
@@ -19,7 +19,9 @@ export interface BoundSocket {
   getsockname?(name: { port?: number }): unknown;
 }
 
-/** Node's internal function for binding without listening, which `node:cluster` uses. A numeric result is an error code. */
+/**
+ * Node's internal function for binding without listening, which `node:cluster` uses. A numeric result is an error code.
+ */
 type Bind = (
   address: string | null,
   port: number,
@@ -76,7 +78,10 @@ export class AppSockets {
     return shared.socket;
   }
 
-  /** Releases a reference. `closed` means that the process closed its server, and `ended` that it's exiting and may be replaced. */
+  /**
+   * Releases a reference. `closed` means that the process closed its server, and `ended` that it's exiting and may be
+   * replaced.
+   */
   release(binding: Binding, reason: "closed" | "ended"): void {
     const key = JSON.stringify(binding);
     const shared = this.#sockets.get(key);

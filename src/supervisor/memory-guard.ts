@@ -1,6 +1,7 @@
 /**
- * Decides when an instance is using too much memory. It takes several consecutive checks over the limit, so that a brief spike doesn't
- * count. There's then a cooldown of `cooldownMs`, so that an app that always needs more isn't reloaded constantly.
+ * Decides when an instance is using too much memory. It takes several consecutive checks over the limit, so that a
+ * brief spike doesn't count. There's then a cooldown of `cooldownMs`, so that an app that always needs more isn't
+ * reloaded constantly.
  */
 
 import { execFile } from "node:child_process";

@@ -1,6 +1,6 @@
 /**
- * Watches an app's files with chokidar, because Node's recursive `fs.watch` loses track of a file when an editor or git replaces it. Only
- * loaded for `--watch`.
+ * Watches an app's files with chokidar, because Node's recursive `fs.watch` loses track of a file when an editor or git
+ * replaces it. Only loaded for `--watch`.
  */
 
 import { existsSync, fstatSync, realpathSync, type Stats, statSync } from "node:fs";
@@ -130,7 +130,8 @@ export class PathWatcher {
   }
 
   /**
-   * chokidar doesn't notice when a root path is replaced with `mv` or `ln -sfn`. If one was, restarts the watcher and returns that path.
+   * chokidar doesn't notice when a root path is replaced with `mv` or `ln -sfn`. If one was, restarts the watcher and
+   * returns that path.
    */
   #followReplaced(): string | undefined {
     const { paths } = this.#options;
@@ -157,9 +158,9 @@ export class PathWatcher {
 }
 
 /**
- * Returns a test for whether an absolute path under `paths` is ignored. A pattern without a slash matches a name at any depth, and any
- * other pattern is a path relative to the working directory. `*` and `?` match within a name, and `**` matches across directories.
- * Directories above `paths` aren't matched against names.
+ * Returns a test for whether an absolute path under `paths` is ignored. A pattern without a slash matches a name at any
+ * depth, and any other pattern is a path relative to the working directory. `*` and `?` match within a name, and `**`
+ * matches across directories. Directories above `paths` aren't matched against names.
  */
 export function createIgnoreMatcher(paths: readonly string[], patterns: readonly string[]): (path: string) => boolean {
   const trimmed = [...ignoredNames, ...patterns].map((pattern) =>

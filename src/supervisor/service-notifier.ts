@@ -1,9 +1,10 @@
 /**
  * Reports the service's state to systemd: ready, reloading, stopping and alive. Does nothing without `NOTIFY_SOCKET`.
  *
- * Messages are sent with the `systemd-notify` command, because Node can't open an AF_UNIX datagram socket. When run as root, it sends on
- * behalf of its parent, so `NotifyAccess=main` is enough. Other users need `NotifyAccess=all`, which also lets jobs send messages for the
- * service. That's acceptable, since jobs run as the same user and could kill the service anyway.
+ * Messages are sent with the `systemd-notify` command, because Node can't open an AF_UNIX datagram socket. When run as
+ * root, it sends on behalf of its parent, so `NotifyAccess=main` is enough. Other users need `NotifyAccess=all`, which
+ * also lets jobs send messages for the service. That's acceptable, since jobs run as the same user and could kill the
+ * service anyway.
  *
  * systemd's variables are removed from the environment, so that no job uses the socket by accident.
  */

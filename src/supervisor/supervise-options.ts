@@ -132,8 +132,8 @@ function parseInstances(text: string): number {
 }
 
 /**
- * Returns the Node arguments needed for a TypeScript entry point. Node 22.18, 23.6 and later strip types by default, and 22.6 onward needs
- * a flag. Returns nothing if `nodeArgs` already sets up a loader.
+ * Returns the Node arguments needed for a TypeScript entry point. Node 22.18, 23.6 and later strip types by default,
+ * and 22.6 onward needs a flag. Returns nothing if `nodeArgs` already sets up a loader.
  */
 function typescriptArgs(
   script: string,

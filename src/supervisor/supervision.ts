@@ -1,6 +1,6 @@
 /**
- * The settings that a supervisor passes to its app in one environment variable. Kron deletes the variable when it's loaded, so that the
- * app's child processes aren't mistaken for instances.
+ * The settings that a supervisor passes to its app in one environment variable. Kron deletes the variable when it's
+ * loaded, so that the app's child processes aren't mistaken for instances.
  */
 
 import { isPlainObject } from "../core/options/option-parser.ts";
@@ -17,7 +17,10 @@ export interface Supervision {
 /** The environment variable that holds a `Supervision` as JSON. */
 export const supervisionVariable = "KRON_SUPERVISED";
 
-/** Parses the variable and deletes it from `environment`. Returns undefined if it's missing or wasn't set by a supervisor. */
+/**
+ * Parses the variable and deletes it from `environment`. Returns undefined if it's missing or wasn't set by a
+ * supervisor.
+ */
 export function takeSupervision(environment: NodeJS.ProcessEnv): Supervision | undefined {
   const text = environment[supervisionVariable];
   delete environment[supervisionVariable];
@@ -35,7 +38,9 @@ export function takeSupervision(environment: NodeJS.ProcessEnv): Supervision | u
   return { dataDir, instance, key };
 }
 
-/** Calls `takeSupervision` for this process, and tells the supervisor's preloaded code that the process may have runs. */
+/**
+ * Calls `takeSupervision` for this process, and tells the supervisor's preloaded code that the process may have runs.
+ */
 export function joinSupervision(): Supervision | undefined {
   const supervision = takeSupervision(process.env);
   if (supervision !== undefined) (process as NodeJS.EventEmitter).emit(Symbol.for("kron.loaded"));

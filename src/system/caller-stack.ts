@@ -1,9 +1,9 @@
 /**
  * Makes a `KronError`'s stack trace start at the line of application code that called Kron.
  *
- * An error created synchronously gets the call's stack. One created later gets the async frames that await the call, or keeps Kron's own
- * stack if there are none. Successful calls capture nothing, since that would take longer than most calls do. `KRON_INTERNAL` always keeps
- * Kron's stack, because that's where the bug is.
+ * An error created synchronously gets the call's stack. One created later gets the async frames that await the call, or
+ * keeps Kron's own stack if there are none. Successful calls capture nothing, since that would take longer than most
+ * calls do. `KRON_INTERNAL` always keeps Kron's stack, because that's where the bug is.
  */
 
 import { isKronError, KronError, watchNewErrors } from "../primitives/errors.ts";
@@ -21,7 +21,10 @@ watchNewErrors((error) => {
   attributed.add(error);
 });
 
-/** Wraps the methods of `target` so that their errors carry the caller's stack, and returns it. `names` defaults to all its own methods. */
+/**
+ * Wraps the methods of `target` so that their errors carry the caller's stack, and returns it. `names` defaults to all
+ * its own methods.
+ */
 export function withCallerStacks<Target extends object>(
   target: Target,
   names: readonly PropertyKey[] = Reflect.ownKeys(target),

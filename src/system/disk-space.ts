@@ -12,7 +12,10 @@ export interface DiskSpace {
   readonly totalBytes: number;
 }
 
-/** Measures the file system that holds `directory`. Returns undefined on failure, or if it's read-only or reports no size. */
+/**
+ * Measures the file system that holds `directory`. Returns undefined on failure, or if it's read-only or reports no
+ * size.
+ */
 export function diskSpace(directory: string): DiskSpace | undefined {
   try {
     const { bavail, blocks, bsize } = statfsSync(directory);

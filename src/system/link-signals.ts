@@ -1,6 +1,6 @@
 /**
- * Use these instead of `AbortSignal.any` when a source signal may outlive the call. On Node 20, every `AbortSignal.any` call leaves an
- * entry on each source for as long as that source lives.
+ * Use these instead of `AbortSignal.any` when a source signal may outlive the call. On Node 20, every `AbortSignal.any`
+ * call leaves an entry on each source for as long as that source lives.
  */
 
 type Sources = readonly (AbortSignal | undefined)[];
@@ -8,7 +8,10 @@ type Sources = readonly (AbortSignal | undefined)[];
 /** A source's links share one listener, because Node warns when a signal has more than ten. */
 const linksBySource = new WeakMap<AbortSignal, Set<(reason: unknown) => void>>();
 
-/** Returns a signal that aborts with the reason of the first source to abort. Unless one does, the caller must call `unlink`. */
+/**
+ * Returns a signal that aborts with the reason of the first source to abort. Unless one does, the caller must call
+ * `unlink`.
+ */
 export function linkSignals(sources: Sources): { readonly signal: AbortSignal; readonly unlink: () => void } {
   const signals = sources.filter((source) => source !== undefined);
   const aborted = signals.find((source) => source.aborted);

@@ -1,6 +1,6 @@
 /**
- * The default logger. It writes to stderr: text on a terminal or in the systemd journal, and otherwise JSON lines with pino's fields and
- * levels, which log collectors already understand.
+ * The default logger. It writes to stderr: text on a terminal or in the systemd journal, and otherwise JSON lines with
+ * pino's fields and levels, which log collectors already understand.
  */
 
 import { fstatSync } from "node:fs";
@@ -36,8 +36,8 @@ export type LineFormat = (line: LogLine) => string;
 const stderr = 2;
 
 /**
- * Returns the logger for a `logger` option: the default one for `undefined`, a silent one for `false`, or the caller's own. Its methods
- * never throw. Throws `KRON_OPTION_INVALID` for any other value.
+ * Returns the logger for a `logger` option: the default one for `undefined`, a silent one for `false`, or the caller's
+ * own. Its methods never throw. Throws `KRON_OPTION_INVALID` for any other value.
  */
 export function parseLogger(option: unknown): Logger {
   if (option === false) return createDefaultLogger({ KRON_LOG_LEVEL: "silent" });
@@ -51,9 +51,9 @@ export function parseLogger(option: unknown): Logger {
 }
 
 /**
- * Creates a logger that writes to stderr. `KRON_LOG_LEVEL` sets the minimum level: `trace`, `debug`, `info`, `warn` (the default), `error`,
- * `fatal`, or `silent`. An unknown level logs a warning and falls back to `warn`. `KRON_LOG_FORMAT` overrides the format that `logFormat`
- * would detect.
+ * Creates a logger that writes to stderr. `KRON_LOG_LEVEL` sets the minimum level: `trace`, `debug`, `info`, `warn`
+ * (the default), `error`, `fatal`, or `silent`. An unknown level logs a warning and falls back to `warn`.
+ * `KRON_LOG_FORMAT` overrides the format that `logFormat` would detect.
  */
 export function createDefaultLogger(environment: Readonly<Record<string, string | undefined>> = process.env): Logger {
   const requested = environment.KRON_LOG_LEVEL || "warn";
@@ -94,8 +94,8 @@ export function createStderrLogger(level: LogLevel, format: LineFormat): Logger 
 }
 
 /**
- * Wraps `logger` so that it never throws. We often log from places, such as the journal's commit callback, where an exception would take
- * the runtime down just because the output was closed.
+ * Wraps `logger` so that it never throws. We often log from places, such as the journal's commit callback, where an
+ * exception would take the runtime down just because the output was closed.
  */
 export function neverThrowing(logger: Logger): Logger {
   const log = (level: LogLine["level"]) => (fields: object, message: string) => {
@@ -185,7 +185,10 @@ function jsonValue(_key: string, value: unknown): unknown {
   return Object.assign({ type: value.constructor.name, message, stack, cause }, value);
 }
 
-/** The directories used to tidy stack traces. Paths are shown relative to `directory`, and frames under `kron` are omitted. */
+/**
+ * The directories used to tidy stack traces. Paths are shown relative to `directory`, and frames under `kron` are
+ * omitted.
+ */
 interface LogDirectories {
   readonly directory: string;
   readonly kron: string;
@@ -208,8 +211,9 @@ const framePattern = /^\s+at /;
 const frameLocation = /([^/\\():\s]+:\d+):\d+\)?$/;
 
 /**
- * Formats `line` as text. The first line has the message, the error, and its location in the application: `charge: attempt 1 of 3 failed,
- * retrying in 30s: Error: payment gateway down (app.mjs:12)`. Stack frames follow, then any hint.
+ * Formats `line` as text. The first line has the message, the error, and its location in the application:
+ * `charge: attempt 1 of 3 failed, retrying in 30s: Error: payment gateway down (app.mjs:12)`. Stack frames follow, then
+ * any hint.
  */
 export function formatLogLine({ fields, message }: LogLine, directories: LogDirectories): string[] {
   const { error, err = error, hint, jobId, timerId = jobId } = fields as Readonly<Record<string, unknown>>;
@@ -249,8 +253,8 @@ function formatError(error: unknown): string {
 }
 
 /**
- * Strips Kron's and Node's frames from a stack. If no others remain, the error may be a bug in Kron, so they're kept. That doesn't apply to
- * most errors with a code, such as a full disk.
+ * Strips Kron's and Node's frames from a stack. If no others remain, the error may be a bug in Kron, so they're kept.
+ * That doesn't apply to most errors with a code, such as a full disk.
  */
 function appFrames(stack: readonly string[], kron: string, { mayBeBug = true } = {}): readonly string[] {
   const isInternal = (frame: string): boolean =>

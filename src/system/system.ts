@@ -1,6 +1,7 @@
 /**
- * The real clock, randomness, and event loop helpers. Apart from the supervisor's standalone preload script, this is the only file in `src`
- * that uses `Date`, `performance`, `setTimeout`, or `setImmediate`. Everything else goes through a `Clock`.
+ * The real clock, randomness, and event loop helpers. Apart from the supervisor's standalone preload script, this is
+ * the only file in `src` that uses `Date`, `performance`, `setTimeout`, or `setImmediate`. Everything else goes through
+ * a `Clock`.
  */
 
 import { randomBytes } from "node:crypto";
@@ -10,12 +11,12 @@ import timers from "node:timers";
 import type { CancelWait, Clock, Random } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 
-// On riscv64, V8's baseline compiler miscompiles some async functions, so that after a few dozen calls they reject with their own result
-// (seen in Node.js 20.19.2). The interpreter and the optimizing compiler stay on.
+// On riscv64, V8's baseline compiler miscompiles some async functions, so that after a few dozen calls they reject with
+// their own result (seen in Node.js 20.19.2). The interpreter and the optimizing compiler stay on.
 if (process.arch === "riscv64") process.getBuiltinModule("node:v8").setFlagsFromString("--no-sparkplug");
 
-// Captured at load time, so that a test's fake timers can't stall disk I/O or event loop yields. Jest may have replaced the
-// globals even earlier, but it leaves Node's modules alone.
+// Captured at load time, so that a test's fake timers can't stall disk I/O or event loop yields. Jest may have replaced
+// the globals even earlier, but it leaves Node's modules alone.
 const { clearImmediate, clearTimeout, setImmediate, setTimeout } = timers;
 const sinceStartMs = performance.now.bind(performance);
 
@@ -33,9 +34,9 @@ const hasUptime = canReadUptime();
 /**
  * Returns the system clock.
  *
- * Monotonic time agrees across all threads and processes on the machine to within microseconds. On Linux and macOS, it stops while the
- * machine is suspended. Node counts whole milliseconds, so a timeout may fire up to 1 ms early by `monotonicMs`. Check the clock again on
- * waking.
+ * Monotonic time agrees across all threads and processes on the machine to within microseconds. On Linux and macOS, it
+ * stops while the machine is suspended. Node counts whole milliseconds, so a timeout may fire up to 1 ms early by
+ * `monotonicMs`. Check the clock again on waking.
  */
 export function systemClock(): Clock {
   return {
@@ -87,7 +88,9 @@ export function toDate(ms: number): Date {
   return new Date(ms);
 }
 
-/** Parses an HTTP date such as `Sun, 06 Nov 1994 08:49:37 GMT` into epoch milliseconds. Returns NaN for anything else. */
+/**
+ * Parses an HTTP date such as `Sun, 06 Nov 1994 08:49:37 GMT` into epoch milliseconds. Returns NaN for anything else.
+ */
 export function parseHttpDate(text: string): number {
   return text.endsWith(" GMT") ? Date.parse(text) : Number.NaN;
 }
@@ -100,15 +103,17 @@ export function yieldToEventLoop(): Promise<void> {
 }
 
 /**
- * Calls `run` at the end of this event loop iteration. A microtask would be too early, because callers that are resuming from an `await`
- * haven't run yet. A 0 ms timeout would be a millisecond late.
+ * Calls `run` at the end of this event loop iteration. A microtask would be too early, because callers that are
+ * resuming from an `await` haven't run yet. A 0 ms timeout would be a millisecond late.
  */
 export function atEndOfTurn(run: () => void): CancelWait {
   const immediate = setImmediate(run);
   return () => clearImmediate(immediate);
 }
 
-/** Only on Linux is the uptime known to be precise, and independent of the wall clock. A sandbox may deny access to it. */
+/**
+ * Only on Linux is the uptime known to be precise, and independent of the wall clock. A sandbox may deny access to it.
+ */
 function canReadUptime(): boolean {
   try {
     return process.platform === "linux" && uptime() > 0;

@@ -1,4 +1,6 @@
-/** Splits long-running work into slices and yields to the event loop between them, so that timers still fire on time. */
+/**
+ * Splits long-running work into slices and yields to the event loop between them, so that timers still fire on time.
+ */
 
 import type { Clock } from "../ports.ts";
 import { systemClock, yieldToEventLoop } from "./system.ts";
@@ -61,8 +63,8 @@ export async function runInSlices<Result>(steps: Steps<Result>): Promise<Result>
 }
 
 /**
- * Spreads a burst of operations over several event loop iterations. Time slices only limit each operation on its own, so thousands that
- * start together would still block the loop for long enough to cost a cluster node its leadership.
+ * Spreads a burst of operations over several event loop iterations. Time slices only limit each operation on its own,
+ * so thousands that start together would still block the loop for long enough to cost a cluster node its leadership.
  */
 export class BurstLimiter {
   readonly #maxPerIteration: number;

@@ -13,14 +13,17 @@ export function packageVersion(): string {
   return cached.version;
 }
 
-/** Returns the `npm install` argument for this package: its directory, whether that's a clone or inside `node_modules`. */
+/**
+ * Returns the `npm install` argument for this package: its directory, whether that's a clone or inside `node_modules`.
+ */
 export function installSpecifier(): string {
   cached ??= findPackage();
   return cached.directory ?? "kron-scheduler";
 }
 
 /**
- * Throws `KRON_PLATFORM_UNSUPPORTED` if Node.js is too old, since package managers only warn. It looks for the newest API that Kron uses.
+ * Throws `KRON_PLATFORM_UNSUPPORTED` if Node.js is too old, since package managers only warn. It looks for the newest
+ * API that Kron uses.
  */
 export function checkNodeVersion(
   newestApi: unknown = process.getBuiltinModule,

@@ -69,9 +69,9 @@ export class Conditions {
 const checksPerTimeout = 10;
 
 /**
- * Detects when another thread or process has gone quiet for too long. It counts checks rather than time, so a machine suspend or a blocked
- * event loop counts as a single check, and messages that arrived in the meantime are read before the next one. Doesn't keep the process
- * alive.
+ * Detects when another thread or process has gone quiet for too long. It counts checks rather than time, so a machine
+ * suspend or a blocked event loop counts as a single check, and messages that arrived in the meantime are read before
+ * the next one. Doesn't keep the process alive.
  */
 export class IdleTimeout {
   #checkCount = 0;
@@ -97,8 +97,8 @@ export class IdleTimeout {
 }
 
 /**
- * Returns a clock for shutdown deadlines. A virtual clock may never advance again, so real time counts too: a timeout fires as soon as
- * either clock has advanced far enough.
+ * Returns a clock for shutdown deadlines. A virtual clock may never advance again, so real time counts too: a timeout
+ * fires as soon as either clock has advanced far enough.
  */
 export function withRealTime(clock: Clock): Clock {
   if (clock.onIdle === undefined) return clock;

@@ -1,8 +1,8 @@
 /**
  * UTC offsets from Node's time zone data (ICU, via `Intl`).
  *
- * A formatter costs about 80 KB and 0.07 ms to create. We cache only the latest, because `core/time/zone.ts` queries one zone many times in
- * a row and caches the results.
+ * A formatter costs about 80 KB and 0.07 ms to create. We cache only the latest, because `core/time/zone.ts` queries
+ * one zone many times in a row and caches the results.
  */
 
 import { type OffsetSource, Zones } from "../core/time/zone.ts";

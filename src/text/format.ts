@@ -28,8 +28,8 @@ const units: readonly (readonly [name: string, ms: number])[] = [
 ];
 
 /**
- * Formats a duration in its two largest units, rounded down to seconds: `2d 4h`, `3m`, `45s`. With `isFixedWidth`, the second unit always has
- * two digits (`3m 00s`), so that a countdown keeps its width.
+ * Formats a duration in its two largest units, rounded down to seconds: `2d 4h`, `3m`, `45s`. With `isFixedWidth`, the
+ * second unit always has two digits (`3m 00s`), so that a countdown keeps its width.
  */
 export function formatShortDuration(ms: number, { isFixedWidth = false } = {}): string {
   const at = units.findIndex(([, unitMs]) => ms >= unitMs);
@@ -64,14 +64,19 @@ export function formatClockSkew(offsetMs: number | null): string {
   return sizeMs < 10_000 ? `${sign}${Math.round(sizeMs)}ms` : `${sign}${formatCount(sizeMs / 1_000)}s`;
 }
 
-/** Formats a count with a singular or plural noun: `1 timer`, `1,284 timers`. Also works for phrases: `1 is running`, `2 are running`. */
+/**
+ * Formats a count with a singular or plural noun: `1 timer`, `1,284 timers`. Also works for phrases: `1 is running`,
+ * `2 are running`.
+ */
 export function pluralize(count: number, singular: string, plural = `${singular}s`): string {
   return `${formatCount(count)} ${count === 1 ? singular : plural}`;
 }
 
 const maxIndentedChars = 256 * 1024;
 
-/** Formats a value as indented JSON. A large value stays on one line, because indenting can make it 30 times as long. */
+/**
+ * Formats a value as indented JSON. A large value stays on one line, because indenting can make it 30 times as long.
+ */
 export function formatIndentedJson(value: unknown, replacer?: (key: string, value: unknown) => unknown): string {
   const compact = JSON.stringify(value, replacer) ?? "";
   return compact === "" || compact.length > maxIndentedChars ? compact : JSON.stringify(value, replacer, 2);

@@ -17,9 +17,9 @@ export type RowStyle = "bar" | "selected";
 
 type Palette = Readonly<Record<Tone | RowStyle, string>>;
 
-// ECMA-48 SGR codes: 1 is bold, 2 is faint, 7 is reverse, 30-37 and 90-97 are the 16 basic colors, and 38;5;n and 48;5;n set a 256-color
-// foreground and background. Every color has a WCAG 2 contrast ratio of at least 4.5, even in highlighted rows. No color achieves that on
-// both light and dark backgrounds.
+// ECMA-48 SGR codes: 1 is bold, 2 is faint, 7 is reverse, 30-37 and 90-97 are the 16 basic colors, and 38;5;n and
+// 48;5;n set a 256-color foreground and background. Every color has a WCAG 2 contrast ratio of at least 4.5, even in
+// highlighted rows. No color achieves that on both light and dark backgrounds.
 const simple = { plain: "", dim: "2", strong: "1", title: "1", bar: "7", selected: "7" };
 const noColors: Palette = { ...simple, good: "", warn: "1", bad: "1", info: "", accent: "1" };
 const basicPalettes: Readonly<Record<"dark" | "light", Palette>> = {
@@ -69,8 +69,8 @@ export function toneOf(word: string): Tone {
 }
 
 /**
- * Returns the SGR parameters for a tone in line-oriented output, such as `1;36`, or "" for plain text. If the background is unknown,
- * colored text gets its own dark background.
+ * Returns the SGR parameters for a tone in line-oriented output, such as `1;36`, or "" for plain text. If the
+ * background is unknown, colored text gets its own dark background.
  */
 export function toneCode(tone: Tone, depth: ColorDepth, background: Background): string {
   const isColorless = tone === "plain" || tone === "dim" || tone === "strong" || tone === "title";
@@ -93,14 +93,20 @@ function paletteFor(depth: ColorDepth, background: Background): Palette {
   return background === "light" ? palettes.light : palettes.dark;
 }
 
-/** Infers the background from `KRON_THEME`, or else from the last number in `COLORFGBG`, which is one of the 16 basic colors. */
+/**
+ * Infers the background from `KRON_THEME`, or else from the last number in `COLORFGBG`, which is one of the 16 basic
+ * colors.
+ */
 export function backgroundOf({ KRON_THEME, COLORFGBG = "", TERM }: TerminalEnvironment): Background {
   if (KRON_THEME === "light" || KRON_THEME === "dark") return KRON_THEME;
   if (/;(7|15)$/.test(COLORFGBG)) return "light";
   return COLORFGBG.endsWith(";0") || TERM === "linux" ? "dark" : "unknown";
 }
 
-/** Parses a terminal's OSC 11 response, such as `rgb:ffff/ffff/dddd`. Returns "unknown" if neither palette would be readable on it. */
+/**
+ * Parses a terminal's OSC 11 response, such as `rgb:ffff/ffff/dddd`. Returns "unknown" if neither palette would be
+ * readable on it.
+ */
 export function parseBackgroundResponse(response: string): Background {
   const [, ...parts] = /rgba?:([\da-f]{1,4})\/([\da-f]{1,4})\/([\da-f]{1,4})/i.exec(response) ?? [];
   const [red = Number.NaN, green = 0, blue = 0] = parts.map(
@@ -136,7 +142,8 @@ export function toAsciiSymbols(text: string): string {
 }
 
 /**
- * Returns the color depth to use. `--color` and `--no-color` take precedence, then `NO_COLOR` (https://no-color.org), then `FORCE_COLOR`.
+ * Returns the color depth to use. `--color` and `--no-color` take precedence, then `NO_COLOR` (https://no-color.org),
+ * then `FORCE_COLOR`.
  */
 export function colorDepth(env: TerminalEnvironment, isTerminal: boolean, flag: boolean | undefined): ColorDepth {
   if (flag === false) return "none";

@@ -40,8 +40,8 @@ export function truncateToWidth(text: string, width: number): string {
 }
 
 /**
- * Wraps `text` at spaces into lines of at most `width` columns. A longer word, such as a path or checksum, gets its own line, or is split
- * if `breaksWords` is set. Leading spaces and spaces within a line are preserved.
+ * Wraps `text` at spaces into lines of at most `width` columns. A longer word, such as a path or checksum, gets its own
+ * line, or is split if `breaksWords` is set. Leading spaces and spaces within a line are preserved.
  */
 export function wrapText(text: string, width: number, { breaksWords = false } = {}): string[] {
   const lines: string[] = [];

@@ -1,4 +1,7 @@
-/** The terminal UI's main loop: input becomes events, events update the model, and the model is rendered at a limited frame rate. */
+/**
+ * The terminal UI's main loop: input becomes events, events update the model, and the model is rendered at a limited
+ * frame rate.
+ */
 
 import type { Zone } from "../core/time/zone.ts";
 import type { CancelWait, Clock } from "../ports.ts";
@@ -52,8 +55,8 @@ export class Tui {
   }
 
   /**
-   * Runs until the user quits, and restores the terminal before resolving. Pass `isLive: false` if `source` reads from disk; the UI then
-   * keeps trying to connect to a running scheduler, unless `isOffline` is set.
+   * Runs until the user quits, and restores the terminal before resolving. Pass `isLive: false` if `source` reads from
+   * disk; the UI then keeps trying to connect to a running scheduler, unless `isOffline` is set.
    */
   async run(source: Source, isLive = true): Promise<void> {
     const stopped = new Promise<void>((resolve) => {
@@ -140,7 +143,10 @@ export class Tui {
     else this.#onPaste(input.text);
   }
 
-  /** Only filters, search, and the palette accept a paste (its first line). In a view, each character would trigger a shortcut. */
+  /**
+   * Only filters, search, and the palette accept a paste (its first line). In a view, each character would trigger a
+   * shortcut.
+   */
   #onPaste(text: string): void {
     for (const key of text.replace(/[\r\n].*/s, "")) {
       const { kind } = this.#model.overlay;

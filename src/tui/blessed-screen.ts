@@ -1,9 +1,9 @@
 /**
- * The terminal backend, built on blessed. Reads keyboard and mouse input, writes only the cells that changed, and restores the terminal on
- * exit, even after an error.
+ * The terminal backend, built on blessed. Reads keyboard and mouse input, writes only the cells that changed, and
+ * restores the terminal on exit, even after an error.
  *
- * blessed dates from 2015 and needs three workarounds: we bypass the system's terminfo files, whose format has since changed; we feed it
- * one key at a time (`InputTokenizer`); and we rewrite its color codes on output (`StyleTable`).
+ * blessed dates from 2015 and needs three workarounds: we bypass the system's terminfo files, whose format has since
+ * changed; we feed it one key at a time (`InputTokenizer`); and we rewrite its color codes on output (`StyleTable`).
  */
 
 import { EventEmitter } from "node:events";
@@ -41,7 +41,10 @@ export interface Screen {
 
 const defaultColumns = 80;
 const defaultRows = 24;
-/** A path that doesn't exist, which makes blessed fall back to its bundled xterm terminfo. That works for all modern terminals. */
+/**
+ * A path that doesn't exist, which makes blessed fall back to its bundled xterm terminfo. That works for all modern
+ * terminals.
+ */
 const terminal = "/xterm-256color";
 /** "Default color" in a blessed attribute, which has nine bits each for foreground and background. */
 const noColor = 0x1ff;
@@ -105,8 +108,8 @@ export class BlessedScreen implements Screen {
     program.tput.brokenACS = true;
     const window = blessed.screen({ program });
 
-    // Disable line wrapping, since characters may be wider than we think. Enable bracketed paste, clicks, and the wheel, but not mouse
-    // motion.
+    // Disable line wrapping, since characters may be wider than we think. Enable bracketed paste, clicks, and the
+    // wheel, but not mouse motion.
     program.resetMode("?7");
     program.setMode("?2004");
     program.setMouse({ vt200Mouse: true, sgrMouse: true }, true);
@@ -236,7 +239,10 @@ class Output extends EventEmitter {
     return this.#size.rows;
   }
 
-  /** Wraps each write in synchronized output (mode 2026) to avoid flicker. Terminals that don't support it ignore the codes. */
+  /**
+   * Wraps each write in synchronized output (mode 2026) to avoid flicker. Terminals that don't support it ignore the
+   * codes.
+   */
   write(text: string): boolean {
     return this.#stdout.write(`${ESC}[?2026h${this.#styles.restoreCodes(text)}${ESC}[?2026l`);
   }
@@ -273,9 +279,9 @@ const supportedToken = new RegExp(
 );
 
 /**
- * Splits stdin into one `data` event per key or click. blessed handles only one click per chunk, and mistakes unknown or split sequences
- * for letters. Pastes and emoji, which it doesn't support, bypass it and go straight to `input`. See ECMA-48 and the xterm control
- * sequences (SGR mouse mode 1006, bracketed paste 2004).
+ * Splits stdin into one `data` event per key or click. blessed handles only one click per chunk, and mistakes unknown
+ * or split sequences for letters. Pastes and emoji, which it doesn't support, bypass it and go straight to `input`. See
+ * ECMA-48 and the xterm control sequences (SGR mouse mode 1006, bracketed paste 2004).
  */
 class InputTokenizer extends EventEmitter {
   readonly #stdin: ReadStream;

@@ -1,4 +1,6 @@
-/** Types for the parts of blessed that we use, since the package ships none. See https://github.com/chjj/blessed#readme. */
+/**
+ * Types for the parts of blessed that we use, since the package ships none. See https://github.com/chjj/blessed#readme.
+ */
 declare module "blessed" {
   import type { EventEmitter } from "node:events";
 

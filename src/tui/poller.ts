@@ -67,7 +67,10 @@ export class Poller {
     this.#polls = new Map((Object.keys(intervalMs) as QueryName[]).map((name) => [name, poll(name)]));
   }
 
-  /** Starts polling `source`. If it isn't live, keeps trying to connect (unless `isOffline`), and switches over on success. */
+  /**
+   * Starts polling `source`. If it isn't live, keeps trying to connect (unless `isOffline`), and switches over on
+   * success.
+   */
   start(source: Source, isLive = true): void {
     this.#onConnected(source, isLive);
     if (!isLive && !this.#options.isOffline) this.#retryLater();
@@ -173,8 +176,8 @@ export class Poller {
   }
 
   /**
-   * Runs a query and resolves to the time the scheduler spent on it. Reports errors, unless the query was cancelled or the connection has
-   * changed.
+   * Runs a query and resolves to the time the scheduler spent on it. Reports errors, unless the query was cancelled or
+   * the connection has changed.
    */
   async #fetch(name: QueryName, query: unknown, signal: AbortSignal): Promise<number> {
     const { dispatch } = this.#options;
@@ -213,8 +216,8 @@ export class Poller {
   }
 }
 
-// Events are delivered in limited batches, ten times a second, since the screen can't show more. That applies backpressure: the scheduler
-// buffers a bounded number, drops the rest, and reports how many it dropped.
+// Events are delivered in limited batches, ten times a second, since the screen can't show more. That applies
+// backpressure: the scheduler buffers a bounded number, drops the rest, and reports how many it dropped.
 
 const batchMs = 100;
 const maxBatchSize = 50;
@@ -286,7 +289,10 @@ interface PollOptions {
   readonly runQuery: (query: unknown, signal: AbortSignal) => Promise<number>;
 }
 
-/** Wait this multiple of a query's `scanMs`, if it has one, before repeating it, so it uses about 5% of the scheduler's time. */
+/**
+ * Wait this multiple of a query's `scanMs`, if it has one, before repeating it, so it uses about 5% of the scheduler's
+ * time.
+ */
 const cooldownFactor = 20;
 const minCooldownMs = 50;
 

@@ -65,7 +65,8 @@ export interface Queries {
   upcoming(count: number): { readonly timers: readonly TimerInfo[]; readonly scanMs: number };
   timers(query: TimersQuery): TimersWindow;
   /**
-   * The outcomes of each timer's latest runs, oldest first. Reading history is slow, so this is polled separately, for visible rows only.
+   * The outcomes of each timer's latest runs, oldest first. Reading history is slow, so this is polled separately, for
+   * visible rows only.
    */
   outcomes(timerIds: readonly string[]): ReadonlyMap<string, readonly RunOutcome[]>;
   timeline(range: { readonly horizonMs: number; readonly buckets: number }): Forecast;
@@ -89,7 +90,10 @@ export interface Source {
   stats(signal: AbortSignal): AsyncIterable<RuntimeStats>;
   events(query: EventsQuery, signal: AbortSignal): AsyncIterable<EventInfo>;
   query<Name extends QueryName>(name: Name, query: Query<Name>, signal: AbortSignal): Promise<QueryResult<Name>>;
-  /** Runs an action. Resolves to a one-line result, or to a confirmation prompt after a dry run. Rejects if the action fails. */
+  /**
+   * Runs an action. Resolves to a one-line result, or to a confirmation prompt after a dry run. Rejects if the action
+   * fails.
+   */
   execute(action: Action): Promise<string | Confirmation>;
   /** Registers a listener that's called once when the connection closes. */
   onClose(listener: (reason: string) => void): void;

@@ -53,8 +53,9 @@ export async function handleNodeRequest<Native>(
     response.writeHead(status, headers);
     if (typeof body === "string" || body instanceof Uint8Array) return void response.end(body);
 
-    // A pipelined response never emits `close` if its connection drops, so its stream would stay open forever. Over TLS, Node notices only
-    // later in this event loop iteration that the previous response is complete, so yield and check again.
+    // A pipelined response never emits `close` if its connection drops, so its stream would stay open forever. Over
+    // TLS, Node notices only later in this event loop iteration that the previous response is complete, so yield and
+    // check again.
     if (response.socket === null) await yieldToEventLoop();
     if (response.socket === null) return void response.end();
 
@@ -66,8 +67,8 @@ export async function handleNodeRequest<Native>(
       if (!response.write(line)) await once(response, "drain", { signal });
     }
 
-    // Skip `end()` after a disconnect. Session middleware saves on `end()`, and saving this stream's stale copy of the session could undo a
-    // logout.
+    // Skip `end()` after a disconnect. Session middleware saves on `end()`, and saving this stream's stale copy of the
+    // session could undo a logout.
     if (!disconnected.signal.aborted) response.end();
   } catch {
     // The browser disconnected, or the framework has already responded.

@@ -1,4 +1,5 @@
-// `scripts/browser.mjs` generates this module from `browser/`. The assets are inlined as strings, so they survive any bundler.
+// `scripts/browser.mjs` generates this module from `browser/`. The assets are inlined as strings, so they survive any
+// bundler.
 
 /** The dashboard's script, `kron.js`. */
 export const script: string;

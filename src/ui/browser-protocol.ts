@@ -1,7 +1,8 @@
 /**
  * The protocol between the browser and the dashboard handler. Types only.
  *
- * The handler serves a single path and routes on the query string, so it can be mounted anywhere, with or without a trailing slash.
+ * The handler serves a single path and routes on the query string, so it can be mounted anywhere, with or without a
+ * trailing slash.
  *
  *     GET  (no query)                  the HTML page
  *     GET  ?file=kron.js               also kron.css and kron.svg
@@ -10,9 +11,10 @@
  *     POST ?call=timer.get&tenant=…    an operation's input → its output; lists come back as `{ items }`, 500 at most
  *     POST ?pulse&tenant=…             → one `Pulse` per second as JSON Lines, until the token is no longer valid
  *
- * Every POST carries `x-kron: 1`, which cross-site pages can't send, and `x-kron-token` if the browser has a token. That leaves
- * `authorization` free for a proxy's basic authentication. Behind a proxy that buffers responses, the browser polls `?call=pulse`. Kron
- * sets no cookies. IDs are relative to `tenant`, which defaults to the viewer's own tenant, if any.
+ * Every POST carries `x-kron: 1`, which cross-site pages can't send, and `x-kron-token` if the browser has a token.
+ * That leaves `authorization` free for a proxy's basic authentication. Behind a proxy that buffers responses, the
+ * browser polls `?call=pulse`. Kron sets no cookies. IDs are relative to `tenant`, which defaults to the viewer's own
+ * tenant, if any.
  */
 
 import type { OutputOf } from "../api/contract/operations.ts";
@@ -29,7 +31,10 @@ export interface Session {
   readonly canChange: boolean;
   /** The tenant the viewer is restricted to, if any. */
   readonly tenant: string | null;
-  /** A short name for this instance, or the viewer's tenant. `source` is the data directory or store, and is hidden from tenants. */
+  /**
+   * A short name for this instance, or the viewer's tenant. `source` is the data directory or store, and is hidden from
+   * tenants.
+   */
   readonly title: string;
   readonly source: string | null;
   readonly version: string;

@@ -1,9 +1,9 @@
 /**
- * The dashboard's request handler. It serves the page and forwards the browser's calls to the operations in `api/contract/operations.ts`,
- * enforcing the viewer's role and tenant. `browser-protocol.ts` lists the requests.
+ * The dashboard's request handler. It serves the page and forwards the browser's calls to the operations in
+ * `api/contract/operations.ts`, enforcing the viewer's role and tenant. `browser-protocol.ts` lists the requests.
  *
- * It's independent of any framework or authentication scheme. `kron ui` (`on-loopback.ts`), the server (`on-server.ts`), and `dashboard()`
- * (`../ui.ts`) each supply a `Backend`.
+ * It's independent of any framework or authentication scheme. `kron ui` (`on-loopback.ts`), the server
+ * (`on-server.ts`), and `dashboard()` (`../ui.ts`) each supply a `Backend`.
  */
 
 import { type Operation, operations } from "../api/contract/operations.ts";
@@ -54,8 +54,8 @@ export interface Viewer {
 }
 
 /**
- * The allowlist of operations that the browser may call. They can rerun or copy existing work, but none of them changes what a timer
- * runs or adds a new target, so a stolen login can't be used to run arbitrary code.
+ * The allowlist of operations that the browser may call. They can rerun or copy existing work, but none of them changes
+ * what a timer runs or adds a new target, so a stolen login can't be used to run arbitrary code.
  */
 export const allowedOperations = [
   ...(["timer.get", "timer.next", "timer.history", "run.list", "run.status"] as const),
@@ -82,7 +82,8 @@ export interface DashboardCall {
 export interface Backend<Native, ViewerType extends Viewer = Viewer> {
   readonly login: Login;
   /**
-   * Allowed host names, in addition to IP addresses and localhost. Undefined allows any name, for when a TLS certificate vouches for it.
+   * Allowed host names, in addition to IP addresses and localhost. Undefined allows any name, for when a TLS
+   * certificate vouches for it.
    */
   readonly hostNames: ReadonlySet<string> | undefined;
   /** A real clock, even if the scheduler uses a virtual one. */
@@ -106,7 +107,10 @@ const maxConcurrentCalls = 64;
 const maxPulseStreams = 500;
 const pulseMs = 1_000;
 const deadlineMs = 60_000;
-/** With app-provided login, open streams are reauthenticated after this many pulses. Tokens are checked before every pulse. */
+/**
+ * With app-provided login, open streams are reauthenticated after this many pulses. Tokens are checked before every
+ * pulse.
+ */
 const pulsesPerCheck = 5;
 const maxListItems = 500;
 /** The time budget for incremental queries. The browser shows the partial result and polls for the rest. */
@@ -230,7 +234,8 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
     viewerTenant: Tenant,
   ): AsyncGenerator<string, void> {
     const { signal } = request;
-    // Acquired here because `finally` never runs if the generator isn't started. If the quota has since filled, the browser reconnects.
+    // Acquired here because `finally` never runs if the generator isn't started. If the quota has since filled, the
+    // browser reconnects.
     if (!this.#streams.tryAcquire(viewerTenant)) return;
 
     try {
@@ -280,8 +285,9 @@ const hostHints: Readonly<Record<Login, string>> = {
 };
 
 /**
- * Guards against DNS rebinding (see `isAllowedHostName`). Kron doesn't know a host app's domain names, so inside an app it serves the page,
- * which contains no data, under any name. It also accepts calls from any HTTPS origin, whose certificate vouches for the name.
+ * Guards against DNS rebinding (see `isAllowedHostName`). Kron doesn't know a host app's domain names, so inside an app
+ * it serves the page, which contains no data, under any name. It also accepts calls from any HTTPS origin, whose
+ * certificate vouches for the name.
  */
 function isAllowedHost(
   { method, header }: DashboardRequest<unknown>,
@@ -296,7 +302,10 @@ function isAllowedHost(
   return isAllowedHostName(origin?.replace("http://", "") ?? header("host"), hostNames);
 }
 
-/** Guards against CSRF. Browsers send `x-kron` cross-site only if CORS allows it, and they report where each request came from. */
+/**
+ * Guards against CSRF. Browsers send `x-kron` cross-site only if CORS allows it, and they report where each request
+ * came from.
+ */
 function isSameOrigin(
   { header }: DashboardRequest<unknown>,
   { hostNames, login }: Pick<Backend<unknown>, "hostNames" | "login">,
@@ -313,7 +322,10 @@ function isSameOrigin(
   return isTrusted && isOwnOrigin(header("origin"), forwarded);
 }
 
-/** Returns the viewer's token as an `Authorization` value. The page sends `x-kron-token`, but a proxy that logs users in may send either. */
+/**
+ * Returns the viewer's token as an `Authorization` value. The page sends `x-kron-token`, but a proxy that logs users in
+ * may send either.
+ */
 export function getAuthorization({ header }: Pick<DashboardRequest<unknown>, "header">): string | undefined {
   const token = header("x-kron-token");
   return token === undefined ? header("authorization") : `Bearer ${token}`;

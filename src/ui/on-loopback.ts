@@ -1,6 +1,7 @@
 /**
- * Serves the dashboard on 127.0.0.1 for `kron ui`. Other users on the machine can reach the port, so a browser must present a one-time
- * link, which it exchanges for a token. The newest `maxTokens` tokens stay valid until the process exits.
+ * Serves the dashboard on 127.0.0.1 for `kron ui`. Other users on the machine can reach the port, so a browser must
+ * present a one-time link, which it exchanges for a token. The newest `maxTokens` tokens stay valid until the process
+ * exits.
  */
 
 import { createHash, randomBytes } from "node:crypto";

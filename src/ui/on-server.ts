@@ -1,4 +1,7 @@
-/** Serves the dashboard at a server's `/ui`, using the same tokens, roles, tenants, rate limits, and audit log as its API. */
+/**
+ * Serves the dashboard at a server's `/ui`, using the same tokens, roles, tenants, rate limits, and audit log as its
+ * API.
+ */
 
 import type { IncomingMessage, RequestListener } from "node:http";
 import { callOperation } from "../api/contract/call-operation.ts";

@@ -5,7 +5,10 @@ import { promisify } from "node:util";
 import { gzip } from "node:zlib";
 import { icon, script, style } from "./assets.js";
 
-/** Sent with every response. The page can't load third-party resources, run inline scripts, inject HTML from strings, or be framed. */
+/**
+ * Sent with every response. The page can't load third-party resources, run inline scripts, inject HTML from strings, or
+ * be framed.
+ */
 export const securityHeaders = {
   "content-security-policy": [
     ...["default-src 'none'", "script-src 'self'", "style-src 'self'", "img-src 'self'", "connect-src 'self'"],

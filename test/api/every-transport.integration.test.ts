@@ -1,4 +1,7 @@
-/** Runs the same queries and changes in-process, over the socket, over HTTP, offline against the files, and through the CLI. */
+/**
+ * Runs the same queries and changes in-process, over the socket, over HTTP, offline against the files, and through the
+ * CLI.
+ */
 
 import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

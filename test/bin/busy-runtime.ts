@@ -1,8 +1,8 @@
 /**
  * A runtime that writes as fast as it can, for testing live backups: `node busy-runtime.js <directory> <lmdb|file>`.
  *
- * Checkpoints and segments are small, so the journal and snapshot change constantly. It schedules `n-1`, `n-2`, and so on, and periodically
- * prints the highest durable number. The `busy` timer retains its entire history.
+ * Checkpoints and segments are small, so the journal and snapshot change constantly. It schedules `n-1`, `n-2`, and so
+ * on, and periodically prints the highest durable number. The `busy` timer retains its entire history.
  */
 
 import { writeSync } from "node:fs";

@@ -27,8 +27,8 @@ export const shimScriptBody = `exec "${process.execPath}" "${programPath}" "$@"`
 let batch: KronBatch | undefined;
 
 /**
- * Runs `kron` synchronously. `KRON_HOME` and the color variables are unset unless `env` sets them. Commands without `input` share one
- * lazily started process.
+ * Runs `kron` synchronously. `KRON_HOME` and the color variables are unset unless `env` sets them. Commands without
+ * `input` share one lazily started process.
  */
 export function kron(args: readonly string[], env: Readonly<Record<string, string>> = {}, input = ""): Result {
   if (input === "") {
@@ -49,8 +49,8 @@ export function kron(args: readonly string[], env: Readonly<Record<string, strin
 const instrumentedCommands = new Set<string>();
 
 /**
- * Picks the build and environment for a command. Coverage doubles a command's run time, so only the first use of each combination of
- * subcommands and flags is instrumented.
+ * Picks the build and environment for a command. Coverage doubles a command's run time, so only the first use of each
+ * combination of subcommands and flags is instrumented.
  */
 export function programFor(args: readonly string[]): { readonly path: string; readonly variables: NodeJS.ProcessEnv } {
   const signature = args.filter((arg) => /^[a-z-]+$/.test(arg)).join(" ");

@@ -1,4 +1,6 @@
-/** Tests the `kron completion` scripts in real shells, both by calling their functions and by typing into a terminal. */
+/**
+ * Tests the `kron completion` scripts in real shells, both by calling their functions and by typing into a terminal.
+ */
 
 import { spawnSync } from "node:child_process";
 import { chmodSync, existsSync, mkdirSync, writeFileSync } from "node:fs";
@@ -85,7 +87,10 @@ done`;
 
 type Case = readonly [line: string, completions: readonly string[]];
 
-/** Asserts the completions for each line. Completion gives up when `kron` takes more than two seconds, so mismatches are retried. */
+/**
+ * Asserts the completions for each line. Completion gives up when `kron` takes more than two seconds, so mismatches are
+ * retried.
+ */
 async function expectCompletions(
   getCompletions: (lines: readonly string[]) => string[][],
   expected: readonly Case[],

@@ -1,6 +1,6 @@
 /**
- * A runtime for CLI tests to control: `node controlled-runtime.js <directory> [<extra timer count>]`. Prints `ready`, and later a line each
- * for shutdown and exit. Exits after a shutdown or when stdin closes.
+ * A runtime for CLI tests to control: `node controlled-runtime.js <directory> [<extra timer count>]`. Prints `ready`,
+ * and later a line each for shutdown and exit. Exits after a shutdown or when stdin closes.
  */
 
 import { quiet } from "../../scripts/harness/quiet.ts";

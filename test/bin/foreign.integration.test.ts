@@ -28,7 +28,10 @@ async function addTimers(instance: Kron, prefix: string, count: number, mark = "
   }
 }
 
-/** Creates a directory as a crash would leave it, with both snapshot generations and segments before and after the latest one. */
+/**
+ * Creates a directory as a crash would leave it, with both snapshot generations and segments before and after the
+ * latest one.
+ */
 async function fullDirectory(kind: SnapshotKind, name: string): Promise<string> {
   const written = join(scratchDirectory(), "data");
   const dataDir = join(scratchDirectory(), "data");
@@ -82,7 +85,9 @@ async function startCode(dataDir: string): Promise<string> {
   return "none";
 }
 
-/** Lists the files that must survive a failed start. Ignores quarantined snapshots and the preallocated next segment. */
+/**
+ * Lists the files that must survive a failed start. Ignores quarantined snapshots and the preallocated next segment.
+ */
 function filesOf(dataDir: string): string[] {
   return readdirSync(dataDir)
     .filter((name) => !name.includes(".damaged-") && name !== "kron.aof.next")

@@ -1,6 +1,6 @@
 /**
- * A runtime with `keepAlive: false`: `node idle-runtime.js <directory>`. Prints `ready`, and exits when stdin closes because nothing else
- * keeps the process alive.
+ * A runtime with `keepAlive: false`: `node idle-runtime.js <directory>`. Prints `ready`, and exits when stdin closes
+ * because nothing else keeps the process alive.
  */
 
 import { quiet } from "../../scripts/harness/quiet.ts";

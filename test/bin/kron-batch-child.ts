@@ -1,6 +1,6 @@
 /**
- * The child process behind `kron-batch.ts`. Runs commands one at a time, and treats a command as finished when the event loop is empty,
- * just as a separate process would.
+ * The child process behind `kron-batch.ts`. Runs commands one at a time, and treats a command as finished when the
+ * event loop is empty, just as a separate process would.
  */
 
 import { readSync, writeSync } from "node:fs";

@@ -35,7 +35,10 @@ export class LiveProcess {
     });
   }
 
-  /** Resolves with the first matching stdout line, including lines already printed. Rejects if the process exits without one. */
+  /**
+   * Resolves with the first matching stdout line, including lines already printed. Rejects if the process exits without
+   * one.
+   */
   async line(pattern: RegExp): Promise<string> {
     for (;;) {
       const line = this.lines.find((candidate) => pattern.test(candidate));

@@ -1,8 +1,8 @@
 /**
  * A runtime for tests to inspect from outside: `node live-runtime.js <directory> [checkpoints]`.
  *
- * Prints `ready` once a never-ending run has started, then keeps writing until it's killed or stdin closes. With `checkpoints`, it also
- * checkpoints and deletes segments constantly.
+ * Prints `ready` once a never-ending run has started, then keeps writing until it's killed or stdin closes. With
+ * `checkpoints`, it also checkpoints and deletes segments constantly.
  */
 
 import { quiet } from "../../scripts/harness/quiet.ts";

@@ -11,8 +11,8 @@ import { scratchDirectory } from "./command-line.ts";
 export const busyRuns = 1_500;
 
 /**
- * Creates a cleanly shut down data directory with an up-to-date snapshot, an older snapshot, and a journal whose first entries have been
- * deleted. `busy` has 1,500 history rows, `own` retains 5, and `flaky` has failed.
+ * Creates a cleanly shut down data directory with an up-to-date snapshot, an older snapshot, and a journal whose first
+ * entries have been deleted. `busy` has 1,500 history rows, `own` retains 5, and `flaky` has failed.
  */
 export async function snapshotDirectory(snapshot: "lmdb" | "file"): Promise<string> {
   const dataDir = join(scratchDirectory(), "data");
@@ -51,7 +51,8 @@ export async function snapshotDirectory(snapshot: "lmdb" | "file"): Promise<stri
   }
   await runtime.shutdown();
 
-  // The last checkpoint may have been copied, which leaves no entries between the snapshots. Add a few segments of them.
+  // The last checkpoint may have been copied, which leaves no entries between the snapshots. Add a few segments of
+  // them.
   const filler = new Kron({ dataDir, snapshot, logger: quiet, segmentSize: 65_536, history: { count: 100_000 } });
   await filler.start();
   for (const length of [60_000, 60_001, 1_000]) await filler.update("flaky", { payload: "p".repeat(length) });

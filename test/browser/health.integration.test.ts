@@ -1,4 +1,7 @@
-/** Checks in Chromium that an issue from each health check appears on the Overview and then clears, on files and on PostgreSQL. */
+/**
+ * Checks in Chromium that an issue from each health check appears on the Overview and then clears, on files and on
+ * PostgreSQL.
+ */
 
 import { once } from "node:events";
 import { createServer } from "node:http";
@@ -40,7 +43,8 @@ async function playInBrowser({ options, play }: Scenario, storage: KronOptions):
   const expect = async (...expected: readonly string[]): Promise<HealthIssue> => {
     const health = await kron.health();
     assert.equal(summarize(health), expected);
-    // Reload, because the page polls in real time, and must not be polling while the virtual clock waits for things to settle.
+    // Reload, because the page polls in real time, and must not be polling while the virtual clock waits for things to
+    // settle.
     await page.goto(`http://127.0.0.1:${(server.address() as AddressInfo).port}/#/overview`);
     const [issue] = health.issues;
     if (issue === undefined) {

@@ -1,6 +1,6 @@
 /**
- * The Queues, Queue, and Job screens in Chromium. Each action is verified by its effect on the jobs, on files and on PostgreSQL. Every
- * test gets its own queue.
+ * The Queues, Queue, and Job screens in Chromium. Each action is verified by its effect on the jobs, on files and on
+ * PostgreSQL. Every test gets its own queue.
  */
 
 import { once } from "node:events";
@@ -106,7 +106,10 @@ class App {
     await until(async () => (await this.kron.status(id))?.state === state, `${id} is ${state}`);
   }
 
-  /** Resumes the queue and runs a sentinel job through it, so that everything due has run. Returns the other attempts' job IDs, in order. */
+  /**
+   * Resumes the queue and runs a sentinel job through it, so that everything due has run. Returns the other attempts'
+   * job IDs, in order.
+   */
   async drain(queue: string): Promise<string[]> {
     await this.kron.queue(queue).resume();
     const last = await this.kron.enqueue(queue, { behavior: "succeed" }, { priority: 1_000 });
@@ -136,7 +139,10 @@ const recipes = {
 
 const editLabel = "Edit payload and run…";
 
-/** Every button on the Job screen: the job's state, the button, its confirmation, the final state, and the total number of attempts. */
+/**
+ * Every button on the Job screen: the job's state, the button, its confirmation, the final state, and the total number
+ * of attempts.
+ */
 const jobActions: readonly (readonly [keyof typeof recipes, string, string | undefined, string, number])[] = [
   ["waiting", "Cancel job…", "Cancel job", "cancelled", 0],
   ["waiting", "Move to front", undefined, "completed", 1],
@@ -433,7 +439,8 @@ test(
 test("files", "a refresh that finishes during navigation doesn't leave the old queue on screen", async (app, queue) => {
   const next = app.addQueue();
   await app.open(`queue/${queue}`);
-  // Changes the URL just before a refresh is rendered, and dispatches `hashchange` in a later task, as the browser does.
+  // Changes the URL just before a refresh is rendered, and dispatches `hashchange` in a later task, as the browser
+  // does.
   await rig.page.evaluate(`new Promise((resolve) => {
     const { json } = Response.prototype;
     Response.prototype.json = async function () {

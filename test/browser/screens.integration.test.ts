@@ -1,6 +1,7 @@
 /**
- * The dashboard in Chromium, against a real Kron instance (`shop.ts`). The tests share one browser and one shop, and depend on their order. A
- * test also fails if the page throws, violates its Content-Security-Policy, or contacts another server.
+ * The dashboard in Chromium, against a real Kron instance (`shop.ts`). The tests share one browser and one shop, and
+ * depend on their order. A test also fails if the page throws, violates its Content-Security-Policy, or contacts
+ * another server.
  */
 
 import { join } from "node:path";
@@ -185,7 +186,8 @@ test("keeps jobs out of Timers, and elides the middle of a long ID", async () =>
 
 test("views, rows, search and timeline marks are all keyboard accessible", async () => {
   await open("overview");
-  // The previous screen stays up while the next one loads, so wait for the title rather than for text that both might have.
+  // The previous screen stays up while the next one loads, so wait for the title rather than for text that both might
+  // have.
   await page.keyboard.press("3");
   await waitForTitle("Timers");
   for (const key of ["j", "j", "k", "Enter"]) await page.keyboard.press(key);

@@ -1,4 +1,7 @@
-/** Takes the Overview and Timeline screenshots for the docs, from a real Kron. Run `node dist/test/browser/screenshots.js`. */
+/**
+ * Takes the Overview and Timeline screenshots for the docs, from a real Kron. Run
+ * `node dist/test/browser/screenshots.js`.
+ */
 
 import { inBerlin, startChromium } from "../../scripts/harness/chromium.ts";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";

@@ -1,9 +1,10 @@
 /**
- * A sample shop with a week of history: a real Kron on a virtual clock, with its dashboard on a local port. It backs the browser tests and
- * the README screenshot. The time is 09:41 on Saturday, October 24, 2026, in Berlin, and daylight saving time ends tonight.
+ * A sample shop with a week of history: a real Kron on a virtual clock, with its dashboard on a local port. It backs
+ * the browser tests and the README screenshot. The time is 09:41 on Saturday, October 24, 2026, in Berlin, and daylight
+ * saving time ends tonight.
  *
- * Last night the supplier was down from 01:45 to 03:10, so `stock-import` failed. Kron was down from 04:12 to 04:47, and no process has
- * handled the `erp-order` task since.
+ * Last night the supplier was down from 01:45 to 03:10, so `stock-import` failed. Kron was down from 04:12 to 04:47,
+ * and no process has handled the `erp-order` task since.
  */
 
 import { once } from "node:events";

@@ -1,4 +1,6 @@
-/** The dashboard on PostgreSQL in Chromium, served both by `kron ui --store` and by `dashboard()` in a second process. */
+/**
+ * The dashboard on PostgreSQL in Chromium, served both by `kron ui --store` and by `dashboard()` in a second process.
+ */
 
 import { once } from "node:events";
 import { createServer } from "node:http";

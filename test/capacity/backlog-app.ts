@@ -1,4 +1,6 @@
-/** An app with a backlog of webhooks. Its argument is its `KronOptions` as JSON, and it answers each `Command` over IPC. */
+/**
+ * An app with a backlog of webhooks. Its argument is its `KronOptions` as JSON, and it answers each `Command` over IPC.
+ */
 
 import { createHash } from "node:crypto";
 import { openSync, writeSync } from "node:fs";

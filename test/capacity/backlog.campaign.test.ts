@@ -1,8 +1,9 @@
 /**
- * A backlog that's larger than memory, in real processes. `KRON_BACKLOG_MB` sets its size, and the failovers use half of that.
+ * A backlog that's larger than memory, in real processes. `KRON_BACKLOG_MB` sets its size, and the failovers use half
+ * of that.
  *
- * Every process gets the heap that Node.js chooses in a 512 MB container, and fails the test if the memory that the kernel couldn't
- * reclaim from it ever comes close to that limit.
+ * Every process gets the heap that Node.js chooses in a 512 MB container, and fails the test if the memory that the
+ * kernel couldn't reclaim from it ever comes close to that limit.
  */
 
 import { equal, ok } from "node:assert/strict";

@@ -1,4 +1,6 @@
-/** A spilled payload can be needed almost anywhere. If it can't be read, the state is loaded again, and no job suffers. */
+/**
+ * A spilled payload can be needed almost anywhere. If it can't be read, the state is loaded again, and no job suffers.
+ */
 
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { until } from "../../scripts/harness/deadline.ts";

@@ -30,7 +30,10 @@ async function serve(respond: Parameters<typeof HttpDouble.listen>[0]): Promise<
   return double;
 }
 
-/** Timeouts this long expire only when a test says so, so that they can't race the network. Shorter waits take real time. */
+/**
+ * Timeouts this long expire only when a test says so, so that they can't race the network. Shorter waits take real
+ * time.
+ */
 const deadlineMs = 86_400_000;
 const responseTimeoutMs = 3_600_000;
 const timeouts = new Set<{ readonly ms: number; readonly wake: () => void }>();

@@ -1,6 +1,6 @@
 /**
- * A workload that claims runs and reports their results, sometimes after the lease has expired, and a checker for the responses: a run has
- * one holder at a time and finishes once.
+ * A workload that claims runs and reports their results, sometimes after the lease has expired, and a checker for the
+ * responses: a run has one holder at a time and finishes once.
  */
 
 import { randomUUID } from "node:crypto";
@@ -25,8 +25,9 @@ export type ClaimOutput = "ok" | "rejected";
 export type ClaimCall = Call<ClaimInput, ClaimOutput>;
 
 /**
- * The model of a run. Its state is the current holder's fencing token, or `ended`. A claim must have a higher token than any before it, and
- * a report must have the current one. Any request may be rejected, because a lease can expire at any time.
+ * The model of a run. Its state is the current holder's fencing token, or `ended`. A claim must have a higher token
+ * than any before it, and a report must have the current one. Any request may be rejected, because a lease can expire
+ * at any time.
  */
 export function stepRun(state: string, { input: { kind, token }, output }: ClaimCall): string | undefined {
   if (output === "rejected") return state;
@@ -44,7 +45,10 @@ const leaseMs = 1_000;
 const waitForWorkMs = 300;
 const pauseMs = 100;
 
-/** Workers that each handle one run of the same task at a time. One report in five is delayed until after the lease has expired. */
+/**
+ * Workers that each handle one run of the same task at a time. One report in five is delayed until after the lease has
+ * expired.
+ */
 export class ClaimLoad {
   readonly #recorder = new CallRecorder<ClaimInput, ClaimOutput>();
   readonly #random: Seeded;

@@ -1,7 +1,7 @@
 /**
- * A cluster under load, for fault injection tests. Workers execute a steady stream of runs while clients create, update and read other
- * timers. `stopAndVerify` stops the load and checks the same invariants after any fault: no acknowledged change is lost, every occurrence
- * has one outcome, and all nodes have the same state.
+ * A cluster under load, for fault injection tests. Workers execute a steady stream of runs while clients create, update
+ * and read other timers. `stopAndVerify` stops the load and checks the same invariants after any fault: no acknowledged
+ * change is lost, every occurrence has one outcome, and all nodes have the same state.
  */
 
 import { equal, is, ok } from "uvu/assert";
@@ -20,7 +20,10 @@ const everyMs = 250;
 const recurringIds = ["recurring-1", "recurring-2", "recurring-3"];
 const claimedTimerId = "claimed";
 const workerCount = 3;
-/** If a leader dies before responding to a claim, the run is retried when its lease expires. Allow that any number of times. */
+/**
+ * If a leader dies before responding to a claim, the run is retried when its lease expires. Allow that any number of
+ * times.
+ */
 const retry = { maxAttempts: 1_000, maxInterruptions: 1_000, base: 10, backoff: "fixed" } as const;
 const recurringOptions = {
   every: everyMs,
@@ -29,7 +32,10 @@ const recurringOptions = {
   history: { count: 10_000 },
   misfire: "all",
 } as const;
-/** Errors after which an idempotent change is retried: no node is reachable, the response was lost, or the leader's disk is full. */
+/**
+ * Errors after which an idempotent change is retried: no node is reachable, the response was lost, or the leader's disk
+ * is full.
+ */
 const transientCodes: readonly KronErrorCode[] = ["KRON_UNREACHABLE", "KRON_OUTCOME_UNKNOWN", "KRON_DISK_FULL"];
 const maxLogLines = 20;
 const maxLogLineChars = 500;
@@ -123,7 +129,9 @@ export class ClusterLab {
     }, `${id} is acknowledged`);
   }
 
-  /** Stops the workload, verifies the invariants, and shuts the nodes down. Every node must be running and reachable. */
+  /**
+   * Stops the workload, verifies the invariants, and shuts the nodes down. Every node must be running and reachable.
+   */
   async stopAndVerify(): Promise<WorkloadCounts> {
     const { client, nodes } = this;
     this.#isStopping = true;

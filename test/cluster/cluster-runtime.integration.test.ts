@@ -1,4 +1,7 @@
-/** Full runtimes as cluster nodes. Timers created on the leader run, survive a failover, and reach every node's data directory. */
+/**
+ * Full runtimes as cluster nodes. Timers created on the leader run, survive a failover, and reach every node's data
+ * directory.
+ */
 
 import { rejects } from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -213,7 +216,8 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
     const payload = "x".repeat(200_000);
     await Promise.all([1, 2, 3, 4].map((index) => leader.schedule(`t${round}-${index}`, { every: "1h", payload })));
   }
-  // The leader retains the entries that a recently active node needs, which would let node 3 catch up without a snapshot.
+  // The leader retains the entries that a recently active node needs, which would let node 3 catch up without a
+  // snapshot.
   const isInactive = (): boolean => leader.journal.membership?.status.progress.get(3)?.recentActive === false;
   await until(isInactive, "the leader considers node 3 inactive");
   for (const node of [first, second]) {
@@ -247,7 +251,8 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
     await third.host.close(5_000);
     markBehind(third.directory, nodeDisk);
     await third.start();
-    // The snapshot from the previous fetch is missing entries that this node has acknowledged since, so it mustn't be reused.
+    // The snapshot from the previous fetch is missing entries that this node has acknowledged since, so it mustn't be
+    // reused.
     ok(third.host.snapshots.snapshotIndex >= index, `the snapshot includes ${id}`);
     // New entries follow the snapshot, so they mustn't trigger another fetch.
     for (let number = 0; number < 200; number += 1) await leader.schedule(`${id}-${number}`, { every: "1h" });

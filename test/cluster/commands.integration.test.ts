@@ -81,14 +81,16 @@ function whileFirstNodeLeads(check: () => Promise<void>): Promise<void> {
 }
 
 test.before(async () => {
-  // The servers inherit this. The edge profile doubles the election timeout, so a busy machine is less likely to depose a healthy leader.
+  // The servers inherit this. The edge profile doubles the election timeout, so a busy machine is less likely to depose
+  // a healthy leader.
   process.env.KRON_PROFILE = "edge";
   const nodes = await startCluster();
   leader = await leaderOf(nodes);
   [follower, otherFollower] = nodes.filter((node) => node !== leader) as [ServerProcess, ServerProcess];
 });
 
-// A busy machine can cause an election between tests. The tests after the token is replaced don't depend on which node leads.
+// A busy machine can cause an election between tests. The tests after the token is replaced don't depend on which node
+// leads.
 test.beforeEach(async () => {
   if (adminToken === token) await ensureFirstNodeLeads([leader, follower, otherFollower]);
 });
@@ -217,7 +219,10 @@ test("a token that's created on one node replaces the cluster token on all of th
   });
 });
 
-/** How much each node had logged when the leader was killed. On a busy machine, a node may have been briefly lost before. */
+/**
+ * How much each node had logged when the leader was killed. On a busy machine, a node may have been briefly lost
+ * before.
+ */
 const logOffsets = new Map<ServerProcess, number>();
 
 test("a command waits for a new leader", async () => {

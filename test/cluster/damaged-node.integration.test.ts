@@ -1,4 +1,7 @@
-/** A node with a corrupt journal may have lost entries that it acknowledged, so it mustn't vote until it has recovered them. */
+/**
+ * A node with a corrupt journal may have lost entries that it acknowledged, so it mustn't vote until it has recovered
+ * them.
+ */
 
 import { closeSync, openSync, writeSync } from "node:fs";
 import { join } from "node:path";

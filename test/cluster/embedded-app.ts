@@ -1,4 +1,7 @@
-/** One board's app in an embedded cluster, controlled by `embedded-lab.ts`. It writes what it observes to a ledger outside of Kron. */
+/**
+ * One board's app in an embedded cluster, controlled by `embedded-lab.ts`. It writes what it observes to a ledger
+ * outside of Kron.
+ */
 
 import { appendFileSync } from "node:fs";
 import { Ledger } from "../races/ledger.ts";

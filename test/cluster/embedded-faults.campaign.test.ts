@@ -1,4 +1,7 @@
-/** Injects each fault in turn into an embedded cluster under load. `npm run cluster -- --embedded` runs longer, randomized campaigns. */
+/**
+ * Injects each fault in turn into an embedded cluster under load. `npm run cluster -- --embedded` runs longer,
+ * randomized campaigns.
+ */
 
 import { Seeded, seedFromEnvironment } from "../support/seeded.ts";
 import { suite } from "../support/suite.ts";

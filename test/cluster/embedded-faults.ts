@@ -17,7 +17,10 @@ const faketime = (existsSync("/usr/lib") ? readdirSync("/usr/lib") : [])
 /** Why `wrongClock` can't be injected on this machine, if it can't. */
 export const wrongClockSkipReason = faketime === undefined ? "libfaketime is not installed" : undefined;
 
-/** How long a fault lasts after the other apps have recovered. The longest outlasts an app's lease and a link's receipt timeout. */
+/**
+ * How long a fault lasts after the other apps have recovered. The longest outlasts an app's lease and a link's receipt
+ * timeout.
+ */
 const lingerMs = [0, 0, 3_000, 12_000] as const;
 
 /** Each function injects a fault, and asserts that the unaffected apps make progress during it. */

@@ -1,4 +1,7 @@
-/** Three apps with `new Kron({ cluster })`, each in its own process, and a checker that compares their ledger with Kron's history. */
+/**
+ * Three apps with `new Kron({ cluster })`, each in its own process, and a checker that compares their ledger with
+ * Kron's history.
+ */
 
 import assert from "node:assert/strict";
 import { type ChildProcess, fork } from "node:child_process";
@@ -117,8 +120,8 @@ export class EmbeddedLab {
   }
 
   /**
-   * Starts three apps, and waits until all of their nodes are voters. Without `network`, they connect directly. With `raceSeed`, the load
-   * includes the racing workload.
+   * Starts three apps, and waits until all of their nodes are voters. Without `network`, they connect directly. With
+   * `raceSeed`, the load includes the racing workload.
    */
   static async start(options: KronOptions = {}, network?: NodeNetwork, raceSeed?: number): Promise<EmbeddedLab> {
     const allocate = async (name: string) => [name, await (network?.allocate() ?? allocateEndpoints())] as const;

@@ -1,6 +1,6 @@
 /**
- * Injects each fault in turn into a cluster of real processes under load. `npm run cluster` runs longer, randomized campaigns. Two of the
- * three servers have slow disks, which covers both a slow leader and a slow follower.
+ * Injects each fault in turn into a cluster of real processes under load. `npm run cluster` runs longer, randomized
+ * campaigns. Two of the three servers have slow disks, which covers both a slow leader and a slow follower.
  */
 
 import { equal } from "uvu/assert";

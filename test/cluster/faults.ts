@@ -8,7 +8,10 @@ import { leaderOf, nodesOf, type ServerProcess, startServer, waitForVoters, wait
 
 /** Long enough for an election, or for an isolated leader to step down. */
 const disruptionMs = 3_500;
-/** When to kill the leader, relative to a due time: just before it, while the run is being committed, or while a worker has the run. */
+/**
+ * When to kill the leader, relative to a due time: just before it, while the run is being committed, or while a worker
+ * has the run.
+ */
 const killOffsetsMs = [-2, 0, 2, 6, 20] as const;
 
 /** Each function injects a fault and asserts how the cluster behaves during it. */

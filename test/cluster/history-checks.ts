@@ -66,7 +66,9 @@ export async function checkJob(client: Client, id: string, executions: Execution
   checkRuns(id, history, executions);
 }
 
-/** Asserts that the history matches the workers' executions, and that fencing tokens increase across attempts and runs. */
+/**
+ * Asserts that the history matches the workers' executions, and that fencing tokens increase across attempts and runs.
+ */
 function checkRuns(id: string, history: readonly HistoryEntry[], executions: Executions): void {
   const all = executions.of(id);
   is(new Set(all.map(({ fencingToken }) => fencingToken)).size, all.length, `${id}: no token was issued twice`);

@@ -1,7 +1,8 @@
 /**
- * A linearizability checker. It searches for an order of calls that explains every response, where each call takes effect at a single
- * instant between its start and its end (Herlihy and Wing, "Linearizability", 1990). Calls are linearized just in time, when one of them
- * returns, so finished calls are never revisited (Lowe, "Testing for linearizability", 2017).
+ * A linearizability checker. It searches for an order of calls that explains every response, where each call takes
+ * effect at a single instant between its start and its end (Herlihy and Wing, "Linearizability", 1990). Calls are
+ * linearized just in time, when one of them returns, so finished calls are never revisited (Lowe, "Testing for
+ * linearizability", 2017).
  */
 
 /** A recorded call. `startedAt` and `endedAt` come from one logical clock, so no two finite values are equal. */
@@ -15,7 +16,10 @@ export interface Call<Input, Output> {
   readonly endedAt: number;
 }
 
-/** Returns the state after `call`, or undefined if its output is impossible in `state`. Equal states must be equal strings. */
+/**
+ * Returns the state after `call`, or undefined if its output is impossible in `state`. Equal states must be equal
+ * strings.
+ */
 export type Step<Input, Output> = (state: string, call: Call<Input, Output>) => string | undefined;
 
 /** One possible linearization of the history so far. */

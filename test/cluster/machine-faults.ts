@@ -1,4 +1,7 @@
-/** Faults that need a `MachineNetwork`, in addition to those in `faults.ts`. Each one restores the cluster before it returns. */
+/**
+ * Faults that need a `MachineNetwork`, in addition to those in `faults.ts`. Each one restores the cluster before it
+ * returns.
+ */
 
 import type { ClusterLab } from "./cluster-lab.ts";
 import { waitUntilHealthy } from "./faults.ts";

@@ -1,10 +1,10 @@
 /**
- * Simulates a machine per node with network namespaces, joined by a bridge that this process is also attached to. Faults behave as they do
- * on a real network: packets are dropped silently and TCP retransmits. See `test/support/private-network.ts` for how this process gets a
- * namespace of its own.
+ * Simulates a machine per node with network namespaces, joined by a bridge that this process is also attached to.
+ * Faults behave as they do on a real network: packets are dropped silently and TCP retransmits. See
+ * `test/support/private-network.ts` for how this process gets a namespace of its own.
  *
- * Cutting one direction of a link also drops the ACKs for the other direction, so TCP soon stalls both ways. For a true one-way cut, use
- * `proxy-network.ts`.
+ * Cutting one direction of a link also drops the ACKs for the other direction, so TCP soon stalls both ways. For a true
+ * one-way cut, use `proxy-network.ts`.
  */
 
 import { type ChildProcessByStdio, execFileSync, spawn } from "node:child_process";

@@ -1,6 +1,6 @@
 /**
- * The network between a test's nodes. `proxy-network.ts` implements it with loopback proxies and works everywhere. `machine-network.ts` uses
- * network namespaces where they're available.
+ * The network between a test's nodes. `proxy-network.ts` implements it with loopback proxies and works everywhere.
+ * `machine-network.ts` uses network namespaces where they're available.
  */
 
 /** The secret that all test clusters use. */

@@ -1,6 +1,6 @@
 /**
- * A loopback network in which each node sits behind a TCP proxy that can delay or block traffic. Nodes use a separate connection for each
- * direction, so a link can be cut one way. The proxy terminates TLS, to find out who is calling.
+ * A loopback network in which each node sits behind a TCP proxy that can delay or block traffic. Nodes use a separate
+ * connection for each direction, so a link can be cut one way. The proxy terminates TLS, to find out who is calling.
  */
 
 import type { Server, Socket } from "node:net";

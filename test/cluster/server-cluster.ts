@@ -106,7 +106,10 @@ export async function startServer(
   return server;
 }
 
-/** Starts a cluster, and resolves once all nodes are voters and the first is the leader. `env` applies to every node but the first. */
+/**
+ * Starts a cluster, and resolves once all nodes are voters and the first is the leader. `env` applies to every node but
+ * the first.
+ */
 export async function startCluster(
   network: NodeNetwork = new ProxyNetwork(),
   count = 3,
@@ -181,8 +184,8 @@ export async function leaderOf(nodes: readonly ServerProcess[]): Promise<ServerP
 }
 
 /**
- * Creates a timer that never runs, on whichever of `nodes` is the leader. Retries until the change is acknowledged, because a busy machine
- * can miss the client's short deadline or cause an election.
+ * Creates a timer that never runs, on whichever of `nodes` is the leader. Retries until the change is acknowledged,
+ * because a busy machine can miss the client's short deadline or cause an election.
  */
 export async function addTimer(nodes: readonly ServerProcess[], id: string, payload?: string): Promise<void> {
   await until(async () => {

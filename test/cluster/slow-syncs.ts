@@ -1,4 +1,6 @@
-/** Preload this with `node --import` to simulate a slow disk. It adds `SLOW_SYNC_MS` to every asynchronous `fdatasync`. */
+/**
+ * Preload this with `node --import` to simulate a slow disk. It adds `SLOW_SYNC_MS` to every asynchronous `fdatasync`.
+ */
 
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";

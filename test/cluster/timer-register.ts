@@ -1,6 +1,6 @@
 /**
- * Uses a timer as a register with two fields, its payload and its timeout, which clients read and write concurrently. The timer is never
- * due. Writes are never retried, because a retry could take effect twice.
+ * Uses a timer as a register with two fields, its payload and its timeout, which clients read and write concurrently.
+ * The timer is never due. Writes are never retried, because a retry could take effect twice.
  */
 
 import { parseAddresses } from "../../src/client/connection-options.ts";
@@ -21,7 +21,10 @@ export type RegisterInput =
   | { readonly kind: "DELETE" }
   | { readonly kind: "GET" };
 
-/** For a write, whether the timer existed (`unchanged` means it already had these values). For a read, the `payload/timeout` it saw. */
+/**
+ * For a write, whether the timer existed (`unchanged` means it already had these values). For a read, the
+ * `payload/timeout` it saw.
+ */
 export type RegisterOutput = "existed" | "unchanged" | "absent" | "not found" | `read ${number}/${number}`;
 export type RegisterCall = Call<RegisterInput, RegisterOutput>;
 
@@ -54,7 +57,10 @@ const definiteErrors: readonly KronErrorCode[] = [
 ];
 const indefiniteErrors: readonly KronErrorCode[] = ["KRON_DISCONNECTED", "KRON_DEADLINE", "KRON_OUTCOME_UNKNOWN"];
 const deadlineMs = 8_000;
-/** Long enough that the timer is never due. It's recurring because, unlike a job, it can't be edited once it's cancelled. */
+/**
+ * Long enough that the timer is never due. It's recurring because, unlike a job, it can't be edited once it's
+ * cancelled.
+ */
 const every = "365d";
 const maxCalls = 100;
 /** Each call with an unknown outcome doubles the checker's search space. */
@@ -64,8 +70,8 @@ const pauseMs = 20;
 type Recorder = CallRecorder<RegisterInput, RegisterOutput>;
 
 /**
- * Clients that all use the same timer, writing through the leader and each reading from a different node. They move on to a new timer
- * periodically to keep the histories short.
+ * Clients that all use the same timer, writing through the leader and each reading from a different node. They move on
+ * to a new timer periodically to keep the histories short.
  */
 export class RegisterLoad {
   readonly #recorders: Recorder[] = [];

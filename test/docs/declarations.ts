@@ -16,7 +16,10 @@ export interface Declaration {
 const typesDirectory = "dist/types";
 const read = (name: string): string => readFileSync(repositoryPath(`${typesDirectory}/${name}.d.cts`), "utf8");
 
-/** Returns an entry point's named exports, sorted by name. The default export is an alias of one of them, so it's skipped. */
+/**
+ * Returns an entry point's named exports, sorted by name. The default export is an alias of one of them, so it's
+ * skipped.
+ */
 export function exportsOf(entry: "index" | "client" | "testing"): Declaration[] {
   const text = read(entry);
   const lists = [...text.matchAll(/^export (?:type )?\{([^}]*)\}/gm)].map(([, names = ""]) => names.split(","));

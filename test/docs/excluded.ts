@@ -1,6 +1,6 @@
 /**
- * Commands and snippets in the docs that the page tests don't run, each with a reason. `what` is a prefix of the command, or of a code
- * block's first line. A stale entry fails the tests.
+ * Commands and snippets in the docs that the page tests don't run, each with a reason. `what` is a prefix of the
+ * command, or of a code block's first line. A stale entry fails the tests.
  */
 
 /** A command or code block that isn't run. */

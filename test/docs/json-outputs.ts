@@ -1,4 +1,7 @@
-/** Collects the CLI's JSON output and turns it into a TypeScript program that assigns each output to its documented type. */
+/**
+ * Collects the CLI's JSON output and turns it into a TypeScript program that assigns each output to its documented
+ * type.
+ */
 
 import * as assert from "uvu/assert";
 import { resolveCommand } from "../bin/command-tree.ts";
@@ -11,7 +14,10 @@ export interface OutputTypes {
   readonly line: string | undefined;
 }
 
-/** Reads the documented types from a page's tables, keyed by command. A cell like "`kron timer pause`, `resume`" names two commands. */
+/**
+ * Reads the documented types from a page's tables, keyed by command. A cell like "`kron timer pause`, `resume`" names
+ * two commands.
+ */
 export function typesOfCommands(path: string): Map<string, OutputTypes> {
   const types = new Map<string, OutputTypes>();
   for (const [commands = "", json = "", line = ""] of [...tablesOf(path).values()].flat()) {
@@ -90,7 +96,10 @@ export class JsonOutputs {
     );
   }
 
-  /** Returns the program: an import of the module `types`, then one output per line. `commandAt` maps a line number back to its command. */
+  /**
+   * Returns the program: an import of the module `types`, then one output per line. `commandAt` maps a line number back
+   * to its command.
+   */
   program(types: string): { readonly text: string; readonly commandAt: (line: number) => string } {
     const lines = this.#outputs.map(({ type, value }, index) => {
       // JSON Lines items also have a `version`, which only the types of whole documents declare.

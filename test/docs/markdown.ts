@@ -22,7 +22,9 @@ export type BlockHandling = (typeof blockKinds)[keyof typeof blockKinds];
 export interface Block {
   readonly kind: keyof typeof blockKinds;
   readonly treatment: BlockHandling;
-  /** From `file=…` in the info string. The block is written to this path in the page's directory before anything runs. */
+  /**
+   * From `file=…` in the info string. The block is written to this path in the page's directory before anything runs.
+   */
   readonly file: string | undefined;
   readonly line: number;
   readonly text: string;
@@ -104,8 +106,8 @@ export interface Command {
 }
 
 /**
- * Splits a block into commands. In `sh`, each line is a command, except for comments, continuations, and heredocs. In `console`, a command
- * starts with `$ `, and the lines up to the next prompt are its output.
+ * Splits a block into commands. In `sh`, each line is a command, except for comments, continuations, and heredocs. In
+ * `console`, a command starts with `$ `, and the lines up to the next prompt are its output.
  */
 export function parseCommands({ kind, line, text }: Block): Command[] {
   const commands: { command: string; line: number; output: string | undefined }[] = [];

@@ -1,4 +1,7 @@
-/** Checks the Prometheus alert rules and Grafana dashboard against the real metrics, and validates all three with promtool. */
+/**
+ * Checks the Prometheus alert rules and Grafana dashboard against the real metrics, and validates all three with
+ * promtool.
+ */
 
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -29,7 +32,10 @@ test.before(async () => {
   await rig.dispose();
 });
 
-/** Runs promtool and asserts that it succeeds. `file` is written as JSON (which is valid YAML) and passed as the last argument. */
+/**
+ * Runs promtool and asserts that it succeeds. `file` is written as JSON (which is valid YAML) and passed as the last
+ * argument.
+ */
 function check(args: readonly string[], { input = "", file }: { input?: string; file?: object }): void {
   const path = join(scratchDirectory(), "input.yml");
   if (file !== undefined) writeFileSync(path, JSON.stringify(file));

@@ -1,6 +1,6 @@
 /**
- * Stubs for application code that the docs leave out. Samples can use these names without declaring them. A page can add its own in
- * `pages/<name>.ts`.
+ * Stubs for application code that the docs leave out. Samples can use these names without declaring them. A page can
+ * add its own in `pages/<name>.ts`.
  */
 
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";

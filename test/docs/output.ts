@@ -15,8 +15,9 @@ const volatile: readonly (readonly [RegExp, string])[] = [
 ];
 
 /**
- * Whether `actual` matches the documented output `expected`, line by line. Ignores extra whitespace and differences in times, run IDs, PIDs,
- * sizes, and measured durations. `…` matches anything within a line or, on a line of its own, any number of lines.
+ * Whether `actual` matches the documented output `expected`, line by line. Ignores extra whitespace and differences in
+ * times, run IDs, PIDs, sizes, and measured durations. `…` matches anything within a line or, on a line of its own, any
+ * number of lines.
  */
 export function matchesDocumentedOutput(expected: string, actual: string): boolean {
   const pattern = linesOf(expected)

@@ -3,8 +3,9 @@
 import type { Scratch } from "./scratch.ts";
 
 /**
- * A page's test configuration, exported as `setup` from `test/docs/pages/<name>.ts`. The page's samples can use that file's other exports
- * by name. Keys in `before`, `longRunning`, and `exitCodes` must be a prefix of a command, or of a code block's first line.
+ * A page's test configuration, exported as `setup` from `test/docs/pages/<name>.ts`. The page's samples can use that
+ * file's other exports by name. Keys in `before`, `longRunning`, and `exitCodes` must be a prefix of a command, or of a
+ * code block's first line.
  */
 export interface PageSetup {
   /** Runs before the first block. */

@@ -1,6 +1,6 @@
 /**
- * Runs the commands and snippets in README.md and docs/, except for docs/reference, the frameworks guide, and those in excluded.ts.
- * See test/README.md for how to write a testable page.
+ * Runs the commands and snippets in README.md and docs/, except for docs/reference, the frameworks guide, and those in
+ * excluded.ts. See test/README.md for how to write a testable page.
  * To run only the pages with `guide` in their path, use `node dist/test/docs/pages.integration.test.js guide`.
  */
 
@@ -94,7 +94,9 @@ function listDocuments(directory: string): string[] {
     .sort();
 }
 
-/** Returns the strings that an exclusion or page setup can match: each command, and the first line of each code block. */
+/**
+ * Returns the strings that an exclusion or page setup can match: each command, and the first line of each code block.
+ */
 function matchTargetsOf({ blocks }: ConfiguredPage): string[] {
   return blocks.flatMap((block) =>
     block.treatment === "commands" ? parseCommands(block).map(({ command }) => command) : [firstLine(block.text)],
@@ -146,7 +148,10 @@ async function executeCode(block: Block, page: ConfiguredPage, scratch: Scratch)
   assert.is(exitCode, 0, `${page.path}:${block.line}: ${output}`);
 }
 
-/** Whether the file is run indirectly, either as a config file or because another block refers to it in a command, timer, or import. */
+/**
+ * Whether the file is run indirectly, either as a config file or because another block refers to it in a command,
+ * timer, or import.
+ */
 function isReferencedElsewhere(file: string, block: Block, { blocks }: ConfiguredPage): boolean {
   const stem = file.replace(/\.\w+$/, "");
   return stem === "kron.config" || blocks.some((other) => other !== block && other.text.includes(stem));

@@ -1,6 +1,6 @@
 /**
- * Type-checks and compiles the samples from all pages as a single project. They see the package as users do: as `kron-scheduler` in
- * `node_modules`, with its published types.
+ * Type-checks and compiles the samples from all pages as a single project. They see the package as users do: as
+ * `kron-scheduler` in `node_modules`, with its published types.
  */
 
 import { spawnSync } from "node:child_process";

@@ -1,8 +1,8 @@
 /**
  * Runs one code sample. Usage, from the page's directory: `node run-code.js <file> [untriggered timer …]`.
  *
- * Imports the sample and starts each Kron instance that it scheduled a timer on. Then it triggers each callback or module timer, waits
- * for the run to succeed, and shuts down.
+ * Imports the sample and starts each Kron instance that it scheduled a timer on. Then it triggers each callback or
+ * module timer, waits for the run to succeed, and shuts down.
  */
 
 import { resolve } from "node:path";

@@ -1,6 +1,6 @@
 /**
- * The sandbox in which a page's blocks run. It has its own home directory and shims for `kron`, `npx`, `npm`, and `crontab`, and
- * it tracks the processes that the page leaves running.
+ * The sandbox in which a page's blocks run. It has its own home directory and shims for `kron`, `npx`, `npm`, and
+ * `crontab`, and it tracks the processes that the page leaves running.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";

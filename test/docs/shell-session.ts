@@ -1,6 +1,6 @@
 /**
- * Types a page's commands into a shell one at a time, waiting for each command's documented output before sending the next. This avoids
- * sleeps, and never runs a command too early on a slow machine.
+ * Types a page's commands into a shell one at a time, waiting for each command's documented output before sending the
+ * next. This avoids sleeps, and never runs a command too early on a slow machine.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -30,8 +30,8 @@ export function stepsOf(block: string): Step[] {
 }
 
 /**
- * Whether `text` contains the `expected` lines in order, possibly with other lines in between. `…` is a wildcard, and a space matches any
- * run of whitespace.
+ * Whether `text` contains the `expected` lines in order, possibly with other lines in between. `…` is a wildcard, and a
+ * space matches any run of whitespace.
  */
 export function hasLines(expected: readonly string[], text: string): boolean {
   const lines = text.split("\n").map((line) => line.trim());

@@ -1,4 +1,7 @@
-/** `kron tui` on pipes that claim to be a terminal, so that it needs no tmux. `test/tui` has the tests in a real terminal. */
+/**
+ * `kron tui` on pipes that claim to be a terminal, so that it needs no tmux. `test/tui` has the tests in a real
+ * terminal.
+ */
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";

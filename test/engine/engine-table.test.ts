@@ -1,4 +1,7 @@
-/** Runs every cell of the engine's transition table on a real engine, and checks that its behavior matches the resulting state. */
+/**
+ * Runs every cell of the engine's transition table on a real engine, and checks that its behavior matches the resulting
+ * state.
+ */
 
 import assert from "node:assert/strict";
 import { Kind } from "../../src/core/model/record.ts";

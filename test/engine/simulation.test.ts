@@ -1,6 +1,6 @@
 /**
- * A seeded simulation that drives an engine through crashes, full disks, clock steps, lost processes, and user commands, in virtual time.
- * The resulting log is then verified occurrence by occurrence.
+ * A seeded simulation that drives an engine through crashes, full disks, clock steps, lost processes, and user
+ * commands, in virtual time. The resulting log is then verified occurrence by occurrence.
  *
  * Set `KRON_SEED=n` to replay one round, or `KRON_ROUNDS=n` to run more.
  */
@@ -258,7 +258,10 @@ class Simulation implements WorkersHost {
     return [...this.#options.keys()].filter((id) => timers.indexOf(id) !== undefined);
   }
 
-  /** Registers tasks and the module host. Most modules finish on their own, some when aborted, some when terminated, and some never. */
+  /**
+   * Registers tasks and the module host. Most modules finish on their own, some when aborted, some when terminated, and
+   * some never.
+   */
   #registerHandlers(): void {
     const generation = this.#generation;
     if (this.#hasWorkers) new SimulatedWorkers(this, generation);
@@ -405,7 +408,10 @@ function compareStates(rig: EngineRig, replayed: EngineRig["engine"]["state"]): 
   assert.equal([...replayed.runs.values()], [...state.runs.values()]);
 }
 
-/** Asserts that nothing is stuck after five quiet minutes: due work has started, and every waiting run has a reason to wait. */
+/**
+ * Asserts that nothing is stuck after five quiet minutes: due work has started, and every waiting run has a reason to
+ * wait.
+ */
 function checkLiveness(rig: EngineRig): void {
   const { state: engineState, scheduler } = rig.engine;
   const { timers } = engineState;
@@ -416,7 +422,8 @@ function checkLiveness(rig: EngineRig): void {
     if (["running", "retrying", "waiting", "cancelled", "completed", "dead", "missed"].includes(view.state)) continue;
     if (schedule.kind === "cron" && schedule.expression === "@reboot") continue;
     assert.ok(view.nextRunAtMs !== undefined, `${id} has a next due time: ${JSON.stringify(view)}`);
-    // After a backward clock step, the round may end with the clock still distrusted. Cron timers scheduled since then have to wait.
+    // After a backward clock step, the round may end with the clock still distrusted. Cron timers scheduled since then
+    // have to wait.
     if (scheduler.hasFreeSlot && !awaitsTrustedClock(engineState, timerIndex))
       assert.ok(view.nextRunAtMs >= rig.clock.nowMs(), `${id} is not overdue: ${JSON.stringify(view)}`);
   }

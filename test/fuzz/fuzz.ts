@@ -1,6 +1,6 @@
 /**
- * Runs a fuzzer: `npm run fuzz -- <target> [--seconds N] [--seed N] [--round N]`, by default for 10 seconds with a random seed. Each round's
- * seed is derived from the campaign's, and a failure prints the command to reproduce it.
+ * Runs a fuzzer: `npm run fuzz -- <target> [--seconds N] [--seed N] [--round N]`, by default for 10 seconds with a
+ * random seed. Each round's seed is derived from the campaign's, and a failure prints the command to reproduce it.
  */
 
 import { parseArgs } from "node:util";

@@ -1,6 +1,7 @@
 /**
- * Sends random unauthenticated, pipelined requests to the ports of real `kron` processes. A process must not crash, stall, outgrow a small
- * heap, emit a warning, respond with 500, reveal a payload, or keep an abandoned connection open.
+ * Sends random unauthenticated, pipelined requests to the ports of real `kron` processes. A process must not crash,
+ * stall, outgrow a small heap, emit a warning, respond with 500, reveal a payload, or keep an abandoned connection
+ * open.
  */
 
 import { strict as assert } from "node:assert";

@@ -1,7 +1,7 @@
 /**
- * Fuzzes IPC sessions. Each round mutates a valid transcript and feeds it to a session in random-sized chunks while the clock advances. The
- * session must not throw, end with anything but a `KronError`, exceed its memory limits, or send an invalid frame. An unrelated session
- * must still work afterward.
+ * Fuzzes IPC sessions. Each round mutates a valid transcript and feeds it to a session in random-sized chunks while the
+ * clock advances. The session must not throw, end with anything but a `KronError`, exceed its memory limits, or send an
+ * invalid frame. An unrelated session must still work afterward.
  */
 
 import { ClientStream } from "../../src/ipc/client.ts";

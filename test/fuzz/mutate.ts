@@ -5,7 +5,8 @@ import { frameHeaderBytes } from "../../src/journal/format/frame.ts";
 import type { Seeded } from "../support/seeded.ts";
 
 /**
- * Mutates one side's transcript in place, usually sparing the `first` handshake frames. Returns the mutations applied, for failure reports.
+ * Mutates one side's transcript in place, usually sparing the `first` handshake frames. Returns the mutations applied,
+ * for failure reports.
  */
 export function mutate(frames: Uint8Array[], first: number, random: Seeded): string[] {
   const applied: string[] = [];

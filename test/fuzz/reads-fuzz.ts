@@ -1,6 +1,7 @@
 /**
- * Calls every read operation and every dry run with random and extreme arguments, over the socket and over HTTP. A call may be rejected, but
- * only with a typed error that blames the request. The servers have an empty or nearly empty history, where off-by-one errors live.
+ * Calls every read operation and every dry run with random and extreme arguments, over the socket and over HTTP. A call
+ * may be rejected, but only with a typed error that blames the request. The servers have an empty or nearly empty
+ * history, where off-by-one errors live.
  */
 
 import { join } from "node:path";

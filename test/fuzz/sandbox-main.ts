@@ -4,7 +4,9 @@ import { inspect } from "node:util";
 import { Seeded } from "../support/seeded.ts";
 import type { Report, SandboxedFuzzer, Step } from "./sandbox.ts";
 
-/** The maximum CPU time between event loop iterations. It includes compiler and GC threads, so it can't be much tighter. */
+/**
+ * The maximum CPU time between event loop iterations. It includes compiler and GC threads, so it can't be much tighter.
+ */
 const maxStallMs = 1_000;
 /** The maximum CPU time for one request, even if it yields. */
 const maxRequestMs = 10_000;

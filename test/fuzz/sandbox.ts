@@ -1,6 +1,7 @@
 /**
- * Runs a fuzzer's rounds in a child process with a small heap, so that a crash, an endless loop or runaway memory becomes a failure that
- * names the request. Stalls are measured in CPU time, which doesn't depend on the machine's load.
+ * Runs a fuzzer's rounds in a child process with a small heap, so that a crash, an endless loop or runaway memory
+ * becomes a failure that names the request. Stalls are measured in CPU time, which doesn't depend on the machine's
+ * load.
  */
 
 import { fork } from "node:child_process";
@@ -29,7 +30,10 @@ export interface Sandbox extends Disposable {
   readonly round: (random: Seeded) => Promise<string>;
 }
 
-/** Starts the child process for a `SandboxedFuzzer` in this directory, such as `reads`. It's killed on exit, if not disposed earlier. */
+/**
+ * Starts the child process for a `SandboxedFuzzer` in this directory, such as `reads`. It's killed on exit, if not
+ * disposed earlier.
+ */
 export function startSandbox(name: string): Sandbox {
   const directory = mkdtempSync(join(tmpdir(), "kron-fuzz-"));
   const child = fork(new URL("./sandbox-main.js", import.meta.url), [name], {

@@ -1,9 +1,9 @@
 /**
- * Sends unusual keys, lone surrogates, huge strings and deep nesting through every entry point for data: in process, from an attached
- * process, and over HTTP.
+ * Sends unusual keys, lone surrogates, huge strings and deep nesting through every entry point for data: in process,
+ * from an attached process, and over HTTP.
  *
- * A call may be rejected with a typed error, but every accepted job must finish, ordinary jobs enqueued alongside it must run exactly once,
- * and a restart must show the same timers and history.
+ * A call may be rejected with a typed error, but every accepted job must finish, ordinary jobs enqueued alongside it
+ * must run exactly once, and a restart must show the same timers and history.
  */
 
 import { deepStrictEqual, ok } from "node:assert/strict";

@@ -19,7 +19,10 @@ interface Report {
     Record<"retained" | "dropped", readonly { readonly rows: number }[]>;
 }
 
-/** Starts Kron with a `work` task that succeeds and a `fail` task that dies. `notices` collects the kinds of its warnings. */
+/**
+ * Starts Kron with a `work` task that succeeds and a `fail` task that dies. `notices` collects the kinds of its
+ * warnings.
+ */
 async function start(dataDir: string, options: KronOptions = {}) {
   const notices: unknown[] = [];
   const warn = ({ kind }: { readonly kind?: string }) => void (kind !== undefined && notices.push(kind));

@@ -1,4 +1,7 @@
-/** Slow and greedy clients against a server session, and the limits on in-flight requests, stream credit and the send queue. */
+/**
+ * Slow and greedy clients against a server session, and the limits on in-flight requests, stream credit and the send
+ * queue.
+ */
 
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";

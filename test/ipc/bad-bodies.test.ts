@@ -1,6 +1,6 @@
 /**
- * Malformed MessagePack, sent as request parameters to a server and as a response to a client. Each input must either be rejected before it
- * reaches the decoder or be decoded correctly.
+ * Malformed MessagePack, sent as request parameters to a server and as a response to a client. Each input must either
+ * be rejected before it reaches the decoder or be decoded correctly.
  */
 
 import { deepStrictEqual } from "node:assert";
@@ -20,7 +20,8 @@ const fixstr = (value: string): Buffer =>
 const hex = (digits: string): Buffer => Buffer.from(digits.replaceAll(" ", ""), "hex");
 
 /**
- * Sends `["echo", 0, params]` to a server, with `params` as raw bytes, and returns the verdict. Decoded parameters are pushed to `calls`.
+ * Sends `["echo", 0, params]` to a server, with `params` as raw bytes, and returns the verdict. Decoded parameters are
+ * pushed to `calls`.
  */
 function asParams(params: Uint8Array, calls: unknown[] = []): string {
   const { session, reports } = openServer({

@@ -1,6 +1,6 @@
 /**
- * Malformed frames, fed to a server session, or to a client session where a server could send them. Cases that need real sockets are in
- * sockets.integration.test.ts, and those about timing and backpressure are in backpressure.test.ts.
+ * Malformed frames, fed to a server session, or to a client session where a server could send them. Cases that need
+ * real sockets are in sockets.integration.test.ts, and those about timing and backpressure are in backpressure.test.ts.
  */
 
 import { equal, is, ok } from "uvu/assert";

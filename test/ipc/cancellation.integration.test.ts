@@ -1,4 +1,6 @@
-/** The ways a call, stream or link can end: deadlines, cancellation, lost connections, closed links and server shutdown. */
+/**
+ * The ways a call, stream or link can end: deadlines, cancellation, lost connections, closed links and server shutdown.
+ */
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";

@@ -1,5 +1,6 @@
 /**
- * Checks the hex dump in docs/internals/ipc-protocol.md: it must decode as documented, and both sessions must reproduce it byte for byte.
+ * Checks the hex dump in docs/internals/ipc-protocol.md: it must decode as documented, and both sessions must reproduce
+ * it byte for byte.
  */
 
 import { readFileSync } from "node:fs";

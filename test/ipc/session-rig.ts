@@ -104,8 +104,8 @@ export function sent(session: Session): SentFrame[] {
 }
 
 /**
- * Returns "continues" for an open session, and otherwise the error code and fault that closed it. If the session didn't send the error to
- * its peer, a suffix makes the comparison fail.
+ * Returns "continues" for an open session, and otherwise the error code and fault that closed it. If the session didn't
+ * send the error to its peer, a suffix makes the comparison fail.
  */
 export function verdict(session: Session): string {
   if (!session.isEnded) return "continues";

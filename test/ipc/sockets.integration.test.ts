@@ -1,6 +1,6 @@
 /**
- * Tests that need real sockets and files: stale or foreign files at the socket path, token permissions, impostor servers and abusive
- * clients.
+ * Tests that need real sockets and files: stale or foreign files at the socket path, token permissions, impostor
+ * servers and abusive clients.
  */
 
 import { spawn } from "node:child_process";

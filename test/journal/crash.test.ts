@@ -1,6 +1,6 @@
 /**
- * Simulates power loss at every point. Whichever unsynced sectors reach the disk, and whatever the others contain, recovery must succeed,
- * restore every acknowledged entry, and add none that wasn't proposed.
+ * Simulates power loss at every point. Whichever unsynced sectors reach the disk, and whatever the others contain,
+ * recovery must succeed, restore every acknowledged entry, and add none that wasn't proposed.
  */
 
 import { equal, is, ok } from "uvu/assert";

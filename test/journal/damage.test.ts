@@ -1,8 +1,9 @@
 /**
- * Flips bytes, fills sectors with zeros or ones, and truncates or deletes files. In every case, opening the journal must either restore all
- * acknowledged entries or fail.
+ * Flips bytes, fills sectors with zeros or ones, and truncates or deletes files. In every case, opening the journal
+ * must either restore all acknowledged entries or fail.
  *
- * The files are mostly padding, so within a run of identical bytes we only try every eighth, at an offset chosen by the seed.
+ * The files are mostly padding, so within a run of identical bytes we only try every eighth, at an offset chosen by the
+ * seed.
  */
 
 import { equal, is, ok } from "uvu/assert";
@@ -16,7 +17,10 @@ const test = suite("journal damage");
 const random = new Seeded(seedFromEnvironment());
 console.log(`seed ${random.seed}`);
 
-/** Returns the disk as a killed process would leave it: three segments, written in batches of one, two, and three entries. */
+/**
+ * Returns the disk as a killed process would leave it: three segments, written in batches of one, two, and three
+ * entries.
+ */
 async function createJournal(): Promise<{ disk: SimDisk; numbers: number[] }> {
   const disk = new SimDisk();
   const opened = open(disk, { limits: { minSegmentBytes: 4096, maxSegmentBytes: 4096, lowSpaceSegmentBytes: 1024 } });
@@ -54,7 +58,10 @@ function offsetsToDamage(bytes: Buffer): readonly number[] {
   return casesOf(offsets);
 }
 
-/** Applies `change` to a copy of the file at `path` and checks the result of opening the journal. Returns true if the open failed. */
+/**
+ * Applies `change` to a copy of the file at `path` and checks the result of opening the journal. Returns true if the
+ * open failed.
+ */
 function check(
   disk: SimDisk,
   path: string,

@@ -1,6 +1,6 @@
 /**
- * Fails each disk call in turn. Acknowledged entries must survive (`everysec` may lose the newest), rejected entries must not reappear,
- * nothing may be acknowledged after a failed sync, and every file must be closed.
+ * Fails each disk call in turn. Acknowledged entries must survive (`everysec` may lose the newest), rejected entries
+ * must not reappear, nothing may be acknowledged after a failed sync, and every file must be closed.
  */
 
 import { equal, is, ok, throws } from "uvu/assert";
@@ -25,7 +25,8 @@ interface WorkloadResult {
 }
 
 /**
- * Opens a journal and runs a workload of single entries, batches, segment rotations, and idle periods. Returns undefined if the open fails.
+ * Opens a journal and runs a workload of single entries, batches, segment rotations, and idle periods. Returns
+ * undefined if the open fails.
  */
 async function runWorkload(disk: SimDisk, durability: Durability): Promise<WorkloadResult | undefined> {
   let opened: TestJournal;

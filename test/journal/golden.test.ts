@@ -1,7 +1,7 @@
 /**
  * Checks that old files are still readable, using the version 1 directory in test/golden/journal and the hex example in
- * docs/internals/journal-format.md. `KRON_WRITE_GOLDEN=1` regenerates the files. Only do that for a new format version, and keep the old
- * files.
+ * docs/internals/journal-format.md. `KRON_WRITE_GOLDEN=1` regenerates the files. Only do that for a new format version,
+ * and keep the old files.
  */
 
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";

@@ -1,4 +1,6 @@
-/** Shared fixtures for the journal tests: a fake clock, deterministic randomness, a recording sink, and wait helpers. */
+/**
+ * Shared fixtures for the journal tests: a fake clock, deterministic randomness, a recording sink, and wait helpers.
+ */
 
 import { Buffer } from "node:buffer";
 import type { Entry } from "../../src/core/model/record.ts";

@@ -69,7 +69,10 @@ export class Model {
   state: ReplicaState = { term: 1, vote: 1, commit: 0 };
   entries: ReplicaEntry[] = [];
 
-  /** Returns the model after writing `state` and the first `count` entries. A negative `count` also skips truncating the log. */
+  /**
+   * Returns the model after writing `state` and the first `count` entries. A negative `count` also skips truncating the
+   * log.
+   */
   after(state: ReplicaState, entries: readonly ReplicaEntry[], count = entries.length): Model {
     const next = new Model();
     const keep = count < 0 ? this.entries.length : (entries[0]?.index ?? this.entries.length + 1) - 1;

@@ -1,4 +1,7 @@
-/** Runs random operations on a few jobs that depend on each other, and compares their states and starts with `DependencyModel`. */
+/**
+ * Runs random operations on a few jobs that depend on each other, and compares their states and starts with
+ * `DependencyModel`.
+ */
 
 import { isDeepStrictEqual } from "node:util";
 import { until } from "../../scripts/harness/deadline.ts";

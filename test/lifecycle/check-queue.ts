@@ -1,4 +1,6 @@
-/** Runs random operations on a queue with priorities, groups, and limits, and checks every start against `QueueModel`. */
+/**
+ * Runs random operations on a queue with priorities, groups, and limits, and checks every start against `QueueModel`.
+ */
 
 import { isDeepStrictEqual } from "node:util";
 import { until } from "../../scripts/harness/deadline.ts";
@@ -12,7 +14,9 @@ import { choose } from "./sequence.ts";
 const countedStates = ["scheduled", "retrying", "waiting", "running", "dead"] as const;
 const retry = { maxAttempts: 1_000, maxInterruptions: 1_000, base: tickMs, maxDelay: tickMs };
 
-/** Throws if a job starts out of turn or above a limit, if a job that could start doesn't, or if `counts()` is wrong. */
+/**
+ * Throws if a job starts out of turn or above a limit, if a job that could start doesn't, or if `counts()` is wrong.
+ */
 export async function checkQueue(seed: number, length: number, deployment: Deployment): Promise<void> {
   const checker = new QueueChecker(seed, deployment);
   try {

@@ -29,7 +29,9 @@ export async function checkSequence(sequence: Sequence, deployment: Deployment):
   }
 }
 
-/** Shrinks a failing sequence by dropping steps, and returns the shortest one's error. `check` must be deterministic. */
+/**
+ * Shrinks a failing sequence by dropping steps, and returns the shortest one's error. `check` must be deterministic.
+ */
 export async function shrink(
   sequence: Sequence,
   error: unknown,
@@ -130,7 +132,10 @@ class Checker {
     this.#models = distinct(agreeing.map(([model]) => model));
   }
 
-  /** Keeps the models that match the deployment. Without `settle`, polls until one does, twice in a row if several models remain. */
+  /**
+   * Keeps the models that match the deployment. Without `settle`, polls until one does, twice in a row if several
+   * models remain.
+   */
   async #compare(): Promise<void> {
     let actual: Record<string, Observation> = {};
     const agreeing = (): Model[] => this.#models.filter((model) => isDeepStrictEqual(model.observe(), actual));

@@ -1,4 +1,7 @@
-/** The deployment modes that the lifecycle sequences run in. All of their nodes live in this process, so that they can share a clock. */
+/**
+ * The deployment modes that the lifecycle sequences run in. All of their nodes live in this process, so that they can
+ * share a clock.
+ */
 
 import { renameSync, rmSync } from "node:fs";
 import { quiet } from "../../scripts/harness/quiet.ts";
@@ -29,7 +32,10 @@ export interface Deployment {
   restart(): Promise<Interruption>;
   /** Restarts the leader without letting it write anything more. On PostgreSQL, drops every connection instead. */
   crash(): Promise<Interruption>;
-  /** Replaces the leader gracefully. On PostgreSQL, restarts the replica without the handler, which may not be the leader. */
+  /**
+   * Replaces the leader gracefully. On PostgreSQL, restarts the replica without the handler, which may not be the
+   * leader.
+   */
   failover(): Promise<Interruption>;
   stop(): Promise<void>;
   /** Returns the problems that `kron doctor` finds after `stop`. */
@@ -71,7 +77,10 @@ export class Embedded implements Deployment {
     return this.#clock.advance(tickMs);
   }
 
-  /** Leaves enough time for a few attempts in a row to time out, but too little for a crash suspect's probation to end in 100 steps. */
+  /**
+   * Leaves enough time for a few attempts in a row to time out, but too little for a crash suspect's probation to end
+   * in 100 steps.
+   */
   settle(): Promise<void> {
     return this.#clock.advance("500ms");
   }

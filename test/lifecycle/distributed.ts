@@ -1,4 +1,7 @@
-/** The deployment modes with several processes. Here they're all objects in one process, so that they can share a clock and a ledger. */
+/**
+ * The deployment modes with several processes. Here they're all objects in one process, so that they can share a clock
+ * and a ledger.
+ */
 
 import { EventEmitter } from "node:events";
 import { until } from "../../scripts/harness/deadline.ts";
@@ -18,7 +21,10 @@ import { type Ledger, tickMs } from "./ledger.ts";
 
 const token = "shared-by-all-nodes";
 
-/** The real clock, except that its wall time can skip ahead. Leases and elections use monotonic time, so they aren't affected. */
+/**
+ * The real clock, except that its wall time can skip ahead. Leases and elections use monotonic time, so they aren't
+ * affected.
+ */
 function createSkippingClock(): Clock & { readonly zeroMs: number; skip(): void } {
   const zeroMs = Date.UTC(2026, 0, 1);
   const listeners = new Set<() => void>();
@@ -190,7 +196,8 @@ export class Servers extends Distributed implements Deployment {
     await this.#waitForVoters();
     this.#ledger = ledger;
     this.#startWorker();
-    // A worker only learns of a cancellation when it sends a heartbeat, which it does sooner if it has progress to report.
+    // A worker only learns of a cancellation when it sends a heartbeat, which it does sooner if it has progress to
+    // report.
     this.#progressTimer = setInterval(() => ledger.reportProgress(), 100);
   }
 
@@ -200,7 +207,10 @@ export class Servers extends Distributed implements Deployment {
     return "stop";
   }
 
-  /** Reverting a cluster node's files would lose entries that it acknowledged after the copy, so a cluster fails over instead. */
+  /**
+   * Reverting a cluster node's files would lose entries that it acknowledged after the copy, so a cluster fails over
+   * instead.
+   */
   async crash(): Promise<Interruption> {
     if (this.#count > 1) return this.failover();
     const leader = await this.#leader();

@@ -70,7 +70,9 @@ export class Driver {
     return Object.fromEntries(await Promise.all(ids.map(observe)));
   }
 
-  /** Returns `status` if every other view of the job agrees with it, and otherwise a description that no model matches. */
+  /**
+   * Returns `status` if every other view of the job agrees with it, and otherwise a description that no model matches.
+   */
   async #agreedState(id: string, status: Observation["state"]): Promise<Observation["state"]> {
     const api = this.#api();
     const [job, list, count, search] = await Promise.all([

@@ -18,7 +18,10 @@ export class JobModel extends TimerModel {
   protected declaration: When | undefined;
   /** A new run is never scheduled before this one, which keeps their idempotency keys distinct. */
   protected latest: Work = noWork;
-  /** The latest request's work, which `retry` reopens. Undefined if it was cancelled before it was due, and so has no key to keep. */
+  /**
+   * The latest request's work, which `retry` reopens. Undefined if it was cancelled before it was due, and so has no
+   * key to keep.
+   */
   protected reopenable: Work | undefined;
 
   /** Whether the job has been evicted since its last run finished. */

@@ -1,4 +1,7 @@
-/** The test's own record of attempts, independent of Kron's history. A handler runs until the test ends it or it obeys its signal. */
+/**
+ * The test's own record of attempts, independent of Kron's history. A handler runs until the test ends it or it obeys
+ * its signal.
+ */
 
 import { NonRetriableError, type RunContext, SnoozeError } from "../../src/index.ts";
 import type { Ending } from "./sequence.ts";

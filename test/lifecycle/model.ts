@@ -1,8 +1,9 @@
 /**
- * A reference model of docs/guide/lifecycle.md. It shares no code with Kron, and knows nothing about logs, processes, or records.
+ * A reference model of docs/guide/lifecycle.md. It shares no code with Kron, and knows nothing about logs, processes,
+ * or records.
  *
- * Concurrent calls can take effect in any order, with attempts starting and stopping in between, so `race` returns every model that could
- * result. The test passes as long as one of them agrees with Kron.
+ * Concurrent calls can take effect in any order, with attempts starting and stopping in between, so `race` returns
+ * every model that could result. The test passes as long as one of them agrees with Kron.
  */
 
 import { JobModel } from "./job-model.ts";
@@ -29,7 +30,10 @@ export class Model {
     this.hangs = hangs;
   }
 
-  /** Whether a crash would leave the timers independent. Several suspects wait for each other, which is up to `QueueModel` to check. */
+  /**
+   * Whether a crash would leave the timers independent. Several suspects wait for each other, which is up to
+   * `QueueModel` to check.
+   */
   get canCrash(): boolean {
     return Object.values(this.timers).reduce((sum, timer) => sum + timer.suspectCountAfterCrash, 0) <= 1;
   }
@@ -52,7 +56,8 @@ export class Model {
       // A waiting `schedule` call never executes if a later one replaces it.
       const isFollowed = calls.slice(index + 1).find(({ op, id }) => id === call.id && op !== "end")?.op === "schedule";
       if (call.op === "schedule" && isFollowed) effects.push(() => "replaced");
-      // Kron decides whether to retry when an attempt ends, but records that later, possibly after a change to the settings.
+      // Kron decides whether to retry when an attempt ends, but records that later, possibly after a change to the
+      // settings.
       const { settings } = origin.timer(call.id);
       if (
         call.op === "end" &&
@@ -69,7 +74,10 @@ export class Model {
     return later.#progress() ? [...outcomes, ...later.#race(calls, results, origin)] : outcomes;
   }
 
-  /** Returns this model, along with those in which `finished` didn't see a job finish because another run was requested right away. */
+  /**
+   * Returns this model, along with those in which `finished` didn't see a job finish because another run was requested
+   * right away.
+   */
   #withLateWaiters(origin: Model, calls: readonly BoundCall[]): Model[] {
     let models: Model[] = [this];
     const requests = calls.filter(({ op }) => ["enqueue", "schedule", "trigger", "retry"].includes(op));
@@ -130,7 +138,8 @@ export class Model {
         const act = (): Result =>
           call.op === "cancel" ? timer.cancel(call.abort === true) : timer[call.op](call.payload);
         if (call.bulk !== "filter") return timer.settings === undefined ? "KRON_TIMER_NOT_FOUND" : act();
-        // A filter skips finished jobs, except dead ones for `retry`, and doesn't report the timers that the action doesn't apply to.
+        // A filter skips finished jobs, except dead ones for `retry`, and doesn't report the timers that the action
+        // doesn't apply to.
         const isSkipped =
           timer.settings === undefined || (timer.isFinished && !(call.op === "retry" && timer.state === "dead"));
         const result = isSkipped ? "unchanged" : act();

@@ -1,6 +1,7 @@
 /**
- * A reference model of one queue's ordering and limits. The rules leave some choices open, such as where a returning group rejoins the
- * rotation, so instead of predicting each start, the model checks the actual one and throws if it breaks a rule.
+ * A reference model of one queue's ordering and limits. The rules leave some choices open, such as where a returning
+ * group rejoins the rotation, so instead of predicting each start, the model checks the actual one and throws if it
+ * breaks a rule.
  */
 
 import type { Ending } from "./sequence.ts";
@@ -49,7 +50,9 @@ export class QueueModel {
   readonly groupStartCounts = new Map<string | undefined, number>();
   #deadCount = 0;
   #lastPlace = 0;
-  /** For each group, the other groups that have started a job since its last start, while it could have gone instead. */
+  /**
+   * For each group, the other groups that have started a job since its last start, while it could have gone instead.
+   */
   readonly #passedBy = new Map<string | undefined, Set<string | undefined>>();
 
   /** What `counts()` should return. */
@@ -63,7 +66,10 @@ export class QueueModel {
     return this.ratedStartCount >= (this.limits.rateCount ?? Number.POSITIVE_INFINITY);
   }
 
-  /** The jobs that may start next: for each group that has room and the most urgent priority, the job that was due first. */
+  /**
+   * The jobs that may start next: for each group that has room and the most urgent priority, the job that was due
+   * first.
+   */
   get candidates(): QueuedJob[] {
     const { concurrency, globalConcurrency, groupConcurrency, groupRateCount } = this.limits;
     const running = this.jobs.filter(({ state }) => state === "running");

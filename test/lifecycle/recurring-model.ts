@@ -10,7 +10,10 @@ export class RecurringModel extends TimerModel {
   protected readonly queue: Run[] = [];
   protected readonly isSuperseded = false;
   protected isCancelled = false;
-  /** When the next occurrence is due. `every` has none while its run is unfinished, because it counts from the end of that run. */
+  /**
+   * When the next occurrence is due. `every` has none while its run is unfinished, because it counts from the end of
+   * that run.
+   */
   protected nextAt: number | undefined;
   /** When the last occurrence's run finished. A cron timer skips the occurrences that fell due before then. */
   protected busyUntil = 0;

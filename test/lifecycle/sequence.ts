@@ -1,13 +1,17 @@
 /**
- * Random sequences of lifecycle operations. A step never depends on the steps before it, so any subset of a sequence is valid too, which
- * is what makes shrinking possible.
+ * Random sequences of lifecycle operations. A step never depends on the steps before it, so any subset of a sequence is
+ * valid too, which is what makes shrinking possible.
  *
- * Time is counted in ticks of 30 minutes. Every delay is a whole number of ticks, so the seconds that a sequence takes to run don't matter.
+ * Time is counted in ticks of 30 minutes. Every delay is a whole number of ticks, so the seconds that a sequence takes
+ * to run don't matter.
  */
 
 import { Seeded } from "../support/seeded.ts";
 
-/** When a job or recurring timer is due, in ticks. `at` is relative to the current tick, and `cron` is due on every tick. */
+/**
+ * When a job or recurring timer is due, in ticks. `at` is relative to the current tick, and `cron` is due on every
+ * tick.
+ */
 export type When =
   | { readonly after: number }
   | { readonly at: number }
@@ -107,8 +111,8 @@ function generateCall(random: Seeded, id: string): Call {
     isRecurring(id)
       ? random.pick([{ cron: true }, { cron: true }, { every: 1 }, { every: 2 }])
       : random.pick([{ after: 0 }, { after: 0 }, { after: 1 }, { after: 2 }, { at: -1 }, { at: 0 }, { at: 1 }]);
-  // A job that's already past its cutoff is missed either right away or when it could start, and the lifecycle doesn't say which. We
-  // therefore never combine a past time with a cutoff, including one that the job may already have.
+  // A job that's already past its cutoff is missed either right away or when it could start, and the lifecycle doesn't
+  // say which. We therefore never combine a past time with a cutoff, including one that the job may already have.
   const isPast = (time: When): boolean => "at" in time && time.at < 0;
   const notPast = (time: When): When => (isPast(time) ? { at: 0 } : time);
   const request = (): { when: When; settings: Settings } => {

@@ -1,4 +1,7 @@
-/** The base of the job and recurring timer models: runs, their attempts, and how an attempt's result determines the run's outcome. */
+/**
+ * The base of the job and recurring timer models: runs, their attempts, and how an attempt's result determines the
+ * run's outcome.
+ */
 
 import type { RunOutcome, TimerState } from "../../src/index.ts";
 import type { Ending, Settings, When } from "./sequence.ts";
@@ -71,7 +74,10 @@ export interface Observation {
   readonly handler: "idle" | "running" | "aborted";
 }
 
-/** A job or recurring timer. Subclasses implement the operations. All but `enqueue` and `schedule` can assume that the timer exists. */
+/**
+ * A job or recurring timer. Subclasses implement the operations. All but `enqueue` and `schedule` can assume that the
+ * timer exists.
+ */
 export abstract class TimerModel {
   readonly attempts: Attempt[] = [];
   /** Undefined while the ID is unknown. */
@@ -100,7 +106,9 @@ export abstract class TimerModel {
   abstract trigger(payload: string | undefined): Result;
   abstract retry(): Result;
   abstract cancel(abort: boolean): Result;
-  /** Takes the next run if it's due and the timer can start it. Records occurrences that are too late to run as missed. */
+  /**
+   * Takes the next run if it's due and the timer can start it. Records occurrences that are too late to run as missed.
+   */
   protected abstract takeDueRun(): Run | undefined;
   /** The unfinished runs other than the active one. */
   protected abstract get queue(): Run[];
@@ -157,7 +165,10 @@ export abstract class TimerModel {
     else if (this.finished !== "pending") this.finished = this.isBusy ? "pending" : this.lastResult;
   }
 
-  /** Applies one automatic transition: a run starts or is missed, or an attempt times out or obeys its signal. Returns false if none can. */
+  /**
+   * Applies one automatic transition: a run starts or is missed, or an attempt times out or obeys its signal. Returns
+   * false if none can.
+   */
   progress(hangs: boolean): boolean {
     const { active } = this;
     if (active === undefined) return this.#start();

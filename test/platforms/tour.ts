@@ -1,8 +1,8 @@
 /**
  * A smoke test of a developer's first hour with Kron, for Bun, Deno, and Windows.
  *
- * `scripts/platforms.mjs` runs it in a directory where the package is installed, and it doesn't need a shell. `TEST_PLATFORM_PROGRAM` is a
- * JSON array with the command that runs a script. It defaults to the current Node.js.
+ * `scripts/platforms.mjs` runs it in a directory where the package is installed, and it doesn't need a shell.
+ * `TEST_PLATFORM_PROGRAM` is a JSON array with the command that runs a script. It defaults to the current Node.js.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";

@@ -1,7 +1,7 @@
 /**
- * An app that shares a store with other processes: `application.js <url> <schema> <lease> [tenant]…`. Prints `ready`, then `run
- * <scheduled>` and `end <scheduled>` as each run of `tick` starts and finishes. With tenants, each has its own `tick`, printed as
- * `<tenant>/<scheduled>`. With `--idle` instead of tenants, it has no timers.
+ * An app that shares a store with other processes: `application.js <url> <schema> <lease> [tenant]…`. Prints `ready`,
+ * then `run <scheduled>` and `end <scheduled>` as each run of `tick` starts and finishes. With tenants, each has its
+ * own `tick`, printed as `<tenant>/<scheduled>`. With `--idle` instead of tenants, it has no timers.
  */
 
 import { Kron } from "../support/shipped.ts";

@@ -45,7 +45,10 @@ export async function killApplication({ process: child }: Application): Promise<
   await exited;
 }
 
-/** Asserts that the history covers every second in its range. Occurrences missed on a busy machine count, since they're recorded too. */
+/**
+ * Asserts that the history covers every second in its range. Occurrences missed on a busy machine count, since they're
+ * recorded too.
+ */
 export function checkEverySecond(history: readonly HistoryEntry[]): void {
   const [last, first] = [history[0], history.at(-1)];
   ok(last && first);

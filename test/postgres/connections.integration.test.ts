@@ -24,7 +24,10 @@ let server: PostgresServer;
 let standby: PostgresServer;
 let database: Database;
 
-/** Calls `injectFault` the first time each statement is sent after `seen` is cleared. A `commit` is identified by the statement before it. */
+/**
+ * Calls `injectFault` the first time each statement is sent after `seen` is cleared. A `commit` is identified by the
+ * statement before it.
+ */
 function atEachStatement(
   relay: Relay,
   seen: Set<string>,

@@ -1,4 +1,7 @@
-/** Every command either works with `--store`, with and without a leader, or says that it doesn't. None may touch a data directory. */
+/**
+ * Every command either works with `--store`, with and without a leader, or says that it doesn't. None may touch a data
+ * directory.
+ */
 
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

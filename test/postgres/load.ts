@@ -13,8 +13,9 @@ const minJobs = 200;
 let schemaCount = 0;
 
 /**
- * Enqueues jobs before, during and after `fault`, which receives a promise that resolves on the first rejected job. Asserts that every
- * acknowledged job ran, that none ran twice, and that `kron doctor` finds no problems. Returns the error codes of the rejected jobs.
+ * Enqueues jobs before, during and after `fault`, which receives a promise that resolves on the first rejected job.
+ * Asserts that every acknowledged job ran, that none ran twice, and that `kron doctor` finds no problems. Returns the
+ * error codes of the rejected jobs.
  */
 export async function checkLoad(
   url: string,

@@ -18,7 +18,10 @@ export async function freshLogTable(server: PostgresServer, leaseMs = 60_000): P
   return new LogTable(database, schema, leaseMs);
 }
 
-/** How a statement fails: `lost` executes it and drops the response, `unsent` drops the request, and an error is thrown as is. */
+/**
+ * How a statement fails: `lost` executes it and drops the response, `unsent` drops the request, and an error is thrown
+ * as is.
+ */
 export type Fault = "none" | "lost" | "unsent" | Error;
 
 /** Wraps `table` so that each statement fails as `chooseFault` specifies. */

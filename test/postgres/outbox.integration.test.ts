@@ -751,7 +751,8 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
 test("a steady stream of enqueues doesn't postpone the poll", async () => {
   const { kron, payloads } = await start({ outbox: { url: server.url, schema: newSchema() } });
   await kron.within(pool).enqueue("note", 1);
-  // Each event loop iteration outlasts the poll interval and ends with an enqueue, which skips the database so that it leaves no gap.
+  // Each event loop iteration outlasts the poll interval and ends with an enqueue, which skips the database so that it
+  // leaves no gap.
   for (let turn = 0; turn < 300 && payloads.length === 0; turn += 1) {
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
     await kron.within(async () => undefined).enqueue("note");

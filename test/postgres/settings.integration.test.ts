@@ -1,4 +1,6 @@
-/** Kron has to tolerate database and driver settings that were chosen for the app, and outside changes to its tables. */
+/**
+ * Kron has to tolerate database and driver settings that were chosen for the app, and outside changes to its tables.
+ */
 
 import { createRequire } from "node:module";
 import { is, match } from "uvu/assert";

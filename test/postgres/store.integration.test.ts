@@ -45,7 +45,10 @@ async function hasRow(tableAndCondition: string): Promise<boolean> {
   return (await stores.pool.query(`select from ${stores.schema}.${tableAndCondition}`)).rows.length > 0;
 }
 
-/** Triggers a timer on every event loop iteration until the first call settles, and asserts that the runs were created in call order. */
+/**
+ * Triggers a timer on every event loop iteration until the first call settles, and asserts that the runs were created
+ * in call order.
+ */
 async function checkOrder(timers: Pick<Kron, "trigger">): Promise<void> {
   const calls: Promise<{ readonly runId: string }>[] = [];
   let hasSettled = false;

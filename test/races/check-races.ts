@@ -1,4 +1,7 @@
-/** Checks the racing workload's ledger against docs/guarantees.md and docs/guide/lifecycle.md. It shares no code with Kron. */
+/**
+ * Checks the racing workload's ledger against docs/guarantees.md and docs/guide/lifecycle.md. It shares no code with
+ * Kron.
+ */
 
 import { isDeepStrictEqual } from "node:util";
 import { findViolation, type Step } from "../cluster/linearizability.ts";

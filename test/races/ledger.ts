@@ -1,4 +1,6 @@
-/** A file outside Kron where racing apps record every call and attempt, and the campaign records what it did to them. */
+/**
+ * A file outside Kron where racing apps record every call and attempt, and the campaign records what it did to them.
+ */
 
 import { appendFileSync, readFileSync } from "node:fs";
 
@@ -132,7 +134,8 @@ export class Ledger {
   }
 
   record(fact: Fact, pid = process.pid): void {
-    // A kill can tear a write. The leading newline keeps the fragment out of the next line, and the semicolon marks a whole one.
+    // A kill can tear a write. The leading newline keeps the fragment out of the next line, and the semicolon marks a
+    // whole one.
     appendFileSync(this.path, `\n${JSON.stringify({ atMs: monotonicMs(), pid, ...fact })};`);
   }
 

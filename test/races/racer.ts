@@ -1,4 +1,7 @@
-/** The racing workload, which each app in a fault campaign runs alongside its own. `check-races.ts` verifies what it records. */
+/**
+ * The racing workload, which each app in a fault campaign runs alongside its own. `check-races.ts` verifies what it
+ * records.
+ */
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { SnoozeError } from "../../src/core/model/retry.ts";
@@ -189,7 +192,9 @@ export class Racer {
     random.pick(random.chance(0.1) ? rare : common)();
   }
 
-  /** Makes one or two calls on a job that the other apps are calling too, because they all derive its ID from the clock. */
+  /**
+   * Makes one or two calls on a job that the other apps are calling too, because they all derive its ID from the clock.
+   */
   #contest(kind: JobKind, operations: readonly Operation[]): void {
     const random = this.#random;
     const slot = Math.floor(monotonicMs() / slotMs) - random.int(0, 1);

@@ -69,7 +69,10 @@ export class Timeline {
     return (this.#lines.get(kind) ?? []) as Extract<Line, { kind: Kind }>[];
   }
 
-  /** Whether a fault entitled Kron to give up on the attempt by `endMs`. A graceful shutdown or a change of leader doesn't. */
+  /**
+   * Whether a fault entitled Kron to give up on the attempt by `endMs`. A graceful shutdown or a change of leader
+   * doesn't.
+   */
   mayBeLost({ pid, assignedAfterMs }: Attempt, endMs: number): boolean {
     const span = { atMs: assignedAfterMs, endMs };
     return this.mayBeRolledBack(span) || this.#cutOffs.some((cutOff) => cutOff.pid === pid && overlaps(cutOff, span));
@@ -95,7 +98,8 @@ export class Timeline {
     const savedTokens = new Set(this.linesOf("saved").map(({ token }) => token));
     const writtenAtMs = new Map(this.calls.map(({ script, atMs }) => [script?.version, atMs]));
 
-    // Kron's clocks may be wrong, but tokens are in log order. So an attempt was assigned after the enqueue of any job with a lower token.
+    // Kron's clocks may be wrong, but tokens are in log order. So an attempt was assigned after the enqueue of any job
+    // with a lower token.
     let assignedAfterMs = 0;
     const attempts = this.linesOf("start")
       .toSorted((a, b) => a.token - b.token)

@@ -13,8 +13,8 @@ export class MemoryStorage implements Storage {
   #entries: Entry[] = [];
 
   /**
-   * Creates storage for a founding member, with its initial state at `index`. If `index` is at least 1, other nodes can join later: their
-   * logs are empty, so they first receive that state and its membership as a snapshot.
+   * Creates storage for a founding member, with its initial state at `index`. If `index` is at least 1, other nodes can
+   * join later: their logs are empty, so they first receive that state and its membership as a snapshot.
    */
   static of(members: Partial<ConfState>, index = 0, term = index === 0 ? 0 : 1): MemoryStorage {
     const storage = new MemoryStorage();

@@ -1,6 +1,6 @@
 /**
- * Runs the README's first commands verbatim in a fresh clone of HEAD, with no shims. `npm test` is stopped after its first file passes,
- * since the outer test run covers the rest.
+ * Runs the README's first commands verbatim in a fresh clone of HEAD, with no shims. `npm test` is stopped after its
+ * first file passes, since the outer test run covers the rest.
  */
 
 import { spawnSync } from "node:child_process";

@@ -1,4 +1,7 @@
-/** Runs docs/guide/frameworks.md as written against the real frameworks, along with the Dockerfile from docs/operations/production.md. */
+/**
+ * Runs docs/guide/frameworks.md as written against the real frameworks, along with the Dockerfile from
+ * docs/operations/production.md.
+ */
 
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";

@@ -1,4 +1,7 @@
-/** Stubs for the app code that the docs/migrate examples leave out. Preload with `node --import ./migrate-app.mjs example.mjs`. */
+/**
+ * Stubs for the app code that the docs/migrate examples leave out. Preload with
+ * `node --import ./migrate-app.mjs example.mjs`.
+ */
 
 const { REDIS_PORT, POSTGRES_URL } = process.env;
 

@@ -1,6 +1,6 @@
 /**
- * Builds the Next.js app from docs/guide/frameworks.md with `output: "standalone"`, then moves the output away from the project, as a
- * Dockerfile does. From there, the server can only load what file tracing copied.
+ * Builds the Next.js app from docs/guide/frameworks.md with `output: "standalone"`, then moves the output away from the
+ * project, as a Dockerfile does. From there, the server can only load what file tracing copied.
  */
 
 import { execFileSync, spawn } from "node:child_process";

@@ -1,8 +1,9 @@
 /**
- * Exercises the other schedulers from docs/migrate, using the real packages. Usage: `node peer-examples.mjs <scheduler>`.
+ * Exercises the other schedulers from docs/migrate, using the real packages. Usage:
+ * `node peer-examples.mjs <scheduler>`.
  *
- * Each example prints whichever results its scheduler supports, such as the next due times for 9:00 on weekdays, the data that its handler
- * received, and the error from a failing handler.
+ * Each example prints whichever results its scheduler supports, such as the next due times for 9:00 on weekdays, the
+ * data that its handler received, and the error from a failing handler.
  */
 
 const [name] = process.argv.slice(2);

@@ -24,7 +24,10 @@ interface ExampleResults {
   readonly received?: unknown;
   readonly error: string;
   readonly isOnTime?: boolean;
-  /** Attempts made by an always-failing job with a limit of three. `finalAttempts` is the same for a non-retriable error. */
+  /**
+   * Attempts made by an always-failing job with a limit of three. `finalAttempts` is the same for a non-retriable
+   * error.
+   */
   readonly attempts?: number;
   readonly finalAttempts?: number;
   /** How many times a job ran after being added twice with the same ID. */
@@ -155,7 +158,10 @@ async function compare(scheduler: string): Promise<void> {
     assert.equal(value, kronResults[field as keyof ExampleResults], field);
 }
 
-/** Asserts that two lists of due times agree where they overlap. Ignores times that have passed since they were computed. */
+/**
+ * Asserts that two lists of due times agree where they overlap. Ignores times that have passed since they were
+ * computed.
+ */
 function assertSameTimes(peerTimes: readonly number[], kronTimes: readonly number[]): void {
   const [left = [], right = []] = [peerTimes, kronTimes].map((times) => times.filter((atMs) => atMs > Date.now()));
   const count = Math.min(left.length, right.length);
@@ -221,7 +227,9 @@ const delayReplacements = [
   ["20m", "12s"],
 ] as const;
 
-/** Runs a guide's before and after examples. In both, a job created before the app is killed must run after the restart. */
+/**
+ * Runs a guide's before and after examples. In both, a job created before the app is killed must run after the restart.
+ */
 async function compareExample(scheduler: string): Promise<void> {
   const [name = ""] = scheduler.split("@");
   const results = await Promise.all(

@@ -7,7 +7,9 @@ import type { Kron, RunContext } from "../support/shipped.ts";
 /** Which version of the app a process runs. */
 export type Release = "old" | "new";
 
-/** Each task's queue in each release. Null is the task's own queue, and a release that's missing doesn't have the task. */
+/**
+ * Each task's queue in each release. Null is the task's own queue, and a release that's missing doesn't have the task.
+ */
 export const changes: Readonly<Record<string, Partial<Record<Release, string | null>>>> = {
   joins: { old: null, new: "joined" },
   leaves: { old: "left", new: null },

@@ -1,4 +1,7 @@
-/** Runs one release until its parent disconnects. The arguments are the release, and then a flag and a value that say where Kron is. */
+/**
+ * Runs one release until its parent disconnects. The arguments are the release, and then a flag and a value that say
+ * where Kron is.
+ */
 
 import { once } from "node:events";
 import { quiet } from "../../scripts/harness/quiet.ts";

@@ -1,4 +1,7 @@
-/** A rolling deploy and a rollback with real processes, in every deployment mode. Each step must keep every limit and pause. */
+/**
+ * A rolling deploy and a rollback with real processes, in every deployment mode. Each step must keep every limit and
+ * pause.
+ */
 
 import assert from "node:assert/strict";
 import { type ChildProcess, fork } from "node:child_process";
@@ -21,7 +24,10 @@ function tasksOf(kind: string, releases: readonly Release[]): string[] {
     .map(([task]) => `${kind}-${task}`);
 }
 
-/** Pauses and overrides the old release's queues, and uses up their rates. Returns the IDs of jobs that must never start. */
+/**
+ * Pauses and overrides the old release's queues, and uses up their rates. Returns the IDs of jobs that must never
+ * start.
+ */
 async function holdBack(kron: Operator): Promise<string[]> {
   for (const { name, tasks } of await kron.queues()) {
     if (name.startsWith("paused")) await kron.queue(name).pause();

@@ -22,7 +22,9 @@ test.after(async () => {
   rig.dispose();
 });
 
-/** Starts a shell command. Returns helpers that wait for a line of output, and parse the number printed after a label. */
+/**
+ * Starts a shell command. Returns helpers that wait for a line of output, and parse the number printed after a label.
+ */
 function startShell(command: string) {
   runCount += 1;
   const runId = `run_${runCount}`;

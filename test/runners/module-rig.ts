@@ -49,8 +49,9 @@ export class ModuleFiles {
   }
 
   /**
-   * Writes a module that returns "charged", then runs `crashCode` from a leftover timer. The returned function blocks this thread until
-   * that's about to happen, like an app that's too busy to read the result in time. Call it once the module has logged "charging".
+   * Writes a module that returns "charged", then runs `crashCode` from a leftover timer. The returned function blocks
+   * this thread until that's about to happen, like an app that's too busy to read the result in time. Call it once the
+   * module has logged "charging".
    */
   writeLateCrash(name: string, crashCode: string): () => void {
     const [gate, mark] = [join(this.directory, `${name}.gate`), join(this.directory, `${name}.mark`)];

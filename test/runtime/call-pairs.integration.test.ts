@@ -1,4 +1,7 @@
-/** Makes every pair of changes without awaiting the first, and expects the same responses and state as when it's awaited. */
+/**
+ * Makes every pair of changes without awaiting the first, and expects the same responses and state as when it's
+ * awaited.
+ */
 
 import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";

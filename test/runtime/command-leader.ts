@@ -1,6 +1,6 @@
 /**
- * A leader whose command runs until it's killed: `node command-leader.js <directory> <file>`. The command writes its own PID and its
- * child's to the file.
+ * A leader whose command runs until it's killed: `node command-leader.js <directory> <file>`. The command writes its
+ * own PID and its child's to the file.
  */
 
 import { quiet } from "../../scripts/harness/quiet.ts";

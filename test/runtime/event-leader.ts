@@ -1,6 +1,6 @@
 /**
- * A leader for tests to attach to: `event-leader.js <options> <pipe> <count>`. It prints `ready`, creates `count` timers when it gets input
- * on stdin, and kills itself once they're durable. EOF on `pipe` signals that it's dead.
+ * A leader for tests to attach to: `event-leader.js <options> <pipe> <count>`. It prints `ready`, creates `count`
+ * timers when it gets input on stdin, and kills itself once they're durable. EOF on `pipe` signals that it's dead.
  */
 
 import { once } from "node:events";

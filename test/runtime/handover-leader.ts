@@ -1,6 +1,6 @@
 /**
- * A leader or attached app that runs until it's killed: `node handover-leader.js DATADIR leader|attach`. It starts one job, which finishes
- * on SIGUSR2.
+ * A leader or attached app that runs until it's killed: `node handover-leader.js DATADIR leader|attach`. It starts one
+ * job, which finishes on SIGUSR2.
  */
 
 import { once } from "node:events";

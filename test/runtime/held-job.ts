@@ -1,6 +1,9 @@
 import type { Kron } from "../../src/index.ts";
 
-/** Starts a job named `held`, with no retries, and blocks it. Call the returned function to let the job run `work` and finish. */
+/**
+ * Starts a job named `held`, with no retries, and blocks it. Call the returned function to let the job run `work` and
+ * finish.
+ */
 export async function startHeldJob(kron: Kron, work: () => Promise<unknown>): Promise<() => void> {
   const started = new Promise<() => void>((resolve) => {
     kron.task("held", { retry: false }, async () => {

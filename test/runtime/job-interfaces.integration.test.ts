@@ -1,4 +1,7 @@
-/** Checks that job lifecycle operations work from the API, a module and the CLI. The model test covers what they do in each state. */
+/**
+ * Checks that job lifecycle operations work from the API, a module and the CLI. The model test covers what they do in
+ * each state.
+ */
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,6 +1,6 @@
 /**
- * A process that enqueues jobs and waits to be killed: `node job-leader.js DATA_DIR [once]`. It prints `enqueued` once the jobs are
- * durable. With `once`, it instead prints `started` when a job with no retries has started.
+ * A process that enqueues jobs and waits to be killed: `node job-leader.js DATA_DIR [once]`. It prints `enqueued` once
+ * the jobs are durable. With `once`, it instead prints `started` when a job with no retries has started.
  */
 
 import { Kron } from "../support/shipped.ts";

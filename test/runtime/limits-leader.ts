@@ -1,4 +1,7 @@
-/** A process with a rate-limited task that waits to be killed: `node limits-leader.js DATA_DIR`. Prints `started` for each run. */
+/**
+ * A process with a rate-limited task that waits to be killed: `node limits-leader.js DATA_DIR`. Prints `started` for
+ * each run.
+ */
 
 import { Kron } from "../support/shipped.ts";
 

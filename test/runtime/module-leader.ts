@@ -1,4 +1,7 @@
-/** A leader that runs a module in a host process and waits to be killed: `module-leader.js <data directory> <base directory>`. */
+/**
+ * A leader that runs a module in a host process and waits to be killed:
+ * `module-leader.js <data directory> <base directory>`.
+ */
 
 import { Kron } from "../support/shipped.ts";
 

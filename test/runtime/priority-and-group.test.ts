@@ -1,4 +1,7 @@
-/** `priority` and `group` are stored with a job, and reach its handler. The scheduler's tests cover their effect on ordering. */
+/**
+ * `priority` and `group` are stored with a job, and reach its handler. The scheduler's tests cover their effect on
+ * ordering.
+ */
 
 import { equal, is } from "uvu/assert";
 import type { RunContext } from "../../src/index.ts";

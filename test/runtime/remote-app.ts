@@ -1,7 +1,7 @@
 /**
- * An app that appears to be in another container: `remote-app.js <options> <start options>`, both as JSON. Its `compute` task blocks the
- * event loop for `payload` milliseconds, and its `wait` task runs until it's aborted. With `poolOption`, the app connects through
- * `poolWith` and names the blocking task after that option.
+ * An app that appears to be in another container: `remote-app.js <options> <start options>`, both as JSON. Its
+ * `compute` task blocks the event loop for `payload` milliseconds, and its `wait` task runs until it's aborted. With
+ * `poolOption`, the app connects through `poolWith` and names the blocking task after that option.
  */
 
 import { once } from "node:events";

@@ -1,6 +1,6 @@
 /**
- * Model-based tests with random logs, where checkpoints interleave with new entries and fail at random. A loaded snapshot must equal the
- * state at its index.
+ * Model-based tests with random logs, where checkpoints interleave with new entries and fail at random. A loaded
+ * snapshot must equal the state at its index.
  */
 
 import * as assert from "uvu/assert";

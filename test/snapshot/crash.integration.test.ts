@@ -1,6 +1,7 @@
 /**
- * Injects power loss and disk errors at every point while checkpointing, copying snapshots, and dropping segments. Recovery must produce
- * the same state as applying the acknowledged entries. Uses the file backend on a simulated disk. Points are sampled without `--all`.
+ * Injects power loss and disk errors at every point while checkpointing, copying snapshots, and dropping segments.
+ * Recovery must produce the same state as applying the acknowledged entries. Uses the file backend on a simulated disk.
+ * Points are sampled without `--all`.
  */
 
 import * as assert from "uvu/assert";
@@ -27,12 +28,16 @@ function open(disk: SimDisk, seed = 1): Promise<Machine> {
   return Machine.open({ directory, disk, clock, seed, tick: () => clock.advance(10), isSimulated: true });
 }
 
-/** Builds an entry that exercises timers, runs, history, eviction, and payloads. Some records are rejected, but deterministically. */
+/**
+ * Builds an entry that exercises timers, runs, history, eviction, and payloads. Some records are rejected, but
+ * deterministically.
+ */
 function entryAt(number: number): Entry {
   const atMs = 10_000 + number * 100;
   const definition = encodeDefinition(number % 3 === 0 ? onceOf() : definitionOf({ overlap: "allow" }));
   const payload = "p".repeat((number * 97) % 700);
-  // A run's ID and first token are the number of the record that created it. A stale token leaves every fourth run active.
+  // A run's ID and first token are the number of the record that created it. A stale token leaves every fourth run
+  // active.
   const run = number * 4 - 2;
   const token = number % 4 === 0 ? run - 1 : run;
   return [

@@ -1,8 +1,10 @@
 /**
- * Reads and writes damaged LMDB files that passed verification. It runs as a separate process because a file could crash it.
+ * Reads and writes damaged LMDB files that passed verification. It runs as a separate process because a file could
+ * crash it.
  *
- * Usage: `node damage-child.js <directory>`, where `job.json` in that directory lists each file's expected contents. Prints each file's
- * name before opening it, and `done` at the end. Exits with an error on a wrong value or a failed write.
+ * Usage: `node damage-child.js <directory>`, where `job.json` in that directory lists each file's expected contents.
+ * Prints each file's name before opening it, and `done` at the end. Exits with an error on a wrong value or a failed
+ * write.
  */
 
 import { readdirSync, readFileSync } from "node:fs";

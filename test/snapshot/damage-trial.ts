@@ -18,7 +18,10 @@ export interface TrialReport {
   readonly failure: string | undefined;
 }
 
-/** Generates a file from `seed` and verifies up to `tries` damaged copies, stopping once `maxAccepted` have been accepted. */
+/**
+ * Generates a file from `seed` and verifies up to `tries` damaged copies, stopping once `maxAccepted` have been
+ * accepted.
+ */
 export async function runDamageTrial(seed: number, tries: number, maxAccepted: number): Promise<TrialReport> {
   const { directory, dispose } = createTempDirectory();
   try {

@@ -51,7 +51,10 @@ export async function createFile(path: string, seed: number, rounds: number): Pr
 
 const pageBytes = 4096;
 
-/** Returns a copy of `bytes` with random bits, bytes, words, sectors, or pages changed, favoring structural data. May truncate it. */
+/**
+ * Returns a copy of `bytes` with random bits, bytes, words, sectors, or pages changed, favoring structural data. May
+ * truncate it.
+ */
 export function damage(bytes: Buffer, roll: (below: number) => number): Buffer {
   const damaged = Buffer.from(bytes);
   const pages = bytes.length / pageBytes;

@@ -1,7 +1,7 @@
 /**
  * Checks that old files are still readable, using the version 1 file in test/golden/snapshot and the hex example in
- * docs/internals/snapshot-format.md. `KRON_WRITE_GOLDEN=1` regenerates the file. Only do that for a new format version, and keep the old
- * file.
+ * docs/internals/snapshot-format.md. `KRON_WRITE_GOLDEN=1` regenerates the file. Only do that for a new format version,
+ * and keep the old file.
  */
 
 import { deepEqual, equal, ok } from "node:assert/strict";

@@ -1,6 +1,7 @@
 /**
- * Writes to an LMDB file in a loop: `node write-child.js <path> <mode> <afterMs>`. Round n sets `k0` through `k299` to n, adds and removes
- * a few other keys, and prints n once it's acknowledged. Runs until it's killed, unless the mode is:
+ * Writes to an LMDB file in a loop: `node write-child.js <path> <mode> <afterMs>`. Round n sets `k0` through `k299` to
+ * n, adds and removes a few other keys, and prints n once it's acknowledged. Runs until it's killed, unless the mode
+ * is:
  *
  *   exit     Call process.exit() after afterMs, mid-write
  *   throw    Throw an uncaught error after afterMs, mid-write

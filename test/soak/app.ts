@@ -1,6 +1,6 @@
 /**
- * One process of a `Fleet`: an app with a light, steady mix of timers and queues. It reports every acknowledgment and execution to its
- * parent, which keeps the ledger.
+ * One process of a `Fleet`: an app with a light, steady mix of timers and queues. It reports every acknowledgment and
+ * execution to its parent, which keeps the ledger.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";

@@ -1,9 +1,10 @@
 /**
- * `npm run soak -- [--store] [--minutes N] [--seed N]`: runs three apps under a light load for an hour, with deploys and kills, on a shared
- * data directory or on PostgreSQL. Nothing may be lost, only a killed process's finished work may be repeated, and memory, disk use, and
- * latency must stay flat.
+ * `npm run soak -- [--store] [--minutes N] [--seed N]`: runs three apps under a light load for an hour, with deploys
+ * and kills, on a shared data directory or on PostgreSQL. Nothing may be lost, only a killed process's finished work
+ * may be repeated, and memory, disk use, and latency must stay flat.
  *
- * A restart would hide a leak, so after the first third, the leader and one follower are spared until the end. The last line is the verdict.
+ * A restart would hide a leak, so after the first third, the leader and one follower are spared until the end. The last
+ * line is the verdict.
  */
 
 import { randomUUID } from "node:crypto";
@@ -32,7 +33,9 @@ const limits = {
   checkpoint: { size: "256KiB" },
   history: { size: "512KiB" },
 };
-/** How much each metric may rise from the first half of the spared period to the second: by a factor, plus a constant. */
+/**
+ * How much each metric may rise from the first half of the spared period to the second: by a factor, plus a constant.
+ */
 const tolerances = {
   "leader heap MB": [1.05, 0.5],
   "follower heap MB": [1.05, 0.5],

@@ -1,6 +1,6 @@
 /**
- * The app for the supervisor tests: `node app.js <mode> [file]`. It prints its progress to stdout. `job` behaves as its payload
- * specifies, and appends a line to `file` for each attempt, so tests can count what actually ran.
+ * The app for the supervisor tests: `node app.js <mode> [file]`. It prints its progress to stdout. `job` behaves as its
+ * payload specifies, and appends a line to `file` for each attempt, so tests can count what actually ran.
  */
 
 import { once } from "node:events";

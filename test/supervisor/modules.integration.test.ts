@@ -1,4 +1,7 @@
-/** Under `kron supervise`, modules run in host processes. The death of a host or of the supervisor is detected immediately. */
+/**
+ * Under `kron supervise`, modules run in host processes. The death of a host or of the supervisor is detected
+ * immediately.
+ */
 
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,7 @@
-/** Reloads of a busy app, triggered by a command, a signal, a file change or a memory limit. No occurrence is lost or duplicated. */
+/**
+ * Reloads of a busy app, triggered by a command, a signal, a file change or a memory limit. No occurrence is lost or
+ * duplicated.
+ */
 
 import { appendFileSync, copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

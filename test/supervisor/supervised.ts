@@ -66,8 +66,8 @@ export class Supervised {
   }
 
   /**
-   * Starts a supervisor with the app in mode `mode`. The last argument overrides the directory, script, environment, working directory or
-   * `kron` binary.
+   * Starts a supervisor with the app in mode `mode`. The last argument overrides the directory, script, environment,
+   * working directory or `kron` binary.
    */
   static start(
     mode: string,

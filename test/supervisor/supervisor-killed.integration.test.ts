@@ -88,7 +88,10 @@ test("the app exits on its own if both the supervisor and the reaper are killed"
 test.after(killAllSupervisors);
 test.run();
 
-/** Restarts the supervisor on the same directory, and asserts that `lostCount` runs were interrupted and then retried successfully. */
+/**
+ * Restarts the supervisor on the same directory, and asserts that `lostCount` runs were interrupted and then retried
+ * successfully.
+ */
 async function checkRecovery(killed: Supervised, lostCount: number): Promise<void> {
   killed.setGeneration("1");
   const restarted = await Supervised.ready("plain", [], killed.directory);

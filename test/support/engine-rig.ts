@@ -1,6 +1,6 @@
 /**
- * An engine under a test's control, with a virtual clock, an in-memory log, and recorded events. `crash` followed by `start` simulates a
- * restart by creating a new engine on the same log.
+ * An engine under a test's control, with a virtual clock, an in-memory log, and recorded events. `crash` followed by
+ * `start` simulates a restart by creating a new engine on the same log.
  */
 
 import { definitionKey } from "../../src/core/model/definition-codec.ts";
@@ -374,7 +374,10 @@ export class EngineRig {
   }
 }
 
-/** A handler that takes `ms` of virtual time. Records its start times (in seconds since it was created), contexts, and peak concurrency. */
+/**
+ * A handler that takes `ms` of virtual time. Records its start times (in seconds since it was created), contexts, and
+ * peak concurrency.
+ */
 export class Work {
   readonly startedAt: number[] = [];
   readonly contexts: RunContext[] = [];

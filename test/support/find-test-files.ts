@@ -21,8 +21,9 @@ export function tierOf(file: string): Tier {
 }
 
 /**
- * Returns the compiled test files under `root` that are in one of `selectedTiers` and match one of `patterns` (if any are given). The
- * slowest come first, so that a run doesn't end with one long file. `unmatched` lists the patterns that match nothing.
+ * Returns the compiled test files under `root` that are in one of `selectedTiers` and match one of `patterns` (if any
+ * are given). The slowest come first, so that a run doesn't end with one long file. `unmatched` lists the patterns that
+ * match nothing.
  */
 export function findTestFiles(
   root: string,

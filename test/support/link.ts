@@ -1,7 +1,7 @@
 /**
- * A simulated network link that can be slowed or cut. A cut link acts like a pulled cable: connections stay open and new ones are accepted,
- * but nothing arrives until it's restored. To mimic TCP's retransmission backoff, delivery then resumes after a further delay as long as
- * the outage.
+ * A simulated network link that can be slowed or cut. A cut link acts like a pulled cable: connections stay open and
+ * new ones are accepted, but nothing arrives until it's restored. To mimic TCP's retransmission backoff, delivery then
+ * resumes after a further delay as long as the outage.
  */
 
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
@@ -67,7 +67,10 @@ export class Relay {
   readonly link = new SlowLink();
   /** The port that new connections are forwarded to. */
   target: number;
-  /** Called with each client chunk before it's forwarded. Destroy `serverSocket` to drop the request, or `clientSocket` to drop the response. */
+  /**
+   * Called with each client chunk before it's forwarded. Destroy `serverSocket` to drop the request, or `clientSocket`
+   * to drop the response.
+   */
   onRequest: ((chunk: Buffer, clientSocket: Socket, serverSocket: Socket) => void) | undefined;
   readonly #server: Server;
 

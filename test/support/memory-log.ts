@@ -1,6 +1,6 @@
 /**
- * An in-memory log whose commits, rejections, and failures the test controls. Entries are stored as bytes, like in the journal, so replay
- * goes through the codec.
+ * An in-memory log whose commits, rejections, and failures the test controls. Entries are stored as bytes, like in the
+ * journal, so replay goes through the codec.
  */
 
 import type { Entry } from "../../src/core/model/record.ts";
@@ -97,7 +97,9 @@ export class MemoryLog implements Log {
     this.#commitNextTurn();
   }
 
-  /** Rejects the pending entries with `error`, as if a new leader had overwritten them, and appends them to `dropped`. */
+  /**
+   * Rejects the pending entries with `error`, as if a new leader had overwritten them, and appends them to `dropped`.
+   */
   drop(error: KronError, dropped: unknown[]): void {
     const entries = this.#pending;
     this.#pending = [];

@@ -38,7 +38,10 @@ export function skipReasonOf(mode: Mode): string | undefined {
   return mode.startsWith("postgres") ? postgresMissing : undefined;
 }
 
-/** Starts an instance in `mode`, on a real clock. `options` also apply to the other instances, but not to a supervisor or server. */
+/**
+ * Starts an instance in `mode`, on a real clock. `options` also apply to the other instances, but not to a supervisor
+ * or server.
+ */
 export async function deploy(mode: Mode, options: KronOptions = {}): Promise<Deployment> {
   const dataDir = freshDirectory();
   const cliFlags = ["--data-dir", dataDir];

@@ -1,4 +1,7 @@
-/** Simulates the next version of Kron in this process, by loading a second copy of the modules that supports one more format. */
+/**
+ * Simulates the next version of Kron in this process, by loading a second copy of the modules that supports one more
+ * format.
+ */
 
 import { register } from "node:module";
 import { maxFormat } from "../../src/core/model/format.ts";

@@ -1,6 +1,6 @@
 /**
- * Tests that `npm run test:windows` skips, as title substrings grouped by reason. Under Wine, `scripts/platforms.mjs` also skips the
- * test files that load LMDB.
+ * Tests that `npm run test:windows` skips, as title substrings grouped by reason. Under Wine, `scripts/platforms.mjs`
+ * also skips the test files that load LMDB.
  */
 
 const skipped: Readonly<Record<string, readonly string[]>> = {

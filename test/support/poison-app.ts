@@ -1,4 +1,7 @@
-/** An app that's killed by any job with the payload "poison". The arguments are a flag and a value that say where Kron is. */
+/**
+ * An app that's killed by any job with the payload "poison". The arguments are a flag and a value that say where Kron
+ * is.
+ */
 
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron } from "./shipped.ts";

@@ -1,7 +1,7 @@
 /**
- * Import this first, as `import "./private-network.ts"`. It re-executes the process in a private network namespace, where every port
- * is free and nothing can affect the host's network. The namespace starts with only a loopback interface, and disappears when the process
- * exits.
+ * Import this first, as `import "./private-network.ts"`. It re-executes the process in a private network namespace,
+ * where every port is free and nothing can affect the host's network. The namespace starts with only a loopback
+ * interface, and disappears when the process exits.
  *
  * If namespaces aren't permitted, the process continues as it is and `networkSkipReason` holds the reason.
  */

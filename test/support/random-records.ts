@@ -1,4 +1,7 @@
-/** Generates random records for the state machine's model tests: plausible ones that are usually accepted, and hostile ones. */
+/**
+ * Generates random records for the state machine's model tests: plausible ones that are usually accepted, and hostile
+ * ones.
+ */
 
 import { overlapPolicies, type ScheduleSpec } from "../../src/core/model/definition.ts";
 import { encodeDefinition } from "../../src/core/model/definition-codec.ts";

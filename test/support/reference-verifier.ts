@@ -1,7 +1,7 @@
 /**
- * Replays a whole log and checks that every run is accounted for: each occurrence has exactly one outcome or is still to come, due times
- * increase, no run succeeds twice or exceeds its attempts, and overlap policies hold. Expected occurrences come from a simple, independent
- * enumeration of each schedule.
+ * Replays a whole log and checks that every run is accounted for: each occurrence has exactly one outcome or is still
+ * to come, due times increase, no run succeeds twice or exceeds its attempts, and overlap policies hold. Expected
+ * occurrences come from a simple, independent enumeration of each schedule.
  */
 
 import * as assert from "node:assert/strict";
@@ -181,7 +181,9 @@ class Checker {
     }
   }
 
-  /** A due occurrence needs an outcome before its schedule ends. A job's pending run is cancelled by the same record. */
+  /**
+   * A due occurrence needs an outcome before its schedule ends. A job's pending run is cancelled by the same record.
+   */
   #checkNothingDropped(timerIndex: number, model: TimerModel, atMs: number): void {
     if (model.nextAtMs === 0) return;
     if (!isOneShot(model.definition)) assert.ok(model.nextAtMs > atMs, `occurrence ${model.nextAtMs} has no outcome`);

@@ -1,6 +1,6 @@
 /**
- * The protocol between a test process and the runner. The process writes a line as each test starts, with its deadline in milliseconds and
- * its name. On exit, it writes a final line with a `TestReport` as JSON.
+ * The protocol between a test process and the runner. The process writes a line as each test starts, with its deadline
+ * in milliseconds and its name. On exit, it writes a final line with a `TestReport` as JSON.
  */
 
 /** The file descriptor for reporting to `run.ts`, separate from the tests' own output. */
@@ -21,5 +21,7 @@ export interface TestReport {
   readonly problems: readonly string[];
 }
 
-/** Tells a file in the unit tier which tiers are running, separated by commas. Without it, a file runs all of its tests. */
+/**
+ * Tells a file in the unit tier which tiers are running, separated by commas. Without it, a file runs all of its tests.
+ */
 export const TIERS_VARIABLE = "TEST_TIERS";

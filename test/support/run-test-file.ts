@@ -1,6 +1,6 @@
 /**
- * Runs a test file in a child process and evaluates the result. The child gets its own process group, so everything the test started can be
- * killed along with it, even if it hangs.
+ * Runs a test file in a child process and evaluates the result. The child gets its own process group, so everything the
+ * test started can be killed along with it, even if it hangs.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -22,8 +22,8 @@ export interface FileResult {
 
 const outputGraceMs = 3_000;
 /**
- * Campaigns run against the published bundle, without coverage. They repeat paths that other tests cover, and coverage would double their
- * time.
+ * Campaigns run against the published bundle, without coverage. They repeat paths that other tests cover, and coverage
+ * would double their time.
  */
 const withoutCoverage = { NODE_V8_COVERAGE: undefined, TEST_KRON_PROGRAM: undefined };
 /** The compile cache that a run's processes share on Node.js 22 and later. Each build deletes it. */
@@ -37,8 +37,8 @@ export function killTestProcesses(): void {
 }
 
 /**
- * Runs `root`/`file` and resolves when it exits. Kills it if a test overruns its own deadline by `stallTimeoutMs`, or if any other phase
- * takes that long. Never rejects.
+ * Runs `root`/`file` and resolves when it exits. Kills it if a test overruns its own deadline by `stallTimeoutMs`, or
+ * if any other phase takes that long. Never rejects.
  */
 export async function runTestFile(
   root: string,
@@ -51,8 +51,8 @@ export async function runTestFile(
   const child = spawn(process.execPath, [join(root, file)], {
     detached: true,
     stdio: ["ignore", "pipe", "pipe", "pipe"],
-    // `NODE_EXTRA_CA_CERTS` makes every child process load hundreds of certificates, which dominates its startup time. Only package
-    // managers need them.
+    // `NODE_EXTRA_CA_CERTS` makes every child process load hundreds of certificates, which dominates its startup time.
+    // Only package managers need them.
     env: {
       ...environmentWithoutNpm(),
       // Coverage is less precise for functions loaded from the compile cache.
@@ -68,7 +68,8 @@ export async function runTestFile(
   const reported = collect([reports]);
   const currentTest = (): string => reported().split("\n").at(-2) ?? "";
   const exitStatus = await waitForExit(child, reports, stallTimeoutMs, currentTest);
-  // About once in several thousand processes, Node.js 20 deadlocks on exit between the main thread and a compiler thread.
+  // About once in several thousand processes, Node.js 20 deadlocks on exit between the main thread and a compiler
+  // thread.
   if (!isRetry && exitStatus.exit === "SIGKILL" && currentTest().endsWith(END_OF_FILE)) {
     return runTestFile(root, file, selectedTiers, stallTimeoutMs, true);
   }
@@ -168,7 +169,10 @@ function findFailures(report: TestReport | undefined, { exit, problems }: ExitSt
   return all;
 }
 
-/** Returns the environment without npm's variables. Otherwise, `npm run --silent` would silence every npm that a test starts. */
+/**
+ * Returns the environment without npm's variables. Otherwise, `npm run --silent` would silence every npm that a test
+ * starts.
+ */
 function environmentWithoutNpm(): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("npm_")));
 }

@@ -25,16 +25,16 @@ export function removeDirectories(): void {
 }
 
 /**
- * Creates a Kron instance with logging off, in a fresh directory by default. It uses the file snapshot backend, because probing for LMDB
- * spawns a process and takes longer than most tests.
+ * Creates a Kron instance with logging off, in a fresh directory by default. It uses the file snapshot backend, because
+ * probing for LMDB spawns a process and takes longer than most tests.
  */
 export function createKron(options: KronOptions = {}): Kron {
   return new Kron({ dataDir: freshDirectory(), logger: quiet, snapshot: "file", ...options });
 }
 
 /**
- * Returns the code of the `KronError` that `call` throws, or `none` if it succeeds. Matches by name, so it works for both the bundle and
- * `src`.
+ * Returns the code of the `KronError` that `call` throws, or `none` if it succeeds. Matches by name, so it works for
+ * both the bundle and `src`.
  */
 export async function codeOf(call: () => unknown): Promise<string> {
   try {

@@ -34,8 +34,8 @@ export class Seeded {
 }
 
 /**
- * Returns the seed for a randomized test, which is fixed by default. `KRON_SEED` replays one failed round, and `KRON_BASE_SEED` changes the
- * starting seed for all tests.
+ * Returns the seed for a randomized test, which is fixed by default. `KRON_SEED` replays one failed round, and
+ * `KRON_BASE_SEED` changes the starting seed for all tests.
  */
 export function seedFromEnvironment(): number {
   return Number(process.env.KRON_SEED ?? process.env.KRON_BASE_SEED ?? 1);

@@ -1,4 +1,6 @@
-/** Calls the IPC service on top of an `EngineRig` without a socket. Arguments and results still go through the codec. */
+/**
+ * Calls the IPC service on top of an `EngineRig` without a socket. Arguments and results still go through the codec.
+ */
 
 import type { ServedRuntime } from "../../src/api/handlers/served-runtime.ts";
 import { createServiceMethods } from "../../src/api/handlers/service.ts";
@@ -154,8 +156,8 @@ export class ServiceRig {
 }
 
 /**
- * Round-trips `value` through the codec, wrapped in an array like real responses and items. Throws for any value that the receiver would
- * reject.
+ * Round-trips `value` through the codec, wrapped in an array like real responses and items. Throws for any value that
+ * the receiver would reject.
  */
 function overTheWire(value: unknown, allowUndefined = false): unknown {
   const { bytes, start, end } = packValue([value], allowUndefined);

@@ -1,9 +1,10 @@
 /**
- * An in-memory disk that simulates lost writes, torn writes, and I/O errors. It tracks durable data separately from unsynced data, and
- * `crash` returns the disk as it would be after a power loss, with the test choosing each sector's fate.
+ * An in-memory disk that simulates lost writes, torn writes, and I/O errors. It tracks durable data separately from
+ * unsynced data, and `crash` returns the disk as it would be after a power loss, with the test choosing each sector's
+ * fate.
  *
- * Directory changes survive as a prefix of their original order, as on journaling file systems. A failed sync marks its sectors clean
- * without making them durable, as Linux does.
+ * Directory changes survive as a prefix of their original order, as on journaling file systems. A failed sync marks its
+ * sectors clean without making them durable, as Linux does.
  */
 
 import type { Disk, FileHandle } from "../../src/ports.ts";

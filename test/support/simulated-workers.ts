@@ -1,6 +1,6 @@
 /**
- * Workers that misbehave at random. They stall, miss heartbeats, report twice or with a stale token, retry after lost responses, and
- * disconnect mid-request.
+ * Workers that misbehave at random. They stall, miss heartbeats, report twice or with a stale token, retry after lost
+ * responses, and disconnect mid-request.
  */
 
 import type { Claim, Report, ReportResult } from "../../src/api/contract/work-api.ts";

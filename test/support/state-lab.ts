@@ -1,4 +1,6 @@
-/** A harness for state machine tests. Applies records as log entries at increasing indexes, and returns their outcomes. */
+/**
+ * A harness for state machine tests. Applies records as log entries at increasing indexes, and returns their outcomes.
+ */
 
 import * as assert from "uvu/assert";
 import type { Applied, Outcome } from "../../src/core/apply/applied.ts";
@@ -71,7 +73,10 @@ export class StateLab {
     RecentBlocks.of(this.state);
   }
 
-  /** Applies an entry and checks the invariants. Like an engine, it follows up by evicting the oldest timers beyond `maxEvictable`. */
+  /**
+   * Applies an entry and checks the invariants. Like an engine, it follows up by evicting the oldest timers beyond
+   * `maxEvictable`.
+   */
   entry(...records: LogRecord[]): Applied {
     const applied = apply(this.state, this.state.appliedIndex + 1, 0, [this.atMs, ...records]);
     for (const record of evictionRecords(this.state))

@@ -1,10 +1,10 @@
 /**
- * Wraps uvu to catch tests that didn't run. uvu 0.5 passes silently when `test.run()` is missing, a hook throws, an `.only` is left in, or
- * a test never settles. These suites count registered and finished tests, put a deadline on every test and hook, and report to the runner
- * on exit.
+ * Wraps uvu to catch tests that didn't run. uvu 0.5 passes silently when `test.run()` is missing, a hook throws, an
+ * `.only` is left in, or a test never settles. These suites count registered and finished tests, put a deadline on
+ * every test and hook, and report to the runner on exit.
  *
- * A test file must also exit on its own. Handles still open `leakGraceMs` after the last suite are listed and fail the file, since the same
- * leak would keep a user's process alive.
+ * A test file must also exit on its own. Handles still open `leakGraceMs` after the last suite are listed and fail the
+ * file, since the same leak would keep a user's process alive.
  */
 
 import { writeSync } from "node:fs";

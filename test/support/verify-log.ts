@@ -15,7 +15,9 @@ export type VerifiedCounts = Readonly<
   Record<"succeeded" | "dead" | "cancelled" | "lost" | "released" | "missed" | "skipped", number>
 >;
 
-/** Verifies a log from its midpoint and then from the start, and asserts that there are no problems. Notes are allowed. */
+/**
+ * Verifies a log from its midpoint and then from the start, and asserts that there are no problems. Notes are allowed.
+ */
 export function assertLogVerifies(entries: readonly Entry[]): VerifiedCounts {
   verifyFrom(entries, entries.length >> 1);
   const { runs, timers } = verifyFrom(entries, 0);

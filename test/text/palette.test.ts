@@ -114,7 +114,9 @@ test("uses Unicode if the locale is UTF-8 or unset", () => {
   is(hasUnicode({ LANG: "C.UTF-8", LC_ALL: "POSIX" }), false);
 });
 
-/** Returns the WCAG 2 contrast ratio of text with the given SGR parameters, in an xterm with the given default colors. */
+/**
+ * Returns the WCAG 2 contrast ratio of text with the given SGR parameters, in an xterm with the given default colors.
+ */
 function contrastOf(code: string, defaultText: number, defaultBackground: number): number {
   let [text, background] = [defaultText, defaultBackground];
   for (const [part, paletteIndex] of code.matchAll(/[34]8;5;(\d+)|\d+/g)) {

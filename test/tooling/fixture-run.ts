@@ -18,8 +18,8 @@ export interface FixtureRun {
 }
 
 /**
- * Writes `files` to a temporary directory, runs the runner on it with `args`, and cleans up. `files` maps paths to JavaScript source, and
- * each file gets an import of `suite`.
+ * Writes `files` to a temporary directory, runs the runner on it with `args`, and cleans up. `files` maps paths to
+ * JavaScript source, and each file gets an import of `suite`.
  */
 export function runFixtures(files: Readonly<Record<string, string>>, args: readonly string[] = []): FixtureRun {
   const root = mkdtempSync(join(tmpdir(), "kron-fixtures-"));

@@ -29,7 +29,10 @@ function listFiles(directory: string): string[] {
   });
 }
 
-/** Returns the specifiers of all static imports, dynamic imports, and re-exports in `text`. Ignores `from` in prose and SQL. */
+/**
+ * Returns the specifiers of all static imports, dynamic imports, and re-exports in `text`. Ignores `from` in prose and
+ * SQL.
+ */
 export function importedModules(text: string): string[] {
   const pattern = /(?:^|[\s;}])(?:from|import)\s*\(?\s*(["'])([\w@./:-]+)\1/g;
   return [...text.matchAll(pattern)].flatMap((match) => match[2] ?? []);

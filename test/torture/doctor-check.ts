@@ -1,4 +1,7 @@
-/** Runs `kron doctor --json` as a subprocess. To save startup time, a data directory can also be checked in this process. */
+/**
+ * Runs `kron doctor --json` as a subprocess. To save startup time, a data directory can also be checked in this
+ * process.
+ */
 
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";

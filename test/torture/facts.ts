@@ -1,13 +1,16 @@
 /**
- * The facts that a process under test reports to its parent, one per line. Each is written to the pipe synchronously, so a change that was
- * reported before a kill was also acknowledged before it.
+ * The facts that a process under test reports to its parent, one per line. Each is written to the pipe synchronously,
+ * so a change that was reported before a kill was also acknowledged before it.
  */
 
 import type { AttemptOutcome, MissedEvent, RunEvent, RunOutcome, TimerEvent, TimerState } from "../../src/index.ts";
 
 /** The checker's model of a timer's schedule. */
 export type Rule =
-  /** Due every `stepMs`. If `isAligned`, due times are multiples of it, as with cron. Otherwise they count from the timer's creation. */
+  /**
+   * Due every `stepMs`. If `isAligned`, due times are multiples of it, as with cron. Otherwise they count from the
+   * timer's creation.
+   */
   | { readonly kind: "grid"; readonly key: string; readonly stepMs: number; readonly isAligned: boolean }
   /** Due some time after each run finishes, or at each startup, so the due times can't be predicted. */
   | { readonly kind: "free"; readonly key: string; readonly isReboot: boolean }
@@ -16,7 +19,10 @@ export type Rule =
 /** The kinds of request that a process makes. */
 export type RequestKind = "schedule" | "pause" | "resume" | "cancel" | "trigger" | "checkpoint";
 
-/** Every timer's payload. `mark` is a unique ID for the definition, and the rest lets a later process register the same one again. */
+/**
+ * Every timer's payload. `mark` is a unique ID for the definition, and the rest lets a later process register the same
+ * one again.
+ */
 export interface Mark {
   readonly mark: string;
   readonly rule: Rule;
@@ -72,7 +78,9 @@ export type Fact =
   | { readonly kind: "failed"; readonly code: string; readonly message: string }
   /** Marks the moment that the next survey describes. */
   | { readonly kind: "surveying" }
-  /** An occurrence whose run was unfinished at a survey. The process that created it may have died before reporting it. */
+  /**
+   * An occurrence whose run was unfinished at a survey. The process that created it may have died before reporting it.
+   */
   | {
       readonly kind: "unfinished";
       readonly timerId: string;

@@ -1,6 +1,6 @@
 /**
- * Wraps the real disk to inject slow syncs, periods of ENOSPC, a failed sync, or a kill in the middle of an operation. It never reports
- * success for something it didn't do.
+ * Wraps the real disk to inject slow syncs, periods of ENOSPC, a failed sync, or a kill in the middle of an operation.
+ * It never reports success for something it didn't do.
  */
 
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";

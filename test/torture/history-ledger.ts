@@ -1,6 +1,6 @@
 /**
- * Checks search against a ledger of every run known to have finished. Each one must be found exactly once with its outcome, unless the
- * search reports that its part of the history was pruned.
+ * Checks search against a ledger of every run known to have finished. Each one must be found exactly once with its
+ * outcome, unless the search reports that its part of the history was pruned.
  */
 
 import type { RunOutcome } from "../../src/index.ts";

@@ -20,8 +20,8 @@ export class HistoryOrder {
   }
 
   /**
-   * Checks the history, which retains at least `maxRows` rows. Every reported run must appear in order, unless it's old enough to be
-   * pruned. Unreported runs are allowed only where a process exited.
+   * Checks the history, which retains at least `maxRows` rows. Every reported run must appear in order, unless it's old
+   * enough to be pruned. Unreported runs are allowed only where a process exited.
    */
   *check(rows: readonly SurveyedRow[], maxRows: number): Generator<string> {
     const keys = rows.map(rowKey);

@@ -1,7 +1,7 @@
 /**
- * Checks that each of a timer's occurrences has exactly one outcome. The model knows only the interval between due times, and when the
- * schedule changed. Within each period under one schedule, the due times with outcomes must be consecutive, from the first one after the
- * period starts up to the next due time or the next schedule change.
+ * Checks that each of a timer's occurrences has exactly one outcome. The model knows only the interval between due
+ * times, and when the schedule changed. Within each period under one schedule, the due times with outcomes must be
+ * consecutive, from the first one after the period starts up to the next due time or the next schedule change.
  */
 
 import type { Rule } from "./facts.ts";
@@ -68,7 +68,10 @@ export class Occurrences {
     this.#accounted.set(label, { firstMs, lastMs, count, dueMs, label });
   }
 
-  /** Yields any inconsistencies. `nextMs` is the timer's next due time, if it has one, and includes up to `jitterMs` of jitter. */
+  /**
+   * Yields any inconsistencies. `nextMs` is the timer's next due time, if it has one, and includes up to `jitterMs` of
+   * jitter.
+   */
   *check(nextMs: number | undefined, jitterMs: number): Generator<string> {
     const all = [...this.#accounted.values()].sort((range, other) => range.firstMs - other.firstMs);
     // An outcome recorded in the same millisecond as a change belongs to the earlier period, if it fits there.

@@ -8,8 +8,8 @@ import type { Mark, Rule } from "./facts.ts";
 type Options = ScheduleOptions;
 
 /**
- * Generates options with a payload that identifies them. `mark` must be unique within the directory. A one-time timer's `at` is no earlier
- * than `earliestMs`.
+ * Generates options with a payload that identifies them. `mark` must be unique within the directory. A one-time timer's
+ * `at` is no earlier than `earliestMs`.
  */
 export function randomOptions(random: Seeded, mark: string, earliestMs: number): ScheduleOptions<Mark> {
   const overlap = random.pick(["delay", "skip", "allow", "queue", "replace"] as const);

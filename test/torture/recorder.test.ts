@@ -72,7 +72,10 @@ const setup: readonly Fact[] = [
 ];
 const rows = [row("r1", 1_050, 10), row("r2", 1_100, 20)] as const;
 
-/** Returns the problems found in a series of process reports. Each process exits, and the last one has finished all runs. */
+/**
+ * Returns the problems found in a series of process reports. Each process exits, and the last one has finished all
+ * runs.
+ */
 function findProblems(...processes: readonly (readonly Fact[])[]): string[] {
   const recorder = new Recorder(maxRows);
   for (const facts of processes) {

@@ -1,6 +1,6 @@
 /**
- * A black-box checker. It collects the facts reported by a directory's successive processes, and checks them against each other and against
- * what the next process sees. It knows only Kron's guarantees:
+ * A black-box checker. It collects the facts reported by a directory's successive processes, and checks them against
+ * each other and against what the next process sees. It knows only Kron's guarantees:
  *
  * - Nothing acknowledged is lost, and nothing happens that wasn't requested.
  * - Every run has one outcome. No attempt starts twice, or before the previous one has finished.
@@ -124,7 +124,10 @@ export class Recorder {
       this.problems.push(`${request?.id}/${runId} was triggered but never created`);
   }
 
-  /** A run that's replaced before it starts never calls its handler, and may leave its timer's short history before the next survey. */
+  /**
+   * A run that's replaced before it starts never calls its handler, and may leave its timer's short history before the
+   * next survey.
+   */
   #onRunDue({ timerId, runId, atMs, scheduledAtMs }: Extract<Fact, { kind: "run" }>["event"]): void {
     // The event doesn't say whether the run is manual.
     const mayBeManual = this.#requests.isPending(timerId, "trigger");

@@ -1,7 +1,7 @@
 /**
- * Checks the replicas' reports against the final history: no acknowledged change is lost, no attempt starts twice across
- * processes, and each job becomes one run. Changes that the database itself rolled back may be missing, but keys and fencing tokens are
- * still checked.
+ * Checks the replicas' reports against the final history: no acknowledged change is lost, no attempt starts twice
+ * across processes, and each job becomes one run. Changes that the database itself rolled back may be missing, but keys
+ * and fencing tokens are still checked.
  */
 
 import type { RunOutcome, TimerState } from "../../src/index.ts";
@@ -11,8 +11,8 @@ import { unreachable } from "../../src/primitives/assert.ts";
 export type Change = "active" | "paused" | "cancelled" | { readonly mark: string };
 
 /**
- * `rolled-back` means that the job's transaction was rolled back. `unchanged` means that the timer has finished or was already in the
- * requested state, for example because the same call succeeded before its connection was lost.
+ * `rolled-back` means that the job's transaction was rolled back. `unchanged` means that the timer has finished or was
+ * already in the requested state, for example because the same call succeeded before its connection was lost.
  */
 type RequestStatus = "requested" | "acknowledged" | "unchanged" | "rejected" | "rolled-back";
 
@@ -233,7 +233,8 @@ export class ReplicaChecker {
   }
 
   /**
-   * Checks that no key, run ID, or fencing token is reused, and that a job's token exceeds those of all attempts before it was enqueued.
+   * Checks that no key, run ID, or fencing token is reused, and that a job's token exceeds those of all attempts before
+   * it was enqueued.
    */
   #checkIdentifiers(): void {
     const users = new Map<string, string>();

@@ -1,6 +1,7 @@
 /**
- * One of several processes that share a database or a data directory. It enqueues jobs, changes its own timers, and immediately reports
- * each acknowledged change to its parent. `replicas.ts` starts it as `node replica.js <plan as JSON>`.
+ * One of several processes that share a database or a data directory. It enqueues jobs, changes its own timers, and
+ * immediately reports each acknowledged change to its parent. `replicas.ts` starts it as
+ * `node replica.js <plan as JSON>`.
  */
 
 import { isKronError, Kron, type RunContext, type TenantTimers } from "../../src/index.ts";

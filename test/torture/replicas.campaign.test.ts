@@ -1,6 +1,6 @@
 /**
- * Injects a few faults into processes that share a database or a data directory. For more, use `npm run torture` with `--store` or
- * `--attach`.
+ * Injects a few faults into processes that share a database or a data directory. For more, use `npm run torture` with
+ * `--store` or `--attach`.
  */
 
 import { mkdtempSync, rmSync } from "node:fs";

@@ -1,7 +1,8 @@
 /**
- * Runs three processes that share a database or a data directory. While jobs are enqueued and timers run, the processes and the database
- * are randomly killed, suspended, partitioned, and restarted. The database is also dumped, held open by long transactions, and rolled back
- * by a restore or a failover. Finally, one more process waits for all runs to finish, and the results must be consistent.
+ * Runs three processes that share a database or a data directory. While jobs are enqueued and timers run, the processes
+ * and the database are randomly killed, suspended, partitioned, and restarted. The database is also dumped, held open
+ * by long transactions, and rolled back by a restore or a failover. Finally, one more process waits for all runs to
+ * finish, and the results must be consistent.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -146,7 +147,8 @@ class Fleet {
     this.stats.rounds += 1;
     this.#addToTrace({ fault, victim });
     if (["suspend", "long-suspend", "disconnect", "stop-all"].includes(fault)) this.#heal();
-    // A suspended leader loses its lease, along with its own unrecorded results. Other runs wait 10 s for their process.
+    // A suspended leader loses its lease, along with its own unrecorded results. Other runs wait 10 s for their
+    // process.
     if (
       fault === "kill" ||
       fault === "disconnect" ||
@@ -160,7 +162,8 @@ class Fleet {
         this.stats.kills += 1;
         // Suspend it first, so that other processes finish work whose results it never records.
         if (random.chance(0.7)) {
-          // On a busy machine, they may still be starting. With a database, we can't wait, since one may be suspended or partitioned.
+          // On a busy machine, they may still be starting. With a database, we can't wait, since one may be suspended
+          // or partitioned.
           if (this.#server === undefined) await until(() => this.#starting.size === 0, "all processes have started");
           this.#replicas.get(victim)?.child.kill("SIGSTOP");
           await new Promise((resolve) => setTimeout(resolve, stallMs));
@@ -270,7 +273,10 @@ class Fleet {
     return directory;
   }
 
-  /** Takes a dump that spans a checkpoint, restores it into another database, and checks that it has all the earlier jobs. */
+  /**
+   * Takes a dump that spans a checkpoint, restores it into another database, and checks that it has all the earlier
+   * jobs.
+   */
   async #startFromDump(server: PostgresServer): Promise<void> {
     this.stats.dumps += 1;
     this.#heal();
@@ -400,7 +406,10 @@ class Fleet {
     this.trace.push({ atMs: Date.now(), ...fact });
   }
 
-  /** Returns an environment in which a process and its threads seem to have their own PID namespace, so nobody can ask the OS about it. */
+  /**
+   * Returns an environment in which a process and its threads seem to have their own PID namespace, so nobody can ask
+   * the OS about it.
+   */
   #fakeContainer(): NodeJS.ProcessEnv {
     const preload = `${this.#directory}-container-${this.#count}.cjs`;
     writeFileSync(

@@ -8,8 +8,8 @@ import type { Fact, FoundRun, Mark, SurveyedRow, SurveyedTimer } from "./facts.t
 const maxRows = 100_000;
 
 /**
- * Reports a survey. Each history reflects the event loop iteration in which it was requested, but can take longer to read, so the
- * `surveying` fact marks that moment in the trace.
+ * Reports a survey. Each history reflects the event loop iteration in which it was requested, but can take longer to
+ * read, so the `surveying` fact marks that moment in the trace.
  */
 export async function survey(kron: Kron, reportFact: (fact: Fact) => void): Promise<void> {
   const listed = await kron.list();

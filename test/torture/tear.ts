@@ -1,19 +1,19 @@
 /**
  * Simulates power loss on the journal of a killed process.
  *
- * A kill preserves every written byte, because the OS still has it. Power loss can also lose any unsynced sector of the active segment. So
- * we only change bytes after the last frame that may have been synced, which is the latest of:
+ * A kill preserves every written byte, because the OS still has it. Power loss can also lose any unsynced sector of the
+ * active segment. So we only change bytes after the last frame that may have been synced, which is the latest of:
  *
- * - The sync marker's durable index. The marker is written after each sync and before any acknowledgment, so with `always` and `group`,
- *   nothing acknowledged lies beyond it. That doesn't hold after a full disk or with `everysec`, so in those cases the caller tears nothing
- *   until another process has opened the directory, which syncs everything.
- * - The durable index in any frame of the active segment, even after an unreadable one. A process can be killed between a sync and the
- *   marker update, with the next batch already written.
+ * - The sync marker's durable index. The marker is written after each sync and before any acknowledgment, so with
+ *   `always` and `group`, nothing acknowledged lies beyond it. That doesn't hold after a full disk or with `everysec`,
+ *   so in those cases the caller tears nothing until another process has opened the directory, which syncs everything.
+ * - The durable index in any frame of the active segment, even after an unreadable one. A process can be killed between
+ *   a sync and the marker update, with the next batch already written.
  * - The durable index found by an earlier tear, which may have damaged the sync marker.
  * - The end of the last sealed segment, since a segment is fully synced before the next one is written.
  *
- * Batches start on sector boundaries, so no sector mixes synced and unsynced bytes. We may also tear the sync marker's newest slot, which
- * is written long before it's synced. Losing it could hide corruption, but there is none here.
+ * Batches start on sector boundaries, so no sector mixes synced and unsynced bytes. We may also tear the sync marker's
+ * newest slot, which is written long before it's synced. Losing it could hide corruption, but there is none here.
  */
 
 import { closeSync, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
@@ -61,8 +61,8 @@ function findUnsynced(directory: string, durableBefore: number): UnsyncedRange |
 }
 
 /**
- * Tears the journal in an idle directory, or returns undefined if there's nothing to tear. `durableBefore` is the durable index from the
- * previous tear (0 if none), which a torn sync marker may no longer show.
+ * Tears the journal in an idle directory, or returns undefined if there's nothing to tear. `durableBefore` is the
+ * durable index from the previous tear (0 if none), which a torn sync marker may no longer show.
  */
 export function tear(directory: string, random: Seeded, durableBefore: number): Tear | undefined {
   const unsynced = findUnsynced(directory, durableBefore);

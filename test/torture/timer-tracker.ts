@@ -1,6 +1,6 @@
 /**
- * Tracks one timer's possible states and definitions, and the outcomes of its occurrences. If a process dies with pending requests, several
- * states remain possible until the next survey.
+ * Tracks one timer's possible states and definitions, and the outcomes of its occurrences. If a process dies with
+ * pending requests, several states remain possible until the next survey.
  */
 
 import type { MissedEvent, TimerEvent, TimerState } from "../../src/index.ts";
@@ -156,7 +156,9 @@ export class TimerTracker {
     if (before !== undefined && isSame) before.rule = undefined;
   }
 
-  /** Checks the timer against a survey (`surveyed` is undefined if it's absent), and narrows down the possible states. */
+  /**
+   * Checks the timer against a survey (`surveyed` is undefined if it's absent), and narrows down the possible states.
+   */
   survey(surveyed: SurveyedTimer | undefined, maxRows: number): void {
     if (surveyed === undefined) {
       if (!this.#statuses.has("absent")) this.#report(`is missing, but should be ${[...this.#statuses].join(" or ")}`);
@@ -232,7 +234,8 @@ export class TimerTracker {
       this.occurrences.merge(period);
       return;
     }
-    // A change from a different schedule restarts the due times, while one from the same schedule keeps them. Either is possible here.
+    // A change from a different schedule restarts the due times, while one from the same schedule keeps them. Either is
+    // possible here.
     before.rule = undefined;
     period.rule = undefined;
   }

@@ -1,6 +1,6 @@
 /**
- * Runs 100 torture rounds. Use `npm run torture` for more, and see test/README.md for how to reproduce a failure. `KRON_SEED=n` also works
- * here.
+ * Runs 100 torture rounds. Use `npm run torture` for more, and see test/README.md for how to reproduce a failure.
+ * `KRON_SEED=n` also works here.
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -15,7 +15,10 @@ import { addStats, emptyStats, findCoverageGaps, formatStats } from "./stats.ts"
 const test = suite("torture", 500_000);
 const rounds = 100;
 const seed = seedFromEnvironment();
-/** A fault may never come up by chance, or a slow machine may kill most processes early. If so, we run more batches, up to this many. */
+/**
+ * A fault may never come up by chance, or a slow machine may kill most processes early. If so, we run more batches, up
+ * to this many.
+ */
 const maxBatches = 6;
 
 test(`no run is lost, repeated or left without an outcome in ${rounds} rounds`, async () => {

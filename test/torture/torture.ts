@@ -3,8 +3,8 @@
  *
  *   npm run torture -- [--rounds N | --minutes N] [--seed N] [--jobs N] [--store | --attach] [--keep]
  *
- * The seed is printed first. It determines the requests, disk faults, and kills, but not the timing, so a failure may take several tries to
- * reproduce.
+ * The seed is printed first. It determines the requests, disk faults, and kills, but not the timing, so a failure may
+ * take several tries to reproduce.
  */
 
 import { mkdtempSync, rmSync } from "node:fs";

@@ -1,6 +1,6 @@
 /**
- * Puts heavy load on a data directory until it's killed, and immediately reports each acknowledged change to its parent. `run-process.ts`
- * starts it as `node workload.js <plan as JSON>`.
+ * Puts heavy load on a data directory until it's killed, and immediately reports each acknowledged change to its
+ * parent. `run-process.ts` starts it as `node workload.js <plan as JSON>`.
  */
 
 import { isKronError, Kron, type RunContext, type ScheduleOptions } from "../../src/index.ts";

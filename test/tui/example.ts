@@ -338,7 +338,8 @@ export const detail: TimerDetail = {
 };
 
 /**
- * Returns the stats as seen by `nodeId` in a four-node cluster. Node 1 is the leader, node 3 is unresponsive, and node 4 is catching up.
+ * Returns the stats as seen by `nodeId` in a four-node cluster. Node 1 is the leader, node 3 is unresponsive, and node
+ * 4 is catching up.
  */
 export function clusteredStats(nodeId = 1): RuntimeStats {
   const stats = statsAt(120);

@@ -1,6 +1,6 @@
 /**
- * `npm run freeze -- <version>`: writes this build's data to test/golden/releases/<version>, for later versions to open. Each copy is taken
- * while Kron is running, so it's what a crash would leave behind.
+ * `npm run freeze -- <version>`: writes this build's data to test/golden/releases/<version>, for later versions to
+ * open. Each copy is taken while Kron is running, so it's what a crash would leave behind.
  */
 
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";

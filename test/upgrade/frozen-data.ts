@@ -1,8 +1,8 @@
 /**
  * What each release's frozen data contains: how to write it, and what any later version must find in it.
  *
- * The data has two generations with the same contents. The first is in a snapshot, and the second only in the log. Its schedules are either
- * paused or decades away, so it reads the same whenever it's opened.
+ * The data has two generations with the same contents. The first is in a snapshot, and the second only in the log. Its
+ * schedules are either paused or decades away, so it reads the same whenever it's opened.
  */
 
 import assert from "node:assert/strict";

@@ -1,4 +1,7 @@
-/** Derives a second build from the shipped bundle, by patching in the steps that CONTRIBUTING.md lists for a new record, option, and format. */
+/**
+ * Derives a second build from the shipped bundle, by patching in the steps that CONTRIBUTING.md lists for a new record,
+ * option, and format.
+ */
 
 import assert from "node:assert/strict";
 import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
@@ -38,7 +41,9 @@ const patches: readonly (readonly [find: RegExp, replacement: string])[] = [
   [/var formatUpgradeDelayMs = .*;/, `var formatUpgradeDelayMs = ${upgradeDelayMs};`],
 ];
 
-/** Installs the next build in a temporary directory, and returns the directory that has its `index.js` and `kron.js`. */
+/**
+ * Installs the next build in a temporary directory, and returns the directory that has its `index.js` and `kron.js`.
+ */
 export function createNextBuild(): string {
   const root = freshDirectory();
   for (const path of ["dist/lib", "package.json"]) cpSync(repositoryPath(path), join(root, path), { recursive: true });

@@ -1,4 +1,7 @@
-/** Upgrades three apps under load, one process at a time, to a build that has a newer format, a new kind of record, and a new option. */
+/**
+ * Upgrades three apps under load, one process at a time, to a build that has a newer format, a new kind of record, and
+ * a new option.
+ */
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

@@ -62,7 +62,10 @@ interface SchedulePrefix {
 export const maxLineLength = 64 * 1024;
 const fieldCount = 5;
 const variablePattern = /^[ \t]*(?:"([^"]*)"|'([^']*)'|([^\s"'=]+))[ \t]*=[ \t]*(.*)$/;
-/** Matches a word that looks like a time field rather than a command or user. Case-sensitive, because `mon` is also a program. */
+/**
+ * Matches a word that looks like a time field rather than a command or user. Case-sensitive, because `mon` is also a
+ * program.
+ */
 const sixthFieldPattern = /^(?:[*?\d][*\d,/#-]*|(?:SUN|MON|TUE|WED|THU|FRI|SAT)(?:[-,#]\w+)*)(?:[ \t]|$)/;
 const namePattern = /^[A-Za-z_][A-Za-z0-9_]*$/;
 
@@ -207,8 +210,8 @@ export interface CrontabCommand {
 }
 
 /**
- * Splits a command at its first unescaped `%`. The rest becomes standard input, where further `%` signs are newlines. As in Debian's cron,
- * `\\` in the command becomes a single backslash, and the input always ends with a newline.
+ * Splits a command at its first unescaped `%`. The rest becomes standard input, where further `%` signs are newlines.
+ * As in Debian's cron, `\\` in the command becomes a single backslash, and the input always ends with a newline.
  */
 export function splitCommand(command: string): CrontabCommand {
   let shellText = "";

@@ -1,4 +1,7 @@
-/** Converts crontab entries to timers that mimic cron. `crontabDifferences` in `import-crontab.ts` lists where they differ. */
+/**
+ * Converts crontab entries to timers that mimic cron. `crontabDifferences` in `import-crontab.ts` lists where they
+ * differ.
+ */
 
 import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
@@ -74,8 +77,8 @@ const randomBounds = [
 const programUserNames: ReadonlySet<string> = new Set(["backup", "list", "lp", "mail", "man", "news", "sync"]);
 
 /**
- * Converts entries to timers, in order. `existing` holds the timers from an earlier import of this crontab, and `taken` the IDs used by other
- * sources.
+ * Converts entries to timers, in order. `existing` holds the timers from an earlier import of this crontab, and `taken`
+ * the IDs used by other sources.
  */
 export function convertCrontab(
   entries: readonly CrontabEntry[],
@@ -141,7 +144,8 @@ function entryToOptions(entry: CrontabEntry, settings: CrontabSettings): Schedul
 }
 
 /**
- * Rewrites steps to mean what they do in Debian's cron: `5/15` is just 5, and a step larger than the field matches only its first value.
+ * Rewrites steps to mean what they do in Debian's cron: `5/15` is just 5, and a step larger than the field matches only
+ * its first value.
  */
 function normalizeSteps(expression: string): string {
   return expression.replace(/(?<![^\s,])(\w+)\/\S+/g, "$1").replace(/\/(\d+)/g, (match, step, offset) => {
@@ -150,7 +154,10 @@ function normalizeSteps(expression: string): string {
   });
 }
 
-/** cronie and OpenBSD pick one random value from `0~59` when they load the crontab. `H(0-59)` picks one based on the timer's ID. */
+/**
+ * cronie and OpenBSD pick one random value from `0~59` when they load the crontab. `H(0-59)` picks one based on the
+ * timer's ID.
+ */
 function hashRandomRanges(expression: string): string {
   return expression.replace(/(\w*)~(\w*)/g, (_, from: string, to: string, offset: number) => {
     const [min, max] = randomBounds[fieldIndexAt(expression, offset)] ?? [];
@@ -166,7 +173,9 @@ function plainCommand(text: string, shell: string): Pick<ScheduleOptions, "comma
   return shell === defaultShell ? { command: text, shell: true } : { command: [shell, "-c", text] };
 }
 
-/** Wraps a background command in its own session, so that it outlives both the run and Kron. Its output is discarded. */
+/**
+ * Wraps a background command in its own session, so that it outlives both the run and Kron. Its output is discarded.
+ */
 function detachCommand(text: string, shell: string): string {
   return `$(command -v setsid) ${shellQuote(shell)} -c ${shellQuote(text)} >/dev/null 2>&1`;
 }
@@ -176,7 +185,10 @@ function userVariables(user: string, { homeOf }: CrontabSettings): Record<string
   return { HOME: homeOf(user) ?? "/", LOGNAME: user, SHELL: defaultShell, PATH: defaultPath };
 }
 
-/** Builds a `runuser` command line. It passes on only the variables in `env`, because the runtime's environment may hold secrets. */
+/**
+ * Builds a `runuser` command line. It passes on only the variables in `env`, because the runtime's environment may hold
+ * secrets.
+ */
 function runuserCommand(
   user: string,
   { runuser }: CrontabSettings,
@@ -255,8 +267,8 @@ function errorToProblem({ line, column, variables }: CrontabEntry, error: unknow
   };
 }
 
-// Crontab entries have no IDs, so a re-import has to match them to existing timers. We match on command and schedule first, then on program
-// name and schedule, then on command alone. Unmatched entries become new timers.
+// Crontab entries have no IDs, so a re-import has to match them to existing timers. We match on command and schedule
+// first, then on program name and schedule, then on command alone. Unmatched entries become new timers.
 
 interface CrontabJob {
   /** The ID without the suffix that distinguishes entries for the same program. */
@@ -265,7 +277,10 @@ interface CrontabJob {
   readonly payload: unknown;
 }
 
-/** Assigns each job an ID, in order. `existing` holds this crontab's existing timers, and `taken` the IDs used by other sources. */
+/**
+ * Assigns each job an ID, in order. `existing` holds this crontab's existing timers, and `taken` the IDs used by other
+ * sources.
+ */
 function assignIds(
   jobs: readonly CrontabJob[],
   existing: ReadonlyMap<string, Omit<CrontabJob, "name">>,

@@ -1,4 +1,7 @@
-/** `kron import crontab`: converts each crontab to a configuration, then applies it like `kron sync` or prints it with `--as-config`. */
+/**
+ * `kron import crontab`: converts each crontab to a configuration, then applies it like `kron sync` or prints it with
+ * `--as-config`.
+ */
 
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
@@ -39,7 +42,10 @@ import { readMarks, withTimerStore } from "./timer-store.ts";
 /** If the directory service takes longer than this, the user is treated as unknown. */
 const getentTimeoutMs = 30_000;
 
-/** If neither `--prune` nor `--no-prune` is given, we prune, except with standard input, a PostgreSQL store, or a cluster. */
+/**
+ * If neither `--prune` nor `--no-prune` is given, we prune, except with standard input, a PostgreSQL store, or a
+ * cluster.
+ */
 type ImportCrontabOptions = SyncOptions &
   Options<"home" | "prefix", "user" | "system" | "skipInvalid" | "asConfig"> & { readonly users?: OtherUsersPolicy };
 
@@ -194,7 +200,10 @@ function readLocalHomes(): ReadonlyMap<string, string | undefined> {
   }
 }
 
-/** Returns a home directory lookup that tries /etc/passwd, then `getent`, which also covers directory services such as LDAP. */
+/**
+ * Returns a home directory lookup that tries /etc/passwd, then `getent`, which also covers directory services such as
+ * LDAP.
+ */
 function createHomeLookup(local: ReadonlyMap<string, string | undefined>): (user: string) => string | undefined {
   const cache = new Map<string, string | undefined>();
   return (user) => {
@@ -231,7 +240,8 @@ function reportProblems(
   isConfig = false,
 ): ExitCodeValue {
   const { output } = context;
-  // Problems go to stdout, as in `kron doctor`, except with `--as-config`, where stdout is probably redirected to a config file.
+  // Problems go to stdout, as in `kron doctor`, except with `--as-config`, where stdout is probably redirected to a
+  // config file.
   const print = (text: string): void => (isConfig ? output.message(text) : output.line(text));
 
   let count = 0;
@@ -295,8 +305,8 @@ const crontabTimeoutMs = 30_000;
 const standardInput = 0;
 
 /**
- * Reads the given crontabs, or the current user's if `files` is empty. A file that was imported from a directory before (per
- * `importedSources`) and has since been deleted is treated as empty. Throws `CommandError`.
+ * Reads the given crontabs, or the current user's if `files` is empty. A file that was imported from a directory before
+ * (per `importedSources`) and has since been deleted is treated as empty. Throws `CommandError`.
  */
 function readCrontabSources(
   files: readonly string[],

@@ -1,4 +1,7 @@
-/** `kron install-service`: writes a systemd unit that runs a standalone runtime, a supervised app, a server or a cluster node. */
+/**
+ * `kron install-service`: writes a systemd unit that runs a standalone runtime, a supervised app, a server or a cluster
+ * node.
+ */
 
 import { spawnSync } from "node:child_process";
 import { existsSync, lstatSync, mkdirSync, realpathSync, statSync, writeFileSync } from "node:fs";
@@ -132,7 +135,10 @@ async function runtimeWorkload(context: CommandContext, options: InstallServiceO
   return { command, workingDirectory, drainMs, ...(await inspectDataDir(context, config, options)) };
 }
 
-/** Finds the service's data directory, and detects timers imported from a crontab, either directly or through `--as-config`. */
+/**
+ * Finds the service's data directory, and detects timers imported from a crontab, either directly or through
+ * `--as-config`.
+ */
 async function inspectDataDir(
   context: CommandContext,
   config: Config,
@@ -219,7 +225,10 @@ async function appWorkload(
   };
 }
 
-/** systemd's default `PATH` lacks the nvm and pnpm directories. Returns one that includes `command` and the current Node.js. */
+/**
+ * systemd's default `PATH` lacks the nvm and pnpm directories. Returns one that includes `command` and the current
+ * Node.js.
+ */
 function searchPathFor(command: string): string {
   const commandDirectory = process.env.PATH?.split(delimiter).find(
     (candidate) => isAbsolute(candidate) && existsSync(join(candidate, command)),
@@ -235,8 +244,8 @@ function searchPathFor(command: string): string {
 }
 
 /**
- * Finds the project root for `script`: the working directory if it's a package that contains the script, else the nearest package above the
- * script, else the script's own directory.
+ * Finds the project root for `script`: the working directory if it's a package that contains the script, else the
+ * nearest package above the script, else the script's own directory.
  */
 function findProjectRoot(script: string, cwd: string): string {
   const isProject = (directory: string): boolean => existsSync(join(directory, "package.json"));
@@ -247,7 +256,10 @@ function findProjectRoot(script: string, cwd: string): string {
   return dirname(script);
 }
 
-/** Returns the owner of `directory`, so that the app can write to it. Throws for root, which requires an explicit `--run-as root`. */
+/**
+ * Returns the owner of `directory`, so that the app can write to it. Throws for root, which requires an explicit
+ * `--run-as root`.
+ */
 function ownerOf(directory: string): string {
   const { uid } = statSync(directory);
   if (uid === 0) {
@@ -263,7 +275,10 @@ function ownerOf(directory: string): string {
   return status === 0 ? stdout.trim() : String(uid);
 }
 
-/** Converts the options back to command-line arguments. Paths become absolute, since the service may have a different working directory. */
+/**
+ * Converts the options back to command-line arguments. Paths become absolute, since the service may have a different
+ * working directory.
+ */
 function forwardedArgs(forwarded: readonly ForwardedOption[], options: InstallServiceOptions): string[] {
   // The unit doesn't inherit our environment, and its stop timeout is derived from this value, so pass it as a flag.
   const optionValues: Readonly<Record<string, unknown>> = { drain: process.env.KRON_DRAIN || undefined, ...options };
@@ -279,14 +294,17 @@ function forwardedArgs(forwarded: readonly ForwardedOption[], options: InstallSe
   });
 }
 
-/** Makes a path absolute without resolving symlinks such as `current`, so that the service isn't pinned to today's release. */
+/**
+ * Makes a path absolute without resolving symlinks such as `current`, so that the service isn't pinned to today's
+ * release.
+ */
 function absoluteKeepingSymlinks(path: string): string {
   return resolveLinked(linkedDirectory(""), path);
 }
 
 /**
- * systemd resolves symlinks only when the service starts. For a symlinked release, returns the parent directory, so that the next release
- * is still writable after a reload.
+ * systemd resolves symlinks only when the service starts. For a symlinked release, returns the parent directory, so
+ * that the next release is still writable after a reload.
  */
 function writableDirectory(directory: string): string {
   return lstatSync(directory).isSymbolicLink() ? dirname(realpathSync(directory)) : directory;
@@ -354,7 +372,9 @@ export interface UnitOptions {
   readonly killPath: string;
   /** Whether the service runs imported crontab entries, which need the same permissions that they had under cron. */
   readonly hasCrontab: boolean;
-  /** Whether `command` runs the app itself rather than `kron`. It then takes no Kron flags, and doesn't notify systemd. */
+  /**
+   * Whether `command` runs the app itself rather than `kron`. It then takes no Kron flags, and doesn't notify systemd.
+   */
   readonly isPlainApp?: boolean;
   /** Whether the service may be a cluster node, which needs a secret and waits for the other nodes. */
   readonly mayBeNode?: boolean;
@@ -365,8 +385,8 @@ function environmentFile(name: string, isUser: boolean): string {
 }
 
 /**
- * systemd creates the default directory for a system service. A user service gets an explicit path, because `%S` varies between systemd
- * versions.
+ * systemd creates the default directory for a system service. A user service gets an explicit path, because `%S` varies
+ * between systemd versions.
  */
 function dataDirOf({ dataDir, isUser, name }: Pick<UnitOptions, "dataDir" | "isUser" | "name">): string {
   const stateDirectory = isUser
@@ -385,14 +405,18 @@ const watchdogSeconds = 30;
  * - `%` starts a specifier everywhere, so it's doubled.
  * - `ExecStart=` words take double quotes and C-style escapes, and `$` starts a variable in all but the first word.
  * - `ReadWritePaths=` also takes quotes, but its only escapes are `\\` and `\"`.
- * - `WorkingDirectory=` takes the rest of the line verbatim, and a trailing backslash would continue it onto the next line.
+ * - `WorkingDirectory=` takes the rest of the line verbatim, and a trailing backslash would continue it onto the next
+ *   line.
  */
 export function renderSystemdUnit(options: UnitOptions): string {
   const sections = [unitSection(options), serviceSection(options), hardeningSettings(options), installSection(options)];
   return `${sections.map((lines) => lines.join("\n")).join("\n\n")}\n`;
 }
 
-/** Quotes one word of `ExecStart=`. Set `isProgram` for the first. Throws `KRON_OPTION_INVALID` if systemd would reject the path. */
+/**
+ * Quotes one word of `ExecStart=`. Set `isProgram` for the first. Throws `KRON_OPTION_INVALID` if systemd would reject
+ * the path.
+ */
 export function quoteExecWord(text: string, isProgram: boolean): string {
   if (isProgram && /[\p{Cc}"'\\]/u.test(text)) {
     throw unsupportedPathError(text, "an executable path without quotes, backslashes, or control characters");

@@ -10,7 +10,10 @@ import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts"
 import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
 
-/** Sends the alerts through the runtime, or from this process if none is running. Exits with 1 if any alert isn't delivered. */
+/**
+ * Sends the alerts through the runtime, or from this process if none is running. Exits with 1 if any alert isn't
+ * delivered.
+ */
 export async function notifyTest(context: CommandContext, options: Options<"config">): Promise<ExitCodeValue> {
   const config = await loadCommandConfig(context, options);
   const configuredContext = withConfiguredDirectory(context, config);

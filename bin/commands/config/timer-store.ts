@@ -6,7 +6,10 @@ import { isKronError } from "../../../src/primitives/errors.ts";
 import { tryRuntime, withConnection, withStorage } from "../../connect/connect.ts";
 import type { CommandContext } from "../../context.ts";
 
-/** Calls `work` with the runtime's timers, or with the stored ones if it isn't running. A dry run takes no lock and can't make changes. */
+/**
+ * Calls `work` with the runtime's timers, or with the stored ones if it isn't running. A dry run takes no lock and
+ * can't make changes.
+ */
 export async function withTimerStore<Result extends object | number>(
   context: CommandContext,
   { isDryRun }: { readonly isDryRun: boolean },
@@ -22,7 +25,10 @@ export async function withTimerStore<Result extends object | number>(
   });
 }
 
-/** Returns the marks that say which config or crontab declared each timer. There are none if Kron has never run in the directory. */
+/**
+ * Returns the marks that say which config or crontab declared each timer. There are none if Kron has never run in the
+ * directory.
+ */
 export function readMarks(context: CommandContext): Promise<readonly LoggedMark[]> {
   return withTimerStore(context, { isDryRun: true }, (store) => store.marks()).catch((error: unknown) => {
     if (isKronError(error, "KRON_PATH_NOT_FOUND")) return [];

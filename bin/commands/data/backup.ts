@@ -1,4 +1,7 @@
-/** `kron backup <file>`: copies Kron's state and history into one file, which `kron restore` turns into a new data directory or store. */
+/**
+ * `kron backup <file>`: copies Kron's state and history into one file, which `kron restore` turns into a new data
+ * directory or store.
+ */
 
 import { realpathSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";

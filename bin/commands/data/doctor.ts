@@ -311,7 +311,10 @@ type RuntimeProbe =
     }
   | { readonly isReachable: false; readonly reason: string };
 
-/** Queries the runtime's status. Resolves to undefined with `--offline`, or if no runtime is running, even if one left a socket behind. */
+/**
+ * Queries the runtime's status. Resolves to undefined with `--offline`, or if no runtime is running, even if one left a
+ * socket behind.
+ */
 async function probeRuntime(context: CommandContext): Promise<RuntimeProbe | undefined> {
   const { isOffline, dataDir, store } = context;
   if (isOffline || (store === undefined && !hasEndpoint(dataDir))) return undefined;

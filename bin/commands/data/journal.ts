@@ -83,7 +83,8 @@ export async function journalDump(
   let count = 0;
   const visit: EntryVisitor = (index, term, entry, location) => {
     if (next > to || count >= limit) return false;
-    // A gap means that entries were compacted away, possibly during this dump. A leading gap only matters with `--from`.
+    // A gap means that entries were compacted away, possibly during this dump. A leading gap only matters with
+    // `--from`.
     if (index > next && (options.from !== undefined || next > 1)) {
       const dropped = `entries ${next} to ${index - 1} are no longer in the journal`;
       output.message(`kron: ${dropped}; they were compacted into a snapshot`);
@@ -123,8 +124,8 @@ interface LostRange {
 }
 
 /**
- * With `--accept-loss`, truncates a corrupt journal just before the damage. Otherwise, only prints what would be lost. Rejects with
- * `KRON_DIR_LOCKED` if the directory is in use.
+ * With `--accept-loss`, truncates a corrupt journal just before the damage. Otherwise, only prints what would be lost.
+ * Rejects with `KRON_DIR_LOCKED` if the directory is in use.
  */
 export async function journalRepair(
   context: CommandContext,
@@ -171,8 +172,9 @@ const compactTimeoutMs = 3_600_000;
 /**
  * Writes both snapshot generations, deletes the segments that they replace, and prints the sizes before and after.
  *
- * A running runtime does the work itself. Otherwise, this process locks the directory and compacts it without running any timers, and also
- * restores damaged history. Rejects with `KRON_DIR_LOCKED`, or with any error that starting a runtime could raise.
+ * A running runtime does the work itself. Otherwise, this process locks the directory and compacts it without running
+ * any timers, and also restores damaged history. Rejects with `KRON_DIR_LOCKED`, or with any error that starting a
+ * runtime could raise.
  */
 export async function journalCompact(context: CommandContext): Promise<void> {
   const { dataDir, output, progress } = context;

@@ -43,7 +43,8 @@ function stripPriorities(bytes: Uint8Array): Uint8Array {
   return Buffer.from(text.replaceAll(/^<[0-7]>/gm, ""), "latin1");
 }
 
-// Renderers for `kron timer logs` and `kron logs`. Output is passed through raw, sanitized for a terminal, or wrapped as JSON Lines.
+// Renderers for `kron timer logs` and `kron logs`. Output is passed through raw, sanitized for a terminal, or wrapped
+// as JSON Lines.
 
 /** Prints a log incrementally. */
 export interface LogRenderer {
@@ -63,7 +64,8 @@ const maxLineLength = 64 * 1024;
 const maxFormattableMs = Date.UTC(9999, 0);
 
 /**
- * Creates the renderer that suits `output`. Omit `run` for an app's output. `formatTime` formats the timestamp in each attempt's header line.
+ * Creates the renderer that suits `output`. Omit `run` for an app's output. `formatTime` formats the timestamp in each
+ * attempt's header line.
  */
 export function createLogRenderer(
   output: Output,

@@ -114,8 +114,8 @@ async function replay(context: CommandContext, query: ReplayQuery, printEvent: P
 }
 
 /**
- * Prints `past`, then follows new events until the process is stopped. After a reconnect, it catches up from the journal without
- * repeating events. Waits while no runtime is running, and rejects on any other error.
+ * Prints `past`, then follows new events until the process is stopped. After a reconnect, it catches up from the
+ * journal without repeating events. Waits while no runtime is running, and rejects on any other error.
  */
 async function follow(
   context: CommandContext,

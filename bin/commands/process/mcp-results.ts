@@ -1,11 +1,17 @@
-/** Keeps tool results small enough for an agent's context. A list is split into pages; anything else is truncated and marked. */
+/**
+ * Keeps tool results small enough for an agent's context. A list is split into pages; anything else is truncated and
+ * marked.
+ */
 
 import { isPlainObject } from "../../../src/core/options/option-parser.ts";
 import { truncateText } from "../../../src/primitives/describe.ts";
 import { pluralize } from "../../../src/text/format.ts";
 import { formatJson } from "../../format/output.ts";
 
-/** A widely used client rejects results above 25,000 tokens, and JSON full of IDs and timestamps can take a token per two characters. */
+/**
+ * A widely used client rejects results above 25,000 tokens, and JSON full of IDs and timestamps can take a token per
+ * two characters.
+ */
 export const maxResultChars = 40_000;
 /** Leaves room for the cursor. */
 const maxItemsChars = maxResultChars - 2_000;
@@ -17,7 +23,10 @@ export interface ResultPage {
   readonly next?: string | undefined;
 }
 
-/** Fetches as many items as fit in a result, up to `limit`. Only the runtime knows an item's cursor, so a shorter page is fetched again. */
+/**
+ * Fetches as many items as fit in a result, up to `limit`. Only the runtime knows an item's cursor, so a shorter page
+ * is fetched again.
+ */
 export async function fetchPage(limit: number, fetch: (limit: number) => Promise<ResultPage>): Promise<ResultPage> {
   const page = await fetch(limit);
   const items = page.items.map((item) => truncateToFit(withoutStacks(item), maxItemChars));
@@ -30,7 +39,9 @@ export async function fetchPage(limit: number, fetch: (limit: number) => Promise
   return fittingCount < 1 ? { ...page, items } : fetchPage(fittingCount, fetch);
 }
 
-/** Returns `value`, or a copy with ever shorter strings and collections until its JSON fits. Each cut leaves a marker. */
+/**
+ * Returns `value`, or a copy with ever shorter strings and collections until its JSON fits. Each cut leaves a marker.
+ */
 export function truncateToFit(value: unknown, maxChars: number): unknown {
   let result = value;
   for (let maxLength = maxChars; maxLength >= 32 && formatJson(result).length > maxChars; maxLength >>= 1) {

@@ -1,9 +1,9 @@
 /**
- * `kron mcp`: exposes Kron's operations as Model Context Protocol tools over stdio. Each tool is generated from its entry in
- * `src/api/contract/operations.ts`.
+ * `kron mcp`: exposes Kron's operations as Model Context Protocol tools over stdio. Each tool is generated from its
+ * entry in `src/api/contract/operations.ts`.
  *
- * Every call reconnects, just like a CLI command, so a session survives restarts and falls back to the stored data while no runtime is
- * running.
+ * Every call reconnects, just like a CLI command, so a session survives restarts and falls back to the stored data
+ * while no runtime is running.
  */
 
 import { type CallToolResult, Server, type Tool } from "@modelcontextprotocol/server";
@@ -128,13 +128,15 @@ export async function mcp(
 }
 
 /**
- * Builds the tool for an operation, or returns undefined if it isn't exposed. Without `allowChanges`, changes are exposed only as dry runs.
+ * Builds the tool for an operation, or returns undefined if it isn't exposed. Without `allowChanges`, changes are
+ * exposed only as dry runs.
  */
 function exposeOperation(name: MethodName, allowChanges: boolean, targets: readonly string[]): ExposedTool | undefined {
   const { kind, role, requiresLeader, summary }: Operation = operations[name];
   const { json } = operations[name].input;
   const isDryRun = kind === "change" && !allowChanges;
-  // Compaction, leadership transfer and node removal don't need the admin role. They're the changes without `requiresLeader`.
+  // Compaction, leadership transfer and node removal don't need the admin role. They're the changes without
+  // `requiresLeader`.
   const isAdministrative = role === "admin" || (kind === "change" && !requiresLeader);
   if (isAdministrative || role === "worker" || excludedOperations.includes(name)) return undefined;
   if (isDryRun && !("dryRun" in json.properties)) return undefined;
@@ -208,7 +210,10 @@ async function callTool(
   return fetchPage(parseInteger(input.limit ?? defaultPageSize, "limit", 1, maxPageSize), fetch);
 }
 
-/** The runtime treats null as omitted, because that's how the socket encodes undefined. In a bulk change, that would select too much. */
+/**
+ * The runtime treats null as omitted, because that's how the socket encodes undefined. In a bulk change, that would
+ * select too much.
+ */
 function rejectNullConditions(name: MethodName, input: RawOptions): void {
   if (name !== "job.change" && name !== "timer.change" && name !== "queue.clear") return;
 
@@ -218,7 +223,10 @@ function rejectNullConditions(name: MethodName, input: RawOptions): void {
   }
 }
 
-/** Sends the call to the runtime, or runs it against the stored data. A change isn't repeated if the runtime exits during the call. */
+/**
+ * Sends the call to the runtime, or runs it against the stored data. A change isn't repeated if the runtime exits
+ * during the call.
+ */
 async function dispatch(
   context: CommandContext,
   exposed: ExposedTool,
@@ -292,7 +300,10 @@ async function readOutputPage(client: Caller, { cursor, ...input }: RawOptions, 
   return { output, next: length > output.length ? String(length - output.length) : undefined };
 }
 
-/** Truncates oversized results instead of failing. Any change has already been applied, and an error would suggest otherwise. */
+/**
+ * Truncates oversized results instead of failing. Any change has already been applied, and an error would suggest
+ * otherwise.
+ */
 function successResult(result: unknown): CallToolResult {
   return { content: [{ type: "text", text: formatJson(truncateToFit(result, maxResultChars)) }] };
 }

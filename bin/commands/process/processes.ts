@@ -1,6 +1,6 @@
 /**
- * Commands that inspect or control a running runtime: `kron runtime status`, `shutdown` and `trust-clock`, and `kron reload` and
- * `restart`.
+ * Commands that inspect or control a running runtime: `kron runtime status`, `shutdown` and `trust-clock`, and
+ * `kron reload` and `restart`.
  */
 
 import { findLockHolder } from "../../../src/admin/presence.ts";
@@ -144,7 +144,10 @@ async function readProcess(name: string, view: ProcessView, isLocal: boolean) {
 /** Added to the drain timeout, to allow for grace periods, the final checkpoint and closing files. */
 const shutdownMarginMs = 30_000;
 
-/** Requests a shutdown and waits for the directory lock to be released. If any runs were interrupted, lists them and exits with 7. */
+/**
+ * Requests a shutdown and waits for the directory lock to be released. If any runs were interrupted, lists them and
+ * exits with 7.
+ */
 export function runtimeShutdown(context: CommandContext, { drain }: Options<"drain">): Promise<ExitCodeValue> {
   const { output } = context;
   const flagDrainMs = drain === undefined ? undefined : parseDrain(drain, "--drain");
@@ -199,7 +202,8 @@ async function waitForRelease(
 }
 
 /**
- * Reloads or restarts the supervised app. Exits with 1 if the new process doesn't become ready. A failed reload leaves the old one running.
+ * Reloads or restarts the supervised app. Exits with 1 if the new process doesn't become ready. A failed reload leaves
+ * the old one running.
  */
 export function reloadOrRestart(context: CommandContext, action: "reload" | "restart"): Promise<void> {
   return withConnection(context, "runtime", async ({ client, status }) => {

@@ -73,7 +73,10 @@ type StopReason =
 /** How often we send a status line to systemd. This timer also keeps the process alive. */
 const statusIntervalMs = 30_000;
 
-/** Runs a runtime until it gets a signal or a shutdown request, or fails. Outside a terminal, SIGHUP reloads the configuration. */
+/**
+ * Runs a runtime until it gets a signal or a shutdown request, or fails. Outside a terminal, SIGHUP reloads the
+ * configuration.
+ */
 class RuntimeService {
   readonly #deps: ServiceDeps;
   readonly #kron: Kron;
@@ -256,7 +259,10 @@ class RuntimeService {
     if (!this.#isStopping) this.#deps.notifier.status(status);
   }
 
-  /** Returns the status line for systemd. If the query fails, as it does during a database outage, that's the error message. */
+  /**
+   * Returns the status line for systemd. If the query fails, as it does during a database outage, that's the error
+   * message.
+   */
   #fetchStatus(): Promise<string> {
     return this.#kron.runtime().then(({ timers, running }) => formatStatus(timers, running), messageOf);
   }

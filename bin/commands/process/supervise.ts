@@ -53,7 +53,8 @@ export async function supervise(
   );
 
   const { clock } = runtime;
-  // The notifier removes systemd's variables from the environment, so that the app can't send notifications for the service.
+  // The notifier removes systemd's variables from the environment, so that the app can't send notifications for the
+  // service.
   const notifier = new ServiceNotifier({ environment: process.env, pid: process.pid, clock, logger });
   const signals = new SignalHandler(print);
 
@@ -91,7 +92,10 @@ export async function supervise(
   }
 }
 
-/** Validates the arguments and configuration for `supervise` without starting anything. Rejects on the first invalid option. */
+/**
+ * Validates the arguments and configuration for `supervise` without starting anything. Rejects on the first invalid
+ * option.
+ */
 export async function resolveSuperviseSettings(
   context: CommandContext,
   script: string,
@@ -142,7 +146,8 @@ function checkIsWatchable(path: string): void {
 }
 
 /**
- * The first signal starts a graceful shutdown, the second forces it, and the third exits immediately. Outside a terminal, SIGHUP reloads.
+ * The first signal starts a graceful shutdown, the second forces it, and the third exits immediately. Outside a
+ * terminal, SIGHUP reloads.
  */
 class SignalHandler {
   readonly close: () => void;
@@ -182,8 +187,8 @@ class SignalHandler {
   }
 }
 
-// The rest of this file resolves the app argument the way Node.js and pm2 users expect, and suggests alternatives for what we don't
-// support.
+// The rest of this file resolves the app argument the way Node.js and pm2 users expect, and suggests alternatives for
+// what we don't support.
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -196,9 +201,9 @@ const timerPackages = ["node-cron", "node-schedule", "cron", "croner", "@nestjs/
 const safeVariables = ["NODE_ENV", "PORT", "HOST", "TZ"];
 
 /**
- * Resolves `script` the way Node.js does: the extension is optional, and a directory resolves to its `main` or index file. Symlinks aren't
- * resolved. Returns `script` unchanged if nothing matches. Rejects with `KRON_OPTION_INVALID` for a pm2 ecosystem file or a program in
- * another language.
+ * Resolves `script` the way Node.js does: the extension is optional, and a directory resolves to its `main` or index
+ * file. Symlinks aren't resolved. Returns `script` unchanged if nothing matches. Rejects with `KRON_OPTION_INVALID` for
+ * a pm2 ecosystem file or a program in another language.
  */
 export async function findEntry(script: string): Promise<string> {
   const entry = resolveEntry(script);

@@ -20,7 +20,9 @@ const maxValueLength = 2_000;
 /** A bulk change may have to get through a million jobs. */
 const deadlineMs = 3_600_000;
 
-/** Fetches a page of a queue's jobs. An invalid filter is part of the result, so that it's shown in place of the list. */
+/**
+ * Fetches a page of a queue's jobs. An invalid filter is part of the result, so that it's shown in place of the list.
+ */
 export async function fetchJobs(
   client: OperationClient,
   { query, ...filter }: JobsQuery,
@@ -71,7 +73,10 @@ export async function changeJob(
   return describeJobResult(action, state, id, changedCount);
 }
 
-/** Returns a confirmation with the exact count. Once that's confirmed, changes the jobs that were counted and are still in that state. */
+/**
+ * Returns a confirmation with the exact count. Once that's confirmed, changes the jobs that were counted and are still
+ * in that state.
+ */
 export async function changeJobs(
   client: OperationClient,
   change: Extract<Action, { readonly kind: "jobs.change" }>,

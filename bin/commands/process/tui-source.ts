@@ -57,7 +57,9 @@ import { changeJob, changeJobs, fetchJobs, jobDetailRows } from "./tui-queues.ts
 const nextRunCount = 10;
 const historyLimit = 50;
 const longCallTimeoutMs = 3_600_000;
-/** The most events that can be in flight, or queued in the runtime. The rest are dropped, which keeps the view current. */
+/**
+ * The most events that can be in flight, or queued in the runtime. The rest are dropped, which keeps the view current.
+ */
 const eventWindow = 64;
 
 /** Reads from a runtime over its socket, or from the stored data if none is running. */
@@ -255,7 +257,10 @@ function createFetchers(client: OperationClient, zone: DisplayZone): Fetchers {
   };
 }
 
-/** Adds `scanMs` to the response of an operation that doesn't report its cost. The response time is an upper bound on it. */
+/**
+ * Adds `scanMs` to the response of an operation that doesn't report its cost. The response time is an upper bound on
+ * it.
+ */
 async function timed<Response>(fetch: () => Promise<Response>): Promise<Response & { readonly scanMs: number }> {
   const clock = systemClock();
   const startMs = clock.monotonicMs();
@@ -331,7 +336,10 @@ function formatCompaction({ before, after }: OutputOf<"journal.compact">): strin
 
 const maxOutputLines = 40;
 
-/** Returns the tail of the output of the timer's current or latest run, or undefined if there is none or it's unreadable. */
+/**
+ * Returns the tail of the output of the timer's current or latest run, or undefined if there is none or it's
+ * unreadable.
+ */
 async function lastOutput(client: OperationClient, id: string, signal: AbortSignal): Promise<OutputTail | undefined> {
   try {
     const { run, entry, output } = await client.call("run.explain", { id, wait: 0 }, { signal });

@@ -17,8 +17,8 @@ const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 const niceness = 10;
 
 /**
- * Runs the dashboard until the user quits, showing stored data while no runtime is running. Exits with 4 if the data directory doesn't
- * exist.
+ * Runs the dashboard until the user quits, showing stored data while no runtime is running. Exits with 4 if the data
+ * directory doesn't exist.
  */
 export async function tui(context: CommandContext): Promise<ExitCodeValue> {
   const { stdin, stdout, env } = process;

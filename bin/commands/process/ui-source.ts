@@ -1,8 +1,9 @@
 /**
  * Where `kron ui` gets its data: the runtime if one is running, and otherwise the stored data.
  *
- * Looking for a runtime is cheap and reading the stored data can be slow, so the two are independent. We keep looking even while a read is
- * in progress, which is how the dashboard follows a restart or a failover within a second or two, whatever the size of the data.
+ * Looking for a runtime is cheap and reading the stored data can be slow, so the two are independent. We keep looking
+ * even while a read is in progress, which is how the dashboard follows a restart or a failover within a second or two,
+ * whatever the size of the data.
  */
 
 import { existsSync, readdirSync, statSync } from "node:fs";
@@ -22,7 +23,9 @@ import type { CommandContext } from "../../context.ts";
 
 /** How often to look for a runtime while there's none, and how long a call waits for that lookup. */
 const dialIntervalMs = 500;
-/** Changed data is reread after this long, or after `rereadFactor` times the duration of the last read if that's longer. */
+/**
+ * Changed data is reread after this long, or after `rereadFactor` times the duration of the last read if that's longer.
+ */
 const minRereadIntervalMs = 2_000;
 const rereadFactor = 20;
 
@@ -67,7 +70,9 @@ export class DashboardSource {
     this.#deps = deps;
   }
 
-  /** Connects for the first time, and resolves to whether Kron has any data there. Rejects if the data can't be read. */
+  /**
+   * Connects for the first time, and resolves to whether Kron has any data there. Rejects if the data can't be read.
+   */
   async open(): Promise<boolean> {
     await this.#dial();
     return this.#runtime !== undefined || !(await this.#read()).isEmpty;
@@ -112,7 +117,10 @@ export class DashboardSource {
     }
   }
 
-  /** Looks for a runtime, unless we just did. Never rejects: reading the stored data will report any problem with the storage. */
+  /**
+   * Looks for a runtime, unless we just did. Never rejects: reading the stored data will report any problem with the
+   * storage.
+   */
   #dial(): Promise<void> {
     const { clock } = this.#deps;
     if (clock.monotonicMs() < this.#nextDialMs) return this.#dialing;

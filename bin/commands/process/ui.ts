@@ -1,4 +1,6 @@
-/** `kron ui`: serves the web dashboard on 127.0.0.1. It queries the runtime, or the stored data while none is running. */
+/**
+ * `kron ui`: serves the web dashboard on 127.0.0.1. It queries the runtime, or the stored data while none is running.
+ */
 
 import { spawn } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -65,8 +67,8 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
 }
 
 /**
- * Other users can read a command line with `ps`, so the browser gets a private file that redirects to the link. Returns a function that
- * removes the file, or undefined if no browser was opened. Either way, the user has the printed link.
+ * Other users can read a command line with `ps`, so the browser gets a private file that redirects to the link. Returns
+ * a function that removes the file, or undefined if no browser was opened. Either way, the user has the printed link.
  */
 function openBrowser(link: string): (() => void) | undefined {
   const { platform, env } = process;

@@ -131,7 +131,8 @@ interface WorkerServer {
 }
 
 /**
- * Resolves the server and token from the flags, the environment, or a server running in `dataDir`. Rejects like `waitForLocalServer`.
+ * Resolves the server and token from the flags, the environment, or a server running in `dataDir`. Rejects like
+ * `waitForLocalServer`.
  */
 async function findServer(
   options: ServerOptions,
@@ -151,7 +152,9 @@ async function findServer(
   };
 }
 
-/** Resolves to the URL of the server in `dataDir`. Rejects with a `CommandError` if none starts within `serverWaitMs`. */
+/**
+ * Resolves to the URL of the server in `dataDir`. Rejects with a `CommandError` if none starts within `serverWaitMs`.
+ */
 async function waitForLocalServer(dataDir: string, clock: Clock, logger: Logger): Promise<string> {
   const hint = "Pass --server https://kron.example.org:7379, or start one here with `kron server start`";
 
@@ -216,8 +219,8 @@ export async function loadTasks(path: string): Promise<ReadonlyMap<string, Expor
 }
 
 /**
- * Collects a module's tasks: the properties of its default export, plus its named function exports. Throws `KRON_MODULE_UNUSABLE` if there
- * are none, or if the default export isn't an object of tasks.
+ * Collects a module's tasks: the properties of its default export, plus its named function exports. Throws
+ * `KRON_MODULE_UNUSABLE` if there are none, or if the default export isn't an object of tasks.
  */
 export function collectTasks(exports: object, path: string): ReadonlyMap<string, ExportedTask> {
   const { default: main, ...named } = exports as Readonly<Record<string, unknown>>;

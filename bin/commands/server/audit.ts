@@ -1,4 +1,7 @@
-/** `kron audit verify`, `tail` and `query`. They read a server's audit log from disk, checking each record against the hash chain. */
+/**
+ * `kron audit verify`, `tail` and `query`. They read a server's audit log from disk, checking each record against the
+ * hash chain.
+ */
 
 import { join } from "node:path";
 import { checkDirectory } from "../../../src/admin/presence.ts";
@@ -70,7 +73,10 @@ function parseKnownRecord(text: string): ChainEnd {
   throw new CommandError(ExitCode.USAGE, `Expected --known to be <seq>:<hash>, such as 4711:9f86…, got ${got}`);
 }
 
-/** Prints the matching records. If the chain is broken, prints the records before the break, then rejects with `KRON_AUDIT_TAMPERED`. */
+/**
+ * Prints the matching records. If the chain is broken, prints the records before the break, then rejects with
+ * `KRON_AUDIT_TAMPERED`.
+ */
 export async function auditQuery(
   context: CommandContext,
   { actor, action, since, before, to }: Options<"actor" | "action" | "since" | "before" | "to">,

@@ -1,4 +1,7 @@
-/** `kron server status`, and `kron cluster status`, `transfer` and `leave`. They use the local socket, so they don't need a token. */
+/**
+ * `kron server status`, and `kron cluster status`, `transfer` and `leave`. They use the local socket, so they don't
+ * need a token.
+ */
 
 import { type ClusterView, type NodeView, nodeLabel } from "../../../src/core/views/cluster-view.ts";
 import type { NodeStatus } from "../../../src/runtime/modes/server-node.ts";

@@ -138,7 +138,10 @@ export function serverJoin(
   return serverStart(context, { ...options, join });
 }
 
-/** Runs the server until it stops permanently. A node that has fetched a snapshot from the cluster closes and reopens to load it. */
+/**
+ * Runs the server until it stops permanently. A node that has fetched a snapshot from the cluster closes and reopens to
+ * load it.
+ */
 async function serve(
   first: Incarnation,
   open: (unavailable?: UnavailableServer) => Promise<Incarnation>,

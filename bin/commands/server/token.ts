@@ -1,4 +1,7 @@
-/** `kron token create`, `list` and `revoke`. Tokens are in the log, so a change on one cluster node applies to all of them. */
+/**
+ * `kron token create`, `list` and `revoke`. Tokens are in the log, so a change on one cluster node applies to all of
+ * them.
+ */
 
 import { existsSync, fchmodSync, fstatSync } from "node:fs";
 import { join } from "node:path";
@@ -134,7 +137,8 @@ export type TokenCreateOptions = Options<"tenant" | "expires" | "notBefore" | "k
 };
 
 /**
- * Parses the options for a new token. Durations are relative to `nowMs`. Throws a `CommandError`, or a duration or timestamp parse error.
+ * Parses the options for a new token. Durations are relative to `nowMs`. Throws a `CommandError`, or a duration or
+ * timestamp parse error.
  */
 export function parseNewToken(name: string, options: TokenCreateOptions, nowMs: number): ListedToken {
   const { role, tenant = null, notBefore, expires } = options;

@@ -27,7 +27,10 @@ import { errorSummary, formatReason } from "../../format/timer-text.ts";
 import { parsePayloadOption } from "./payload-json.ts";
 import { reportDelay } from "./task-list.ts";
 
-/** Applies a change from the operations table and prints whether it had any effect. Works whether or not a runtime is running. */
+/**
+ * Applies a change from the operations table and prints whether it had any effect. Works whether or not a runtime is
+ * running.
+ */
 export async function timerChange(
   context: CommandContext,
   name: TimerOperationName,
@@ -137,8 +140,8 @@ export function parseWaitTimeout({ wait = false, waitTimeout }: WaitOptions): nu
 }
 
 /**
- * Waits for a run to finish, printing each failed attempt along the way. Without a `runId`, waits for the timer's due or active run, or
- * a pending job's next run, or else returns the latest. Keeps waiting across runtime restarts.
+ * Waits for a run to finish, printing each failed attempt along the way. Without a `runId`, waits for the timer's due
+ * or active run, or a pending job's next run, or else returns the latest. Keeps waiting across runtime restarts.
  */
 export async function waitForResult(
   context: CommandContext,

@@ -1,5 +1,6 @@
 /**
- * `kron explain "<cron>"`: describes an expression in plain English, with its fields, its next run times and the effect of clock changes.
+ * `kron explain "<cron>"`: describes an expression in plain English, with its fields, its next run times and the effect
+ * of clock changes.
  */
 
 import { policyOptions } from "../../../src/core/options/option-table.ts";
@@ -125,7 +126,9 @@ function describeInterval(everyMs: number): string {
   return `Every ${every}, measured from the end of each run (or from its due time, with a non-default overlap).`;
 }
 
-/** Runs `body`. On a syntax error, underlines the offending part of the expression on standard error before rethrowing. */
+/**
+ * Runs `body`. On a syntax error, underlines the offending part of the expression on standard error before rethrowing.
+ */
 function withErrorPosition(context: CommandContext, expression: string, body: () => Explanation): Explanation {
   try {
     return body();

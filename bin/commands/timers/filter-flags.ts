@@ -16,7 +16,10 @@ export type FilterFlags = Options<
   readonly text?: readonly string[];
 };
 
-/** Returns the filter, and whether it has any condition besides the tenant. Throws if a time is invalid or the flags conflict. */
+/**
+ * Returns the filter, and whether it has any condition besides the tenant. Throws if a time is invalid or the flags
+ * conflict.
+ */
 export function parseFilterFlags(
   context: CommandContext,
   flags: FilterFlags,

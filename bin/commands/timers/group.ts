@@ -442,7 +442,10 @@ function addScheduleCommands(timer: KronCommand): void {
     .handler(loadTimerAdd, "timerUpdate");
 }
 
-/** Adds a flag for each option of `schedule()`. Target flags always show their defaults, because a new target replaces the old one. */
+/**
+ * Adds a flag for each option of `schedule()`. Target flags always show their defaults, because a new target replaces
+ * the old one.
+ */
 function addTimerOptions(command: KronCommand, { showsDefaults }: { readonly showsDefaults: boolean }): KronCommand {
   addOptionFlags(command.optionsGroup("Schedule (choose one):"), scheduleChoices);
   addOptionFlags(command.optionsGroup("Cron options (see also --tz):"), cronOnlyNames, showsDefaults);

@@ -1,4 +1,6 @@
-/** `kron job list`, `status`, `history`, and `logs`. Kron for Python calls its timers jobs, so they also show timers. */
+/**
+ * `kron job list`, `status`, `history`, and `logs`. Kron for Python calls its timers jobs, so they also show timers.
+ */
 
 import { callOperation } from "../../../src/api/contract/call-operation.ts";
 import type { JobList, JobView } from "../../../src/api/contract/job-views.ts";

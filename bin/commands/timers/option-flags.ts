@@ -32,7 +32,10 @@ export function addOptionFlags(command: KronCommand, names: readonly string[], s
   return command;
 }
 
-/** Converts flags to the options they set. The caller validates the result. Throws a `CommandError` for a malformed pair or JSON value. */
+/**
+ * Converts flags to the options they set. The caller validates the result. Throws a `CommandError` for a malformed pair
+ * or JSON value.
+ */
 export function optionsFromFlags(values: FlagValues): RawOptions {
   const options: Record<string, unknown> = {};
   for (const flag of allFlags) {

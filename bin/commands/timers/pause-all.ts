@@ -1,4 +1,7 @@
-/** `kron pause --all` and `kron resume --all`. Both report what happens to the occurrences that come due during the pause. */
+/**
+ * `kron pause --all` and `kron resume --all`. Both report what happens to the occurrences that come due during the
+ * pause.
+ */
 
 import type { InputOf } from "../../../src/api/contract/operations.ts";
 import type { PauseResult } from "../../../src/api/contract/results.ts";

@@ -6,7 +6,10 @@ import { parseExactJson } from "../../../src/primitives/exact-json.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
 import { truncateText } from "../../format/printable.ts";
 
-/** Parses the JSON argument called `name`, or returns undefined if it wasn't given. Throws a `CommandError` or `KRON_PAYLOAD_INVALID`. */
+/**
+ * Parses the JSON argument called `name`, or returns undefined if it wasn't given. Throws a `CommandError` or
+ * `KRON_PAYLOAD_INVALID`.
+ */
 export function parsePayloadOption(text: string | undefined, name = "--payload"): unknown {
   if (text === undefined) return undefined;
 

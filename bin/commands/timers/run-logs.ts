@@ -1,9 +1,9 @@
 /**
- * `kron timer logs <timer>`, which also accepts a run ID: prints a run's output file and its stored `context.log` lines. With `--store` or in a
- * cluster, the file may be on another machine, so the runtime streams it.
+ * `kron timer logs <timer>`, which also accepts a run ID: prints a run's output file and its stored `context.log`
+ * lines. With `--store` or in a cluster, the file may be on another machine, so the runtime streams it.
  *
- * With `-f`, it follows the output until the run finishes. If no runtime is reachable, that means polling the journal, so we poll less
- * often the longer it takes to read.
+ * With `-f`, it follows the output until the run finishes. If no runtime is reachable, that means polling the journal,
+ * so we poll less often the longer it takes to read.
  */
 
 import { existsSync } from "node:fs";
@@ -186,7 +186,10 @@ async function printRunLog(
   return printedCount + lineCount;
 }
 
-/** Returns the latest run with output. With `-f`, it also considers unfinished runs, and waits for a run if there is none. */
+/**
+ * Returns the latest run with output. With `-f`, it also considers unfinished runs, and waits for a run if there is
+ * none.
+ */
 async function findLatestRun(context: CommandContext, id: string, isFollowing: boolean): Promise<string | undefined> {
   for (let hasNotified = false; ; hasNotified = true) {
     const loggedRunIds = (await findRuns(context, { id })).flatMap(({ runId = [], entry, run }) =>
@@ -203,8 +206,8 @@ async function findLatestRun(context: CommandContext, id: string, isFollowing: b
 }
 
 /**
- * Returns the IDs of a timer's unfinished runs, or none if no runtime is running. Rejects if the timer doesn't exist, unless
- * `allowMissing`.
+ * Returns the IDs of a timer's unfinished runs, or none if no runtime is running. Rejects if the timer doesn't exist,
+ * unless `allowMissing`.
  */
 async function unfinishedRunIds(
   context: CommandContext,
@@ -244,7 +247,8 @@ async function* readOutput(
     for (;;) {
       const next = chunks.next();
       const settled = Promise.allSettled([next]);
-      // The runtime ends the stream when the run finishes. `isComplete` is still polled, because it also prints new `context.log` lines.
+      // The runtime ends the stream when the run finishes. `isComplete` is still polled, because it also prints new
+      // `context.log` lines.
       while (isComplete !== undefined && !(await resolvesWithin(clock, settled, waitMs))) await isComplete();
       const { done, value } = await next;
       if (done === true) return;

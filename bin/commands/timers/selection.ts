@@ -1,4 +1,6 @@
-/** Runs `kron job cancel`, `kron timer pause`, and the other bulk actions, on whatever is selected by ID or by filter. */
+/**
+ * Runs `kron job cancel`, `kron timer pause`, and the other bulk actions, on whatever is selected by ID or by filter.
+ */
 
 import type { BulkAction, BulkResult } from "../../../src/api/contract/job-handle.ts";
 import type { InputOf } from "../../../src/api/contract/operations.ts";
@@ -27,7 +29,10 @@ type Change = InputOf<"job.change">;
 /** A bulk change may have to scan every job first. */
 const deadlineMs = 300_000;
 
-/** Applies the action. Exits with 3 if a single ID doesn't exist, and with 1 if the change is rejected for any ID, or the user declines. */
+/**
+ * Applies the action. Exits with 3 if a single ID doesn't exist, and with 1 if the change is rejected for any ID, or
+ * the user declines.
+ */
 export async function changeSelection(
   context: CommandContext,
   noun: Noun,

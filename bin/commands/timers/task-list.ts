@@ -33,7 +33,9 @@ export function taskList(context: CommandContext): Promise<void> {
   });
 }
 
-/** Returns the reason that a timer's new run can't start, if any. Also prints it as a note, unless the output is JSON. */
+/**
+ * Returns the reason that a timer's new run can't start, if any. Also prints it as a note, unless the output is JSON.
+ */
 export async function reportDelay(
   { output }: CommandContext,
   { client }: RuntimeConnection,

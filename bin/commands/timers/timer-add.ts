@@ -89,7 +89,10 @@ export async function timerUpdate(
   });
 }
 
-/** Applies the change with `call` and prints the timer's next due time. `isInPast` checks whether its schedule is entirely in the past. */
+/**
+ * Applies the change with `call` and prints the timer's next due time. `isInPast` checks whether its schedule is
+ * entirely in the past.
+ */
 async function applyAndPrint(
   context: CommandContext,
   id: string,
@@ -136,7 +139,9 @@ async function hasOtherNodes(client: Caller): Promise<boolean> {
 /** The options of `kron timer add`, as commander returns them. */
 export type AddOptions = FlagValues & Options<"cron" | "cwd" | "module" | "http" | "body" | "success">;
 
-/** Converts the flags and command to `schedule()` options. Throws a `CommandError` if they're malformed or incomplete. */
+/**
+ * Converts the flags and command to `schedule()` options. Throws a `CommandError` if they're malformed or incomplete.
+ */
 export function parseAddOptions(options: AddOptions, commandWords: readonly string[], zoneName?: string): RawOptions {
   const scheduleOptions = parseTimerFlags(options, commandWords, zoneName);
   if (scheduleChoices.filter((name) => scheduleOptions[name] !== undefined).length !== 1) {

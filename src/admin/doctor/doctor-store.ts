@@ -1,4 +1,7 @@
-/** The `kron doctor` checks for PostgreSQL: replays and verifies the log from the latest snapshot, and verifies the history. */
+/**
+ * The `kron doctor` checks for PostgreSQL: replays and verifies the log from the latest snapshot, and verifies the
+ * history.
+ */
 
 import { checkState } from "../../core/checks/invariants.ts";
 import { LogVerifier } from "../../core/checks/verify.ts";
@@ -21,7 +24,9 @@ import { presenceOf } from "../presence.ts";
 import { type DoctorResult, maxPendingListed, Report, reportHistory, reportJournal, reportState } from "./doctor.ts";
 import type { StartupPrediction } from "./next-start.ts";
 
-/** Examines the store. Occurrences due by `nowMs` count as pending. Rejects with the same errors as `readStoreState`. */
+/**
+ * Examines the store. Occurrences due by `nowMs` count as pending. Rejects with the same errors as `readStoreState`.
+ */
 export async function examineStore(node: StoreNode, nowMs: number): Promise<DoctorResult> {
   const recurrences = new Recurrences(systemZones());
   const recurrenceOf: Recurrences["create"] = (...args) => recurrences.create(...args);

@@ -1,6 +1,6 @@
 /**
- * The `kron doctor` checks for a data directory. Verifies every snapshot, replays the journal from the oldest usable starting point, and
- * checks that the result matches the newest snapshot.
+ * The `kron doctor` checks for a data directory. Verifies every snapshot, replays the journal from the oldest usable
+ * starting point, and checks that the result matches the newest snapshot.
  */
 
 import { lstatSync, mkdtempSync, rmSync } from "node:fs";
@@ -167,7 +167,9 @@ async function examineOnce(options: DirectoryOptions): Promise<DoctorResult> {
   };
 }
 
-/** Reports the replay's findings, timers that can't run on this machine, and a clock that's untrusted until `untilMs`. */
+/**
+ * Reports the replay's findings, timers that can't run on this machine, and a clock that's untrusted until `untilMs`.
+ */
 export function reportState({ state, findings }: LogVerifier, untilMs: number | undefined, report: Report): void {
   checkCommands(state, report);
   if (untilMs !== undefined)
@@ -183,8 +185,8 @@ interface ReplayStart {
 }
 
 /**
- * Returns the possible starting points for a replay, oldest first: entry 1 (as undefined) if the journal still has it, the older snapshot
- * if the journal connects to it, and the newest snapshot.
+ * Returns the possible starting points for a replay, oldest first: entry 1 (as undefined) if the journal still has it,
+ * the older snapshot if the journal connects to it, and the newest snapshot.
  */
 function replaySources(
   journalInfo: JournalInfo,
@@ -209,8 +211,8 @@ async function loadReplayStart(
 }
 
 /**
- * Replays and verifies the journal, comparing the state with the newest snapshot on reaching its index. An entry that fails to apply stops
- * the replay but not the checksum scan, and is returned as `failedAt` (0 if none).
+ * Replays and verifies the journal, comparing the state with the newest snapshot on reaching its index. An entry that
+ * fails to apply stops the replay but not the checksum scan, and is returned as `failedAt` (0 if none).
  */
 function replay(
   { directory, disk }: Pick<ReadSnapshotOptions, "directory" | "disk">,
@@ -285,7 +287,10 @@ export function reportJournal(
   }
 }
 
-/** Reports damage that caused no data loss. It counts as a problem only if the newest snapshot is now the sole copy of those entries. */
+/**
+ * Reports damage that caused no data loss. It counts as a problem only if the newest snapshot is now the sole copy of
+ * those entries.
+ */
 function reportSkipped(skipped: SkippedDamage | undefined, isRedundancyLost: boolean, report: Report): void {
   if (skipped === undefined) return;
 
@@ -574,7 +579,10 @@ function reportNewest(newest: InspectedSnapshot, { snapshots, journalResult }: S
   );
 }
 
-/** Returns why LMDB can't be used on this machine, if it can't. Probes in a temporary directory, to leave the data directory alone. */
+/**
+ * Returns why LMDB can't be used on this machine, if it can't. Probes in a temporary directory, to leave the data
+ * directory alone.
+ */
 async function checkLmdb(): Promise<string | undefined> {
   try {
     const reason = await probeLmdbInTempDir();
@@ -603,8 +611,8 @@ export interface ReportLine {
 }
 
 /**
- * Collects findings. Problems cause exit code 6, and notes don't. All are counted, but only the first `maxFindings` of each kind are
- * retained.
+ * Collects findings. Problems cause exit code 6, and notes don't. All are counted, but only the first `maxFindings` of
+ * each kind are retained.
  */
 export class Report {
   readonly problems: ReportLine[] = [];

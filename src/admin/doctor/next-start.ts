@@ -1,4 +1,7 @@
-/** Predicts whether the next startup will succeed and which files it will use. Also formats journal and snapshot details for the CLI. */
+/**
+ * Predicts whether the next startup will succeed and which files it will use. Also formats journal and snapshot details
+ * for the CLI.
+ */
 
 import { basename } from "node:path";
 import { rejectNewerVersion } from "../../core/model/record-shape.ts";
@@ -61,7 +64,8 @@ export async function predictStartup(
         : readJournal(directory, disk, rejectNewerVersion, { base });
 
     const { kind } = journalResult.verdict;
-    // The snapshot was chosen to match the journal at the time. If the journal now starts later, it was pruned in between.
+    // The snapshot was chosen to match the journal at the time. If the journal now starts later, it was pruned in
+    // between.
     const isStale = kind === "dropped" || journalResult.firstIndex > baseIndex + 1;
     if (isStale || kind === "corrupt") return { isPossible: false, reason: formatVerdict(journalResult), isStale };
     if (replayed.failedAt > baseIndex) {

@@ -20,7 +20,9 @@ import type { Page } from "./results.ts";
 const pageTimeoutMs = 30_000;
 const prefetchedPages = 8;
 
-/** Returns an operation's result, or all items of a list. Rejects with the operation's error, or as `fetchList` does. */
+/**
+ * Returns an operation's result, or all items of a list. Rejects with the operation's error, or as `fetchList` does.
+ */
 export async function callOperation<Name extends MethodName<"read" | "change"> | ListName>(
   caller: Caller,
   name: Name,
@@ -35,7 +37,10 @@ export async function callOperation<Name extends MethodName<"read" | "change"> |
   return items as ResponseOf<Name>;
 }
 
-/** Merges all pages of a list into one. `next` is set if the list stopped at its `limit`. Rejects with `KRON_DEADLINE` if a page is overdue. */
+/**
+ * Merges all pages of a list into one. `next` is set if the list stopped at its `limit`. Rejects with `KRON_DEADLINE`
+ * if a page is overdue.
+ */
 export async function fetchList<Name extends ListName>(
   caller: Caller,
   name: Name,

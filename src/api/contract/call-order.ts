@@ -26,7 +26,9 @@ export function scopeOf(input: object): Scope {
   return { keys, queue, tenant: decodeTenantScope(tenant) };
 }
 
-/** Returns the scoped IDs that a job depends on. Its `enqueue` must not overtake the calls that create or change those. */
+/**
+ * Returns the scoped IDs that a job depends on. Its `enqueue` must not overtake the calls that create or change those.
+ */
 export function dependencyKeysOf({ id, dependsOn }: Pick<Registration, "id" | "dependsOn">): readonly string[] {
   return dependsOn?.jobs.flatMap((name) => lookupId(tenantOf(id), name) ?? []) ?? [];
 }

@@ -29,9 +29,9 @@ export interface TaskDefinition<Payload = unknown, Result = unknown, Parsed = un
 const optionNames: ReadonlySet<string> = new Set(["schema"]);
 
 /**
- * Describes a task without its handler, so that producers get its types without importing the code that runs it. Pass the definition to
- * `task`, `enqueue`, `enqueueMany`, or `schedule` in place of a name. With a `schema`, both sides validate the payload. The second type
- * argument is the result's type.
+ * Describes a task without its handler, so that producers get its types without importing the code that runs it. Pass
+ * the definition to `task`, `enqueue`, `enqueueMany`, or `schedule` in place of a name. With a `schema`, both sides
+ * validate the payload. The second type argument is the result's type.
  *
  * @throws `KRON_OPTION_INVALID`
  * @example
@@ -62,7 +62,9 @@ export function defineTask(name: string, options: object = {}): TaskDefinition {
   }
 }
 
-/** A definition's handler. It must return the `Declared` result if there is one, and otherwise its `Result` is inferred. */
+/**
+ * A definition's handler. It must return the `Declared` result if there is one, and otherwise its `Result` is inferred.
+ */
 export type DefinedCallback<Parsed, Declared, Result = unknown, Cursor = unknown> = unknown extends Declared
   ? Callback<Parsed, Result, Cursor>
   : Callback<Parsed, NoInfer<Declared>, Cursor>;

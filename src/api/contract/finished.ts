@@ -10,7 +10,8 @@ import { isKronError, KronError } from "../../primitives/errors.ts";
 /**
  * How a job or a timer's run ended. Check `state` to narrow it. `outcome` is what the run's history entry says.
  *
- * - `completed` has the handler's `result`, of up to 256 KiB. If that couldn't be stored, it's undefined and `resultOmittedReason` says why.
+ * - `completed` has the handler's `result`, of up to 256 KiB. If that couldn't be stored, it's undefined and
+ *   `resultOmittedReason` says why.
  * - `dead` has the last attempt's `error`.
  * - `cancelled` and `missed` have neither.
  */
@@ -29,7 +30,10 @@ export type RunResult<Result = unknown> = { readonly resultOmittedReason?: strin
 export interface FinishedOptions {
   /** Stops waiting without affecting the run. For example, `AbortSignal.timeout(5_000)`. */
   readonly signal?: AbortSignal | undefined;
-  /** The run to wait for. Defaults to the timer's due or unfinished run, a pending job's next run, or else the latest one. */
+  /**
+   * The run to wait for. Defaults to the timer's due or unfinished run, a pending job's next run, or else the latest
+   * one.
+   */
   readonly runId?: string | undefined;
 }
 
@@ -38,8 +42,8 @@ export interface EnqueueResult {
   /** The job's ID. */
   readonly id: string;
   /**
-   * `"created"`, or `"queued"` if it's in the outbox, because of a transaction or a producer with no leader. `"unchanged"` or `"updated"` if
-   * the call was merged into a job with the same ID.
+   * `"created"`, or `"queued"` if it's in the outbox, because of a transaction or a producer with no leader.
+   * `"unchanged"` or `"updated"` if the call was merged into a job with the same ID.
    */
   readonly action: ScheduleResult["action"];
 }
@@ -49,7 +53,8 @@ export interface EnqueuedJob<Result = unknown> extends EnqueueResult {
   /**
    * Waits for the job to complete, and returns its handler's result.
    *
-   * @throws `KRON_JOB_FAILED` if it's dead, cancelled, or missed, `KRON_RESULT_OMITTED`, and the same errors as `finished`.
+   * @throws `KRON_JOB_FAILED` if it's dead, cancelled, or missed, `KRON_RESULT_OMITTED`, and the same errors as
+   *   `finished`.
    */
   result(options?: Pick<FinishedOptions, "signal">): Promise<Result>;
   /**
@@ -65,7 +70,8 @@ export interface TriggeredRun<Result = unknown> extends TriggerResult {
   /**
    * Waits for the run to complete, and returns its handler's result.
    *
-   * @throws `KRON_JOB_FAILED` if it's dead, cancelled, or missed, `KRON_RESULT_OMITTED`, and the same errors as `kron.finished`.
+   * @throws `KRON_JOB_FAILED` if it's dead, cancelled, or missed, `KRON_RESULT_OMITTED`, and the same errors as
+   *   `kron.finished`.
    */
   result(options?: Pick<FinishedOptions, "signal">): Promise<Result>;
   /** Resolves when the run finishes, whatever the outcome. */
@@ -150,8 +156,8 @@ export function toTriggeredRun(run: TriggerResult, waitForResult: WaitForResult)
 }
 
 /**
- * The methods are getters on the prototype, so they work when destructured, don't show up when a handle is logged or serialized, and cost
- * nothing unless they're used.
+ * The methods are getters on the prototype, so they work when destructured, don't show up when a handle is logged or
+ * serialized, and cost nothing unless they're used.
  */
 class RunHandle {
   readonly #scopedId: string;

@@ -16,7 +16,10 @@ import type { JobList, JobState, JobView } from "./job-views.ts";
 import { bulkActions, defaultJobsPerPage, filterFields, type InputOf, type OutputOf } from "./operations.ts";
 import { formatTimeParam, parseInput } from "./params.ts";
 
-/** Selects jobs. A job must match every property that you set. Wherever a filter is accepted, a string stands for `{ query }`. */
+/**
+ * Selects jobs. A job must match every property that you set. Wherever a filter is accepted, a string stands for
+ * `{ query }`.
+ */
 export interface JobFilter {
   /** Up to 10,000 IDs, or as many as fit in a URL for a `Client`'s reads. An empty array matches nothing. */
   readonly ids?: readonly string[] | undefined;
@@ -35,8 +38,8 @@ export interface JobFilter {
   /** Case-insensitive substrings. Each must appear in the ID, the task, a tag, the payload, or the latest error. */
   readonly text?: string | readonly string[] | undefined;
   /**
-   * Matches jobs that are due, started running, or finished at or after this time, depending on their state: an instant, a date, `"today"`,
-   * `"yesterday"`, or an age such as `"24h"`.
+   * Matches jobs that are due, started running, or finished at or after this time, depending on their state: an
+   * instant, a date, `"today"`, `"yesterday"`, or an age such as `"24h"`.
    */
   readonly since?: InstantInput | undefined;
   /** The inclusive upper bound. Accepts the same values as `since`. */
@@ -55,12 +58,20 @@ export interface JobListQuery extends JobFilter {
   readonly cursor?: string | undefined;
 }
 
-/** The filter for a bulk change. Without `ids` or a state, it selects unfinished items, except in `retry` and `dismiss`. */
+/**
+ * The filter for a bulk change. Without `ids` or a state, it selects unfinished items, except in `retry` and `dismiss`.
+ */
 export interface BulkFilter<State = JobState> extends Omit<JobFilter, "state"> {
   readonly state?: State | "failed" | readonly (State | "failed")[] | undefined;
-  /** Required if there's no other condition, or if one is `undefined`, so that an unset variable can't widen the selection. */
+  /**
+   * Required if there's no other condition, or if one is `undefined`, so that an unset variable can't widen the
+   * selection.
+   */
   readonly all?: boolean | undefined;
-  /** Selects only items that were already in their state at this time, in epoch milliseconds, such as when a user confirmed a count. */
+  /**
+   * Selects only items that were already in their state at this time, in epoch milliseconds, such as when a user
+   * confirmed a count.
+   */
   readonly asOf?: number | undefined;
 }
 
@@ -82,7 +93,10 @@ export type BulkAction =
   | "dismiss"
   | "remove";
 
-/** The result of a bulk change. If Kron had to resend the call after a failover, it covers only the items that were left. */
+/**
+ * The result of a bulk change. If Kron had to resend the call after a failover, it covers only the items that were
+ * left.
+ */
 export interface BulkResult {
   readonly action: BulkAction;
   readonly isDryRun: boolean;
@@ -108,9 +122,9 @@ export interface BulkItem {
 }
 
 /**
- * Changes everything that matches a filter, following the same rules as `Kron`'s method of the same name. Changes are written in batches,
- * so a crash can interrupt one, and jobs that are enqueued in the meantime are left alone. Every method rejects with `KRON_OPTION_INVALID`
- * or `KRON_QUEUE_NOT_FOUND` before changing anything.
+ * Changes everything that matches a filter, following the same rules as `Kron`'s method of the same name. Changes are
+ * written in batches, so a crash can interrupt one, and jobs that are enqueued in the meantime are left alone. Every
+ * method rejects with `KRON_OPTION_INVALID` or `KRON_QUEUE_NOT_FOUND` before changing anything.
  */
 export interface BulkChanges<State> {
   /** By default, selects what's dead or retrying. */
@@ -142,14 +156,18 @@ export interface BulkChanges<State> {
 /** Changes timers in bulk. It only touches enqueued jobs if you list them in `ids`. */
 export type Timers = BulkChanges<TimerState>;
 
-/** Reads and changes tasks' jobs, including the finished ones that are still in the history. It never touches a recurring timer. */
+/**
+ * Reads and changes tasks' jobs, including the finished ones that are still in the history. It never touches a
+ * recurring timer.
+ */
 export interface Jobs<Payload = unknown, Result = unknown> extends BulkChanges<JobState> {
   /** Returns a job, or undefined if no job has this ID. */
   get(id: string): Promise<JobView<Payload, Result> | undefined>;
   /**
-   * Returns a page of jobs: unfinished ones and then finished ones, each newest first. If you ask for a single unfinished state, they're
-   * sorted by due or start time instead, and waiting jobs by priority first. A job that changes between two pages may appear in both, or
-   * in neither if it moves toward the front, as a dead job does when you retry it.
+   * Returns a page of jobs: unfinished ones and then finished ones, each newest first. If you ask for a single
+   * unfinished state, they're sorted by due or start time instead, and waiting jobs by priority first. A job that
+   * changes between two pages may appear in both, or in neither if it moves toward the front, as a dead job does when
+   * you retry it.
    *
    * @throws `KRON_OPTION_INVALID`, `KRON_QUEUE_NOT_FOUND`
    */

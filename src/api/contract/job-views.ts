@@ -13,7 +13,10 @@ export const jobStates = [
   ...(["dead", "dismissed", "completed", "cancelled", "missed"] as const),
 ] as const;
 
-/** A job's state. It's `waiting` whenever it's due but hasn't started, even after a backoff. See the [job lifecycle](docs/guide/lifecycle.md). */
+/**
+ * A job's state. It's `waiting` whenever it's due but hasn't started, even after a backoff. See the
+ * [job lifecycle](docs/guide/lifecycle.md).
+ */
 export type JobState =
   | "waiting"
   | "running"
@@ -95,7 +98,10 @@ export interface JobRow {
   readonly group?: string | undefined;
   readonly priority: number;
   readonly createdAtMs: number;
-  /** Its due time if it's pending, its attempt's start if it's running, or when it finished. For a paused job, its due or creation time. */
+  /**
+   * Its due time if it's pending, its attempt's start if it's running, or when it finished. For a paused job, its due
+   * or creation time.
+   */
   readonly atMs: number;
   /** The current or latest attempt number, or 0 before the first. */
   readonly attempt: number;
@@ -128,7 +134,10 @@ export interface JobPage {
   readonly next?: string | undefined;
   /** How many jobs in each state match the filter. */
   readonly totals: Readonly<Record<JobState, number>>;
-  /** The finished states whose total is only a lower bound, as in "1,000+". A dry run of `job.change` has the exact count. */
+  /**
+   * The finished states whose total is only a lower bound, as in "1,000+". A dry run of `job.change` has the exact
+   * count.
+   */
   readonly partialStates: readonly JobState[];
 }
 
@@ -166,7 +175,10 @@ export interface JobDetails {
   readonly job: JobRow;
   /** Has its payload, tags, and options, and its latest error with the stack. */
   readonly timer: TimerView;
-  /** The key of its current or latest run. Absent if it was cancelled before it came due, since a retry then gets a new one. */
+  /**
+   * The key of its current or latest run. Absent if it was cancelled before it came due, since a retry then gets a new
+   * one.
+   */
   readonly idempotencyKey?: string | undefined;
   /** Its unfinished run, once that has been created. `failures` has the earlier attempts. */
   readonly run?: RunView | undefined;

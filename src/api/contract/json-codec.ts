@@ -1,6 +1,7 @@
 /**
- * Converts values to and from the HTTP API's JSON format, where `nextRunAtMs: 1767225600000` becomes `next_run_at:
- * "2026-01-01T00:00:00.000Z"` and undefined properties are null or omitted. User data, such as payloads, is left untouched.
+ * Converts values to and from the HTTP API's JSON format, where `nextRunAtMs: 1767225600000` becomes
+ * `next_run_at: "2026-01-01T00:00:00.000Z"` and undefined properties are null or omitted. User data, such as payloads,
+ * is left untouched.
  */
 
 import { splitScopedId } from "../../core/model/ids.ts";
@@ -14,7 +15,10 @@ export function toJson({ json }: Schema<unknown>, value: unknown): unknown {
   return value === undefined || value === null ? null : codecOf(json).write(value);
 }
 
-/** The inverse of `toJson`. Null becomes undefined, except in `tenant` and user data. Throws `KRON_HTTP_FAILED` on a type mismatch. */
+/**
+ * The inverse of `toJson`. Null becomes undefined, except in `tenant` and user data. Throws `KRON_HTTP_FAILED` on a
+ * type mismatch.
+ */
 export function fromJson<Value>({ json }: Schema<Value>, value: unknown): Value {
   return codecOf(json).read(value, "the response") as Value;
 }

@@ -1,9 +1,10 @@
 /**
- * The table of every operation that Kron supports. Socket methods, HTTP routes, input validation, permissions and call types are all
- * derived from it. It also records which operations require the cluster leader, and which can be served offline from disk.
+ * The table of every operation that Kron supports. Socket methods, HTTP routes, input validation, permissions and call
+ * types are all derived from it. It also records which operations require the cluster leader, and which can be served
+ * offline from disk.
  *
- * Every operation with an `input` has a handler in `handlers.ts`, `service.ts` or, for lists, `reads.ts`. Response types are in
- * `results.ts`.
+ * Every operation with an `input` has a handler in `handlers.ts`, `service.ts` or, for lists, `reads.ts`. Response
+ * types are in `results.ts`.
  */
 
 import type { DependencyPage } from "../../core/model/dependency-result.ts";
@@ -93,13 +94,19 @@ export interface Operation {
   readonly scope: "tenant" | "server" | "any";
   /** Whether it must run on the cluster leader. */
   readonly requiresLeader: boolean;
-  /** Whether a cluster node serves this read itself. A follower forwards any other read to the leader (see `leader-reads.ts`). */
+  /**
+   * Whether a cluster node serves this read itself. A follower forwards any other read to the leader (see
+   * `leader-reads.ts`).
+   */
   readonly isLocal: boolean;
   /** Whether HTTP reads are linearizable: the response reflects every change that any node has already acknowledged. */
   readonly isLinearizable: boolean;
   /** Whether it can be served offline, from stored data. */
   readonly worksOffline: boolean;
-  /** What the audit log records: every request, changes (before responding), polls that returned work, or only rejections. */
+  /**
+   * What the audit log records: every request, changes (before responding), polls that returned work, or only
+   * rejections.
+   */
   readonly audit: "all" | "change" | "work" | "rejections";
   /** The input schema on the socket. Operations without one are HTTP-only. */
   readonly input?: ObjectSchema<object>;
@@ -107,8 +114,8 @@ export interface Operation {
   /** Marks a stream that sends its `output` items in pages. */
   readonly isList?: true;
   /**
-   * What `kron timer` and the terminal UI print after a change, and after a no-op. Only for operations that change a single timer. Setting
-   * this is all it takes to expose the operation in both.
+   * What `kron timer` and the terminal UI print after a change, and after a no-op. Only for operations that change a
+   * single timer. Setting this is all it takes to expose the operation in both.
    */
   readonly messages?: readonly [changed: string, unchanged: string];
   /** Example flags, such as `--count 2`, for an operation with `messages` that needs more than an ID. */
@@ -1227,7 +1234,9 @@ export type MethodName<Kind extends Operation["kind"] = Operation["kind"]> = {
 /** An operation's input type. */
 export type InputOf<Name extends MethodName> = ValueOf<(typeof operations)[Name]["input"]>;
 
-/** The names of the single-timer changes that the CLI and terminal UI expose automatically. See `Operation.messages`. */
+/**
+ * The names of the single-timer changes that the CLI and terminal UI expose automatically. See `Operation.messages`.
+ */
 export type TimerOperationName = {
   [Name in OperationName]: (typeof operations)[Name] extends { readonly messages: unknown } ? Name : never;
 }[OperationName];
@@ -1252,8 +1261,8 @@ export function isList(name: MethodName): name is ListName {
 export type ResponseOf<Name extends MethodName> = Name extends ListName ? OutputOf<Name>[] : OutputOf<Name>;
 
 /**
- * Executes operations, either over a connection to a runtime or offline against stored data. `null` stands for an empty input. For lists,
- * use `call-operation.ts`.
+ * Executes operations, either over a connection to a runtime or offline against stored data. `null` stands for an empty
+ * input. For lists, use `call-operation.ts`.
  */
 export interface Caller {
   call<Name extends MethodName<"read" | "change">>(
@@ -1292,9 +1301,9 @@ export function isLoggedChange(name: OperationName): boolean {
 }
 
 /**
- * Describes each `TimerOperationName` for the CLI and terminal UI. `verb` is `pause` for `timer.pause`, and `options` lists the flags
- * with their descriptions. `requiresArguments` is true if the command requires more than a timer ID, in which case `example` has sample
- * arguments.
+ * Describes each `TimerOperationName` for the CLI and terminal UI. `verb` is `pause` for `timer.pause`, and `options`
+ * lists the flags with their descriptions. `requiresArguments` is true if the command requires more than a timer ID, in
+ * which case `example` has sample arguments.
  */
 export const timerChanges = (Object.keys(operations) as OperationName[])
   .filter((name): name is TimerOperationName => "messages" in operations[name])

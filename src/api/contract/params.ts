@@ -1,6 +1,6 @@
 /**
- * Parses and validates operation inputs, both from requests (which can hold any plain data) and from the arguments of `Kron` and `Client`
- * methods.
+ * Parses and validates operation inputs, both from requests (which can hold any plain data) and from the arguments of
+ * `Kron` and `Client` methods.
  */
 
 import { copyPayload, maxPayloadBytes } from "../../core/model/payload.ts";
@@ -23,7 +23,9 @@ import { describe } from "../../primitives/describe.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import { type InputOf, type MethodName, operations, optionsOf, type TimerOperationName } from "./operations.ts";
 
-/** The default limit. It leaves room for a cursor, which can hold a sort key, a tenant, and a timer ID of 1,024 bytes. */
+/**
+ * The default limit. It leaves room for a cursor, which can hold a sort key, a tenant, and a timer ID of 1,024 bytes.
+ */
 const maxStringLength = 2_000;
 
 /** Rejects properties that aren't in `names`. Null counts as an empty object. */
@@ -45,7 +47,9 @@ export function parseInput<Name extends MethodName>(name: Name, params: unknown)
   return (hasNullPayload ? { ...input, payload: null } : input) as InputOf<Name>;
 }
 
-/** Builds the input for a single-timer change from `Kron` or `Client` method arguments. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Builds the input for a single-timer change from `Kron` or `Client` method arguments. Throws `KRON_OPTION_INVALID`.
+ */
 export function parseTimerChange(name: TimerOperationName, id: string, options: object): InputOf<TimerOperationName> {
   const propertyNames = optionsOf(name).map(([property]) => property);
   validateOptions(options, `the ${name.slice("timer.".length)}() options`, "", new Set(propertyNames));
@@ -53,8 +57,8 @@ export function parseTimerChange(name: TimerOperationName, id: string, options: 
 }
 
 /**
- * Formats a time for a request. Strings pass through unparsed, because they may be relative to the runtime's clock. Throws
- * `KRON_OPTION_INVALID`.
+ * Formats a time for a request. Strings pass through unparsed, because they may be relative to the runtime's clock.
+ * Throws `KRON_OPTION_INVALID`.
  */
 export function formatTimeParam(time: InstantInput | undefined, label: string): string | undefined {
   return time === undefined || typeof time === "string" ? time : formatInstant(parseInstant(time, label));
@@ -108,7 +112,10 @@ export interface PauseAllOptions {
   readonly dryRun?: boolean | undefined;
 }
 
-/** Builds the input for `all.pause` or `all.resume` from the method's options. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
+/**
+ * Builds the input for `all.pause` or `all.resume` from the method's options. Throws `KRON_OPTION_INVALID` or
+ * `KRON_DURATION_INVALID`.
+ */
 export function parsePauseOptions(name: "all.pause" | "all.resume", options: PauseAllOptions): InputOf<"all.pause"> {
   const propertyNames = Object.keys(operations[name].input.json.properties).filter((property) => property !== "tenant");
   validateOptions(options, `the ${name.slice("all.".length)}All() options`, "", new Set(propertyNames));
@@ -132,8 +139,8 @@ const filters = {
 };
 
 /**
- * Builds a list operation's input from a method's filter. `extraNames` names extra properties that the caller handles. Throws
- * `KRON_OPTION_INVALID`.
+ * Builds a list operation's input from a method's filter. `extraNames` names extra properties that the caller handles.
+ * Throws `KRON_OPTION_INVALID`.
  */
 export function parseFilter<Name extends keyof typeof filters>(
   name: Name,
@@ -164,7 +171,10 @@ export function parseHistoryQuery(id: string, query: HistoryQuery) {
   };
 }
 
-/** Converts timer options to plain data that can be sent to another process. Throws `KRON_OPTION_INVALID` or `KRON_PAYLOAD_INVALID`. */
+/**
+ * Converts timer options to plain data that can be sent to another process. Throws `KRON_OPTION_INVALID` or
+ * `KRON_PAYLOAD_INVALID`.
+ */
 export function toPlainOptions(options: TimerChanges): RawOptions {
   if (!isPlainObject(options as unknown)) {
     throw optionError("options", `Expected the options to be an object, got ${describe(options)}`);

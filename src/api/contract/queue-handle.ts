@@ -12,7 +12,10 @@ import type { clearableStates, QueueChangeResult, QueueClearResult, QueueCounts,
 
 /** Options for a queue's `pause()`. Without `for` or `until`, the pause lasts until `resume()`. */
 export interface QueuePauseOptions extends Omit<PauseAllOptions, "dryRun"> {
-  /** Pauses only this group's jobs, including its future ones. An explicit `undefined` is rejected, so it can't pause the whole queue. */
+  /**
+   * Pauses only this group's jobs, including its future ones. An explicit `undefined` is rejected, so it can't pause
+   * the whole queue.
+   */
   readonly group?: string | undefined;
 }
 
@@ -25,8 +28,8 @@ export interface QueueClearOptions {
 }
 
 /**
- * Inspects and operates one queue, across all processes. Every method rejects with `KRON_QUEUE_NOT_FOUND` if there's no such queue. See
- * [Queues, priorities, and fairness](docs/guide/queues.md).
+ * Inspects and operates one queue, across all processes. Every method rejects with `KRON_QUEUE_NOT_FOUND` if there's no
+ * such queue. See [Queues, priorities, and fairness](docs/guide/queues.md).
  */
 export interface Queue {
   readonly name: string;
@@ -35,8 +38,8 @@ export interface Queue {
   /** Returns the counts along with the queue's tasks, limits, and pause. */
   status(): Promise<QueueView>;
   /**
-   * Stops the queue from starting attempts, even after a restart. Running attempts continue, while retries and new jobs wait. Calling it
-   * again can extend the pause, but never shortens it. With `group`, the other groups keep running.
+   * Stops the queue from starting attempts, even after a restart. Running attempts continue, while retries and new jobs
+   * wait. Calling it again can extend the pause, but never shortens it. With `group`, the other groups keep running.
    *
    * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, or `KRON_QUEUE_FULL` if 10,000 groups are already paused.
    */
@@ -44,15 +47,17 @@ export interface Queue {
   /** Ends the queue's pause or, with `group`, that group's. Each is independent of the other. */
   resume(options?: Pick<QueuePauseOptions, "group">): Promise<QueueChangeResult>;
   /**
-   * Overrides limits. An override survives restarts and deploys until you set it to null. Lowering a limit doesn't stop running attempts.
+   * Overrides limits. An override survives restarts and deploys until you set it to null. Lowering a limit doesn't stop
+   * running attempts.
    *
-   * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, or `KRON_FORBIDDEN` if a tenant tries to change a shared queue.
+   * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, or `KRON_FORBIDDEN` if a tenant tries to change a shared
+   *   queue.
    */
   update(limits: QueueChanges): Promise<QueueChangeResult>;
   /**
-   * Cancels every pending or paused job, recording each in the history. With `state: "dead"`, it removes the dead jobs instead, which
-   * frees their IDs. Running jobs and recurring timers aren't affected. It works in batches, so pause the queue first if no job may start
-   * in the meantime, and await this call before you resume.
+   * Cancels every pending or paused job, recording each in the history. With `state: "dead"`, it removes the dead jobs
+   * instead, which frees their IDs. Running jobs and recurring timers aren't affected. It works in batches, so pause
+   * the queue first if no job may start in the meantime, and await this call before you resume.
    */
   clear(options?: QueueClearOptions): Promise<QueueClearResult>;
 }

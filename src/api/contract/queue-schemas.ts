@@ -5,7 +5,9 @@ import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
 import { maxQueueLimit, type QueuePause } from "../../core/policy/queue.ts";
 import { array, boolean, instant, integer, nullable, object, optional, type Schema, string } from "./schema.ts";
 
-/** How much work a queue has. A recurring timer counts as one job, and a job that's paused individually isn't counted. */
+/**
+ * How much work a queue has. A recurring timer counts as one job, and a job that's paused individually isn't counted.
+ */
 export interface QueueCounts {
   /** Jobs that are due but haven't started, including retries whose delay has passed. */
   readonly waiting: number;
@@ -33,7 +35,9 @@ export interface QueueView extends QueueCounts {
   readonly tasks: readonly string[];
   /** The limits in effect: `declared`, with `override` applied. */
   readonly limits: QueueLimitOptions;
-  /** The limits in code. If processes disagree, these are the strictest, though each process uses its own `concurrency`. */
+  /**
+   * The limits in code. If processes disagree, these are the strictest, though each process uses its own `concurrency`.
+   */
   readonly declared: QueueLimitOptions;
   /** The limits set with `update`, and when and by whom they were last changed. */
   readonly override?: { readonly limits: QueueLimitOptions; readonly atMs: number; readonly by?: string | undefined };

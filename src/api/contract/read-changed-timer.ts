@@ -3,8 +3,8 @@ import { KronError, messageOf } from "../../primitives/errors.ts";
 const hint = "Don't repeat the change";
 
 /**
- * Waits for the read of a timer that was just changed. Sessions don't retain the timer with the change's result, because a few large
- * payloads would push out everyone's results.
+ * Waits for the read of a timer that was just changed. Sessions don't retain the timer with the change's result,
+ * because a few large payloads would push out everyone's results.
  *
  * The read's own error would suggest that nothing changed, so this rejects with `KRON_OUTCOME_UNKNOWN` instead, or with
  * `KRON_TIMER_NOT_FOUND` if the timer has since been removed.

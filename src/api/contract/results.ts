@@ -41,7 +41,10 @@ export interface PauseResult {
   readonly runningCount: number;
   /** Runs that will start an attempt when the pause ends. */
   readonly waitingCount: number;
-  /** Occurrences that fall within the pause, including jobs. Misfire policies split them into `runCount` and `missedCount`. */
+  /**
+   * Occurrences that fall within the pause, including jobs. Misfire policies split them into `runCount` and
+   * `missedCount`.
+   */
   readonly dueCount: number;
   /** Occurrences in `dueCount` that will run when the pause ends. */
   readonly runCount: number;
@@ -288,7 +291,9 @@ export interface ApiEvent {
   /** For `ALL_PAUSED` and `QUEUE_PAUSED`: when the pause expires. */
   readonly untilMs?: number;
   readonly termination?: Termination;
-  /** For `RUN_MISSED` and `RUN_SKIPPED_OVERLAP`: the number of occurrences, which range from `firstAtMs` to `lastAtMs`. */
+  /**
+   * For `RUN_MISSED` and `RUN_SKIPPED_OVERLAP`: the number of occurrences, which range from `firstAtMs` to `lastAtMs`.
+   */
   readonly count?: number;
   readonly firstAtMs?: number;
   readonly lastAtMs?: number;
@@ -337,8 +342,8 @@ export interface EventFeed {
 }
 
 /**
- * An event about a timer, run, queue, worker, node or global pause. A `LOST` event means that you missed `count` events by reading too
- * slowly or being disconnected for too long.
+ * An event about a timer, run, queue, worker, node or global pause. A `LOST` event means that you missed `count` events
+ * by reading too slowly or being disconnected for too long.
  */
 export interface ServerEvent extends Omit<ApiEvent, "id" | "type" | "atMs"> {
   readonly type: ApiEvent["type"] | "LOST";

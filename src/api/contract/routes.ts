@@ -1,8 +1,8 @@
 /**
  * Each operation's HTTP request and response. The server, the client and the OpenAPI document all use this table.
  *
- * Routes are derived from the operations table. `routeSchemas` overrides the ones whose shape differs from the socket's: lists, worker
- * routes, and routes that Kron for Python clients depend on.
+ * Routes are derived from the operations table. `routeSchemas` overrides the ones whose shape differs from the
+ * socket's: lists, worker routes, and routes that Kron for Python clients depend on.
  */
 
 import { KronError } from "../../primitives/errors.ts";
@@ -137,8 +137,8 @@ export interface RouteRequest {
 }
 
 /**
- * Builds the HTTP request for an operation, optionally on behalf of `tenant`. Unknown properties of `input` are sent too, so that the
- * server rejects them. Throws `KRON_ID_INVALID` if an ID isn't well-formed Unicode.
+ * Builds the HTTP request for an operation, optionally on behalf of `tenant`. Unknown properties of `input` are sent
+ * too, so that the server rejects them. Throws `KRON_ID_INVALID` if an ID isn't well-formed Unicode.
  */
 export function buildRequest<Name extends HttpName>(
   name: Name,

@@ -1,4 +1,7 @@
-/** HTTP request and response schemas for runs and workers. Field names match Kron for Python wherever it has an equivalent. */
+/**
+ * HTTP request and response schemas for runs and workers. Field names match Kron for Python wherever it has an
+ * equivalent.
+ */
 
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import { finishedStates, runOutcomes } from "../../core/model/outcome.ts";

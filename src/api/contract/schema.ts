@@ -1,6 +1,6 @@
 /**
- * Builders for JSON schemas that carry their TypeScript types. A single declaration provides request validation, the handler's input type,
- * and the OpenAPI entry.
+ * Builders for JSON schemas that carry their TypeScript types. A single declaration provides request validation, the
+ * handler's input type, and the OpenAPI entry.
  *
  * The schemas use only keywords shared by JSON Schema 2020-12 (OpenAPI 3.1) and draft 7 (the validator).
  */

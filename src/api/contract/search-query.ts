@@ -29,23 +29,28 @@ export interface SearchQuery {
   readonly tags?: readonly string[] | undefined;
   /** Only runs that finished with one of these outcomes. */
   readonly outcome?: RunOutcome | readonly RunOutcome[] | undefined;
-  /** Only items in one of these states. `completed`, `dead`, `cancelled`, and `missed` match the runs that ended that way. */
+  /**
+   * Only items in one of these states. `completed`, `dead`, `cancelled`, and `missed` match the runs that ended that
+   * way.
+   */
   readonly state?: QueryState | readonly QueryState[] | undefined;
   /**
-   * Case-insensitive substrings. Each must appear in the ID, the task, a tag, an error, the payload or a log line. Numeric payload values
-   * only match in full.
+   * Case-insensitive substrings. Each must appear in the ID, the task, a tag, an error, the payload or a log line.
+   * Numeric payload values only match in full.
    */
   readonly text?: string | readonly string[] | undefined;
   /** A substring of any attempt's error. */
   readonly error?: string | undefined;
   /**
-   * Matches items that finished or are due at or after this time: an instant, a date such as `"2026-11-24"`, `"today"`, `"yesterday"`, or
-   * an age such as `"24h"`.
+   * Matches items that finished or are due at or after this time: an instant, a date such as `"2026-11-24"`, `"today"`,
+   * `"yesterday"`, or an age such as `"24h"`.
    */
   readonly since?: InstantInput | undefined;
   /** The inclusive upper bound. Accepts the same values as `since`. */
   readonly until?: InstantInput | undefined;
-  /** Matches runs that started, or are still waiting, at least this long after their due time. `true` means 1 second. */
+  /**
+   * Matches runs that started, or are still waiting, at least this long after their due time. `true` means 1 second.
+   */
   readonly late?: boolean | DurationInput | undefined;
   /** The time zone for dates, `"today"` and `"yesterday"`. Defaults to Kron's `timezone` option, or else UTC. */
   readonly timezone?: string | undefined;
@@ -62,7 +67,9 @@ const names: ReadonlySet<string> = new Set([
   ...["since", "until", "late", "timezone", "limit", "cursor"],
 ]);
 
-/** Builds the `search` input from the method's argument. `timezone` is the fallback time zone. Throws on invalid input. */
+/**
+ * Builds the `search` input from the method's argument. `timezone` is the fallback time zone. Throws on invalid input.
+ */
 export function parseSearchQuery(query: string | SearchQuery, timezone?: string): InputOf<"search"> {
   const fields: SearchQuery = typeof query === "string" ? { query } : validateOptions(query, "the query", "", names);
   const { outcome, state, text, since, until, late = false, ...rest } = fields;
@@ -91,7 +98,8 @@ function toArray(value: unknown): unknown {
 }
 
 /**
- * Fetches until it has `limit` items or the results run out. A single response may be short, because the runtime caps its time and size.
+ * Fetches until it has `limit` items or the results run out. A single response may be short, because the runtime caps
+ * its time and size.
  */
 export async function fillPage(
   fetchPage: (input: InputOf<"search">) => Promise<SearchPage>,

@@ -1,10 +1,10 @@
 /**
  * Types for the server's worker API, which hands out task runs under a lease.
  *
- * A claim starts an attempt and grants the worker a lease. Heartbeats, progress reports and re-registration renew it. Polls and results
- * don't, because the response that carried the run may have been lost. When a lease expires, the attempt is lost and the retry policy
- * applies. Each claim's fencing token is greater than every earlier token across all timers, and only the current token can complete an
- * attempt.
+ * A claim starts an attempt and grants the worker a lease. Heartbeats, progress reports and re-registration renew it.
+ * Polls and results don't, because the response that carried the run may have been lost. When a lease expires, the
+ * attempt is lost and the retry policy applies. Each claim's fencing token is greater than every earlier token across
+ * all timers, and only the current token can complete an attempt.
  */
 
 import type { Tenant, TenantScope } from "../../core/model/ids.ts";
@@ -54,7 +54,9 @@ export interface ClaimRequest {
   readonly autoRegister?: boolean | undefined;
   /** Aborted when the worker disconnects. Any runs already claimed are released. */
   readonly signal: AbortSignal;
-  /** Lets a worker recover from a lost response: repeating the ID returns the same runs, if the worker still holds them. */
+  /**
+   * Lets a worker recover from a lost response: repeating the ID returns the same runs, if the worker still holds them.
+   */
   readonly requestId?: string | undefined;
 }
 

@@ -1,11 +1,12 @@
 /**
  * Reconstructs throughput and backlog over time from runs, so that nothing has to be sampled or stored for the chart.
  *
- * A run's own timestamps say when it was waiting and when it was retrying. A ledger records each of those periods as +1 in the bucket where
- * it starts and -1 where it ends. Working backward from the current backlog then gives the backlog at the end of any bucket.
+ * A run's own timestamps say when it was waiting and when it was retrying. A ledger records each of those periods as +1
+ * in the bucket where it starts and -1 where it ends. Working backward from the current backlog then gives the backlog
+ * at the end of any bucket.
  *
- * Runs don't store when a past retry came due, so all the time between two attempts counts as retrying. They also store at most
- * `maxStoredFailures` failed attempts.
+ * Runs don't store when a past retry came due, so all the time between two attempts counts as retrying. They also store
+ * at most `maxStoredFailures` failed attempts.
  */
 
 import type { AttemptRecord } from "../../core/model/failures.ts";
@@ -89,13 +90,18 @@ export class Ledger {
     this.open[phase] += 1;
   }
 
-  /** Adds a job that finished after `nowMs`, while the timers were being scanned. Its history row is left for the next scan. */
+  /**
+   * Adds a job that finished after `nowMs`, while the timers were being scanned. Its history row is left for the next
+   * scan.
+   */
   addJustFinished({ timers }: State, timerIndex: number, nowMs: number): void {
     const dueMs = Math.max(timers.lastScheduledAtMs.get(timerIndex), timers.createdAtMs.get(timerIndex));
     if (dueMs <= nowMs) this.#addWait(dueMs, nowMs);
   }
 
-  /** `untilMs` is when the run stopped waiting to retry, in case its last failure wasn't followed by another attempt. */
+  /**
+   * `untilMs` is when the run stopped waiting to retry, in case its last failure wasn't followed by another attempt.
+   */
   #addAttempts(
     run: Run | FinishedRun,
     metadata: RunMetadata | undefined,
@@ -139,7 +145,10 @@ export class Ledger {
   }
 }
 
-/** Returns the totals for each bucket of `window`, with the backlog at its end. Each ledger's step must divide the window's. */
+/**
+ * Returns the totals for each bucket of `window`, with the backlog at its end. Each ledger's step must divide the
+ * window's.
+ */
 export function sumLedgers(ledgers: readonly Ledger[], { fromMs, stepMs, steps }: BucketWindow): Tally[] {
   const sums = Array.from({ length: steps }, newTally);
   const level = { waiting: 0, retrying: 0 };

@@ -31,7 +31,9 @@ export interface RecentActivity {
   readonly failedPerMinute?: number | undefined;
   /** The share of attempts that failed in the last 10 minutes, from 0 to 1. Missing if there were none. */
   readonly errorRate?: number | undefined;
-  /** An estimate from the backlog's net decrease since its peak in the last 5 minutes. Missing unless it's shrinking. */
+  /**
+   * An estimate from the backlog's net decrease since its peak in the last 5 minutes. Missing unless it's shrinking.
+   */
   readonly drainsInMs?: number | undefined;
   /** Whether the backlog is larger than at the end of each of those minutes. */
   readonly isGrowing: boolean;
@@ -39,19 +41,28 @@ export interface RecentActivity {
 
 /** The activity of one queue, or of everything. */
 export interface ActivitySeries {
-  /** Oldest first. The last bucket is still in progress. Null is a gap: Kron was down, or that history was pruned or hasn't been read yet. */
+  /**
+   * Oldest first. The last bucket is still in progress. Null is a gap: Kron was down, or that history was pruned or
+   * hasn't been read yet.
+   */
   readonly buckets: readonly (ActivityBucket | null)[];
   readonly recent: RecentActivity;
 }
 
-/** Something that may explain a change in the chart. Pauses, limits, and unresponsive processes are only known while they last. */
+/**
+ * Something that may explain a change in the chart. Pauses, limits, and unresponsive processes are only known while
+ * they last.
+ */
 export type ActivityEvent = { readonly atMs: number } & (
   | { readonly kind: "restart" | "unresponsive"; readonly process?: string | undefined }
   | { readonly kind: "pause" | "limits"; readonly queue?: string | undefined; readonly by?: string | undefined }
   | { readonly kind: "burst"; readonly count: number }
 );
 
-/** The `activity` response. Without a `queue`, it covers every job and timer. Bucket `i` starts at `fromMs + i * stepMs`. */
+/**
+ * The `activity` response. Without a `queue`, it covers every job and timer. Bucket `i` starts at
+ * `fromMs + i * stepMs`.
+ */
 export interface Activity extends AggregatedResponse, ActivitySeries {
   readonly fromMs: number;
   readonly stepMs: number;

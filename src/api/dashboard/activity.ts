@@ -1,6 +1,6 @@
 /**
- * Implements `activity`: throughput, failures, and backlog over time. Finished runs come from an incremental aggregate over the history, and
- * unfinished ones from a scan of the timers. `activity-ledger.ts` does the counting.
+ * Implements `activity`: throughput, failures, and backlog over time. Finished runs come from an incremental aggregate
+ * over the history, and unfinished ones from a scan of the timers. `activity-ledger.ts` does the counting.
  */
 
 import type { FinishedRun } from "../../core/model/history.ts";
@@ -47,7 +47,10 @@ const rateMinutes = 5;
 const errorRateMinutes = 10;
 /** Rates and trends over less time than this are mostly noise. */
 const minSampleMs = 20_000;
-/** A bucket is a burst if at least `minBurstSize` runs came due in it, and at least `burstFactor` times the usual number. */
+/**
+ * A bucket is a burst if at least `minBurstSize` runs came due in it, and at least `burstFactor` times the usual
+ * number.
+ */
 const minBurstSize = 1_000;
 const burstFactor = 5;
 
@@ -96,7 +99,10 @@ export async function activity(
   };
 }
 
-/** A ledger for each tenant's task. We resolve their queues per request, since a deploy can move a task to another queue. */
+/**
+ * A ledger for each tenant's task. We resolve their queues per request, since a deploy can move a task to another
+ * queue.
+ */
 class TaskLedgers implements Aggregate {
   /** Keyed by `queueKey(tenant, task)`. Timers without a task share the empty key. */
   readonly byTask = new Map<string, Ledger>();

@@ -1,8 +1,8 @@
 /**
  * Keeps dashboard polling cheap, no matter how many timers and runs there are.
  *
- * - Queries over the run history use an `IncrementalAggregate`, which folds in each row once. The first request reads backward from the
- *   newest row until its deadline. Later requests pick up new rows, then continue the backfill.
+ * - Queries over the run history use an `IncrementalAggregate`, which folds in each row once. The first request reads
+ *   backward from the newest row until its deadline. Later requests pick up new rows, then continue the backfill.
  * - Queries over all timers use `cachedScan`, which lets requests share a result when there are many timers.
  *
  * Both trade accuracy for latency: an aggregate may be incomplete, and a scan result may be stale.
@@ -28,8 +28,8 @@ const minReadCost = 10_000;
 const maxCacheEntries = 32;
 const cacheIdleTimeoutMs = 300_000;
 /**
- * With fewer timers than this, a scan is cheap enough to run on every request. With more, a result stays fresh for `scanTtlFactor` times its
- * scan's duration, so each cache key spends about 5% of the time scanning.
+ * With fewer timers than this, a scan is cheap enough to run on every request. With more, a result stays fresh for
+ * `scanTtlFactor` times its scan's duration, so each cache key spends about 5% of the time scanning.
  */
 const minTimersToCacheScans = 20_000;
 const scanTtlFactor = 20;
@@ -44,8 +44,8 @@ const caches = new WeakMap<Engine, Cache>();
 const scanQuotas = new WeakMap<Engine, TenantQuota>();
 
 /**
- * Returns the tenant's cached value for `key`, calling `create` on a miss. Entries expire after five idle minutes. When the cache is
- * full, the tenant with the most entries loses its least recently used one.
+ * Returns the tenant's cached value for `key`, calling `create` on a miss. Entries expire after five idle minutes. When
+ * the cache is full, the tenant with the most entries loses its least recently used one.
  */
 export function cached<Value>(engine: Engine, tenant: Tenant, key: readonly unknown[], create: () => Value): Value {
   const cache: Cache = caches.get(engine) ?? new Map();
@@ -71,10 +71,12 @@ function scheduleEviction(cache: WeakRef<Cache>, cacheKey: string): CancelWait {
 }
 
 /**
- * Runs `scan`, a pass over all timers. At `minTimersToCacheScans` timers or more, callers with the same tenant and `key` share the scan
- * in flight and then reuse its result until it goes stale, which takes at most `maxTtlMs`. Failures are not cached.
+ * Runs `scan`, a pass over all timers. At `minTimersToCacheScans` timers or more, callers with the same tenant and
+ * `key` share the scan in flight and then reuse its result until it goes stale, which takes at most `maxTtlMs`.
+ * Failures are not cached.
  *
- * @throws `KRON_QUEUE_FULL`, synchronously, if a new shared scan would exceed the tenant's share of `maxConcurrentScans`.
+ * @throws `KRON_QUEUE_FULL`, synchronously, if a new shared scan would exceed the tenant's share of
+ *   `maxConcurrentScans`.
  */
 export function cachedScan<Result>(
   engine: Engine,
@@ -108,9 +110,9 @@ export function cachedScan<Result>(
 }
 
 /**
- * Keeps a slow scan from blocking the dashboard's first render. At `minTimersToCacheScans` timers or more, the first request for `key`
- * resolves to undefined if the scan overruns the deadline by `scanGraceMs`. Later requests always wait, so data that is already on screen
- * never disappears.
+ * Keeps a slow scan from blocking the dashboard's first render. At `minTimersToCacheScans` timers or more, the first
+ * request for `key` resolves to undefined if the scan overruns the deadline by `scanGraceMs`. Later requests always
+ * wait, so data that is already on screen never disappears.
  */
 export function withFirstRequestDeadline<Result>(
   engine: Engine,
@@ -136,7 +138,10 @@ export class Deadline {
     return clock.monotonicMs() >= this.#expiresAtMs;
   }
 
-  /** Settles like `work`, or resolves to undefined `graceMs` after the deadline, whichever comes first. Doesn't cancel `work`. */
+  /**
+   * Settles like `work`, or resolves to undefined `graceMs` after the deadline, whichever comes first. Doesn't cancel
+   * `work`.
+   */
   race<Result>(work: Promise<Result>, graceMs: number): Promise<Result | undefined> {
     return new Promise((resolve, reject) => {
       const remainingMs = Math.max(0, this.#expiresAtMs + graceMs - clock.monotonicMs());
@@ -167,8 +172,9 @@ export class IncrementalAggregate<State extends Aggregate> {
   }
 
   /**
-   * Resolves to true once the aggregate is up to date, or to false if the deadline cut the read short. Rejects on a disk or database error.
-   * After a timeout or an error, the next call resumes where this one stopped. `throughSeq` leaves newer rows for a later call.
+   * Resolves to true once the aggregate is up to date, or to false if the deadline cut the read short. Rejects on a
+   * disk or database error. After a timeout or an error, the next call resumes where this one stopped. `throughSeq`
+   * leaves newer rows for a later call.
    */
   catchUp({ history }: Pick<QueryContext, "history">, deadline: Deadline, throughSeq?: number): Promise<boolean> {
     const read = this.#lastRead.then(() => this.#read(history, deadline, throughSeq));
@@ -190,7 +196,8 @@ export class IncrementalAggregate<State extends Aggregate> {
         const excluded = this.#isExcluded && (await Promise.all(rows.map(this.#isExcluded)));
         for (const row of excluded ? rows.filter((_, at) => !excluded[at]) : rows) this.aggregate.add(row);
 
-        // Every row scanned costs 0.1, matching or not. A match adds 1, or 10 for a dead run, whose error makes it slower to read.
+        // Every row scanned costs 0.1, matching or not. A match adds 1, or 10 for a dead run, whose error makes it
+        // slower to read.
         cost +=
           (range.below - below) / 10 + rows.reduce((total, { outcome }) => total + (outcome === "DEAD" ? 10 : 1), 0);
         range.below = below;

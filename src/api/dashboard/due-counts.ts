@@ -1,9 +1,9 @@
 /**
- * Forecasts how many runs are due in each time bucket ("step"). It assumes that a fixed-delay timer's runs will take as long as its last
- * one, and that all of a timer's occurrences have the same jitter as its next one.
+ * Forecasts how many runs are due in each time bucket ("step"). It assumes that a fixed-delay timer's runs will take as
+ * long as its last one, and that all of a timer's occurrences have the same jitter as its next one.
  *
- * The cost doesn't grow with the number of occurrences: short intervals are counted as a rate, and cron timers that share a definition and
- * are next due in the same bucket are computed once.
+ * The cost doesn't grow with the number of occurrences: short intervals are counted as a rate, and cron timers that
+ * share a definition and are next due in the same bucket are computed once.
  */
 
 import { Status } from "../../core/model/outcome.ts";

@@ -1,6 +1,6 @@
 /**
- * Implements `failure.list`: dead runs grouped by error, with any known cause. Causes aren't reported until the aggregate has
- * caught up, since partial history could point to the wrong one.
+ * Implements `failure.list`: dead runs grouped by error, with any known cause. Causes aren't reported until the
+ * aggregate has caught up, since partial history could point to the wrong one.
  */
 
 import { fingerprintOf, maskValues, summarizeMessage } from "../../core/model/error-fingerprint.ts";
@@ -138,7 +138,10 @@ export function lastPeriod({ engine }: QueryContext, spanMs: number): Period {
   return { fromMs: floorToMultiple(toMs - spanMs, minuteMs), toMs };
 }
 
-/** Lists the failures in a period, plus timers that failed earlier and haven't run since. `key` limits the result to one group. */
+/**
+ * Lists the failures in a period, plus timers that failed earlier and haven't run since. `key` limits the result to one
+ * group.
+ */
 export async function listFailures(
   context: QueryContext,
   grouping: TimerGrouping,
@@ -193,7 +196,10 @@ export async function listFailures(
   return { atMs, isComplete, fromMs: period.fromMs, count, groupCount: matches.length, groups };
 }
 
-/** Returns the unresolved failures, which are those that are still their timer's latest result. Evicts the rest from the aggregate. */
+/**
+ * Returns the unresolved failures, which are those that are still their timer's latest result. Evicts the rest from the
+ * aggregate.
+ */
 async function findUnresolved(
   { engine }: QueryContext,
   aggregate: FailureAggregate,
@@ -301,8 +307,8 @@ function splitMessage(line: string): string[] {
 const maxSuccessesToScan = 5_000;
 
 /**
- * Returns when a timer first succeeded after its last failure. Returns undefined if it hasn't, if it has since failed with another error,
- * or if the search gave up.
+ * Returns when a timer first succeeded after its last failure. Returns undefined if it hasn't, if it has since failed
+ * with another error, or if the search gave up.
  */
 async function findRecovery(
   { engine, history }: QueryContext,
@@ -342,8 +348,8 @@ async function findRecovery(
 }
 
 /**
- * Returns the process start after which an error first appeared. The same timer or task must have succeeded before that start, since a
- * restart can't be blamed for new work that fails.
+ * Returns the process start after which an error first appeared. The same timer or task must have succeeded before that
+ * start, since a restart can't be blamed for new work that fails.
  */
 async function findPrecedingStart(
   { history }: QueryContext,

@@ -1,4 +1,7 @@
-/** Groups timers and runs by task or ID prefix, so that a million timers fit on one screen. A `GroupKey` identifies a group. */
+/**
+ * Groups timers and runs by task or ID prefix, so that a million timers fit on one screen. A `GroupKey` identifies a
+ * group.
+ */
 
 import type { FinishedRun } from "../../core/model/history.ts";
 import { lookupId, reservedPrefix, type Tenant } from "../../core/model/ids.ts";
@@ -34,7 +37,10 @@ export interface Scope {
   nameOf(id: string): string;
   /** The inverse of `nameOf`. */
   idOf(name: string): string;
-  /** Visits each timer in time slices, passing its group if it shares one. Resolves to the milliseconds spent, excluding yields. */
+  /**
+   * Visits each timer in time slices, passing its group if it shares one. Resolves to the milliseconds spent, excluding
+   * yields.
+   */
   forEachTimer(
     context: QueryContext,
     visit: (timerIndex: number, shared: GroupKey | undefined) => void,
@@ -44,8 +50,8 @@ export interface Scope {
 }
 
 /**
- * The terminal UI's scope. IDs include their tenant, and nothing is grouped. Scans aren't shared: the terminal needs to see the effect of
- * a key press immediately, and paces its own polling.
+ * The terminal UI's scope. IDs include their tenant, and nothing is grouped. Scans aren't shared: the terminal needs to
+ * see the effect of a key press immediately, and paces its own polling.
  */
 export function allTenants(signal: AbortSignal): Scope {
   return {
@@ -65,7 +71,10 @@ export class TimerGrouping implements Scope {
   readonly #prefixIndex: PrefixIndex;
   readonly #nameOffset: number;
   readonly #byTask = new Map<string, GroupKey>();
-  /** Each timer's classification from the first scan, so later scans can skip the ID. Encoded as `generation * generationUnit + kind`. */
+  /**
+   * Each timer's classification from the first scan, so later scans can skip the ID. Encoded as
+   * `generation * generationUnit + kind`.
+   */
   readonly #classifications: Uint32Array;
 
   private constructor(state: State, tenant: Tenant) {
@@ -115,7 +124,10 @@ export class TimerGrouping implements Scope {
     return cachedScan(engine, this.tenant, key, scan);
   }
 
-  /** Visits each of the tenant's timers in time slices. `shared` is the timer's group, or undefined if it's listed individually. */
+  /**
+   * Visits each of the tenant's timers in time slices. `shared` is the timer's group, or undefined if it's listed
+   * individually.
+   */
   forEachTimer(
     context: QueryContext,
     visit: (timerIndex: number, shared: GroupKey | undefined) => void,
@@ -182,7 +194,10 @@ export function taskOfJob(state: State, timerIndex: number): string | undefined 
 
 const dead = outcomeCode("DEAD");
 
-/** Whether the timer's latest run is dead and the timer hasn't been cancelled or dismissed. This holds until another run finishes. */
+/**
+ * Whether the timer's latest run is dead and the timer hasn't been cancelled or dismissed. This holds until another run
+ * finishes.
+ */
 export function isDead({ timers }: State, timerIndex: number): boolean {
   if (timers.lastOutcome.get(timerIndex) !== dead || timers.dismissedAtMs.get(timerIndex) !== 0) return false;
   const status = timers.status.get(timerIndex);

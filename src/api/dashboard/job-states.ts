@@ -1,4 +1,7 @@
-/** Implements `job.states`. A run's outcome isn't its job's state, since the job may have been retried or dismissed since. */
+/**
+ * Implements `job.states`. A run's outcome isn't its job's state, since the job may have been retried or dismissed
+ * since.
+ */
 
 import { decodeTenant, lookupId } from "../../core/model/ids.ts";
 import { isFinishedState } from "../../core/views/timer-status.ts";

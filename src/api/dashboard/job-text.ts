@@ -1,6 +1,6 @@
 /**
- * Job text for the dashboard and the terminal UI, and the actions they offer in each state. It's pure, so the browser can import
- * it. The text includes user data, such as IDs and errors, so escape it for display.
+ * Job text for the dashboard and the terminal UI, and the actions they offer in each state. It's pure, so the browser
+ * can import it. The text includes user data, such as IDs and errors, so escape it for display.
  */
 
 import { summarizeMessage } from "../../core/model/error-fingerprint.ts";
@@ -159,7 +159,10 @@ export function confirmCopy(id: string): Omit<Confirmation, "closeLabel"> {
   };
 }
 
-/** Reports what an action did. `jobs` is the ID or count that was confirmed, which is more than `changedCount` if some had moved on. */
+/**
+ * Reports what an action did. `jobs` is the ID or count that was confirmed, which is more than `changedCount` if some
+ * had moved on.
+ */
 export function describeJobResult(
   action: JobAction,
   state: JobState,
@@ -332,8 +335,8 @@ function aheadCountOf(conditions: readonly StartCondition[]): number | undefined
 }
 
 /**
- * Estimates how long the jobs ahead of a waiting job will take. It's a lower bound, since other groups get their turns too. Undefined if
- * the line isn't moving.
+ * Estimates how long the jobs ahead of a waiting job will take. It's a lower bound, since other groups get their turns
+ * too. Undefined if the line isn't moving.
  */
 export function estimateWaitMs({ conditions }: JobDetails, completedPerMinute: number | undefined): number | undefined {
   const aheadCount = aheadCountOf(conditions);

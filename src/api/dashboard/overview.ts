@@ -50,7 +50,9 @@ class OverviewScan {
   readonly #state: State;
   readonly #grouping: TimerGrouping;
   readonly #crons = new Set<TimerDefinition>();
-  /** For each minute of the next 24 hours, the number of timers next due in it, and their group if they all share one. */
+  /**
+   * For each minute of the next 24 hours, the number of timers next due in it, and their group if they all share one.
+   */
   readonly #minutes = new Uint32Array(dayMs / minuteMs);
   readonly #minuteGroups: GroupKey[] = Array.from(this.#minutes, () => overflowGroup);
 

@@ -1,8 +1,9 @@
 /**
- * Extracts the tenant and prefix from raw ID bytes. Decoding them to strings would make a scan of a million timers three times slower.
+ * Extracts the tenant and prefix from raw ID bytes. Decoding them to strings would make a scan of a million timers
+ * three times slower.
  *
- * A prefix ends at a name's first colon or slash. Failing that, it ends just before the first digit, provided one of `-_.#` precedes it:
- * the prefix of `report-17` is `report-`.
+ * A prefix ends at a name's first colon or slash. Failing that, it ends just before the first digit, provided one of
+ * `-_.#` precedes it: the prefix of `report-17` is `report-`.
  */
 
 import { lookupId, maxTimerIdBytes, type Tenant, tenantSeparator } from "../../core/model/ids.ts";

@@ -41,7 +41,9 @@ export function isLive({ phase }: DashboardContext): boolean {
   return phase !== undefined && !["new", "stopped"].includes(phase());
 }
 
-/** Returns all processes, unresponsive ones first, or none if Kron isn't running. A tenant sees only its own workers. */
+/**
+ * Returns all processes, unresponsive ones first, or none if Kron isn't running. A tenant sees only its own workers.
+ */
 export function processesOf(context: DashboardContext, tenant: Tenant): ProcessRow[] {
   if (!isLive(context)) return [];
   const all = [...(tenant === null ? localProcesses(context) : []), ...workersOf(context, tenant)];
@@ -95,7 +97,8 @@ function formatProcessName(named: ProcessName | null | undefined): string | unde
 }
 
 /**
- * Names a process that hasn't reported a name: an app that's still starting, or a host. A single-module host's key ends with that module.
+ * Names a process that hasn't reported a name: an app that's still starting, or a host. A single-module host's key ends
+ * with that module.
  */
 function fallbackName(kind: ProcessRow["kind"], { key = "", instance }: ProcessView): string {
   if (kind === "host") return basename(key.replace(/^\S+ ?/, "")) || "modules";
@@ -103,8 +106,8 @@ function fallbackName(kind: ProcessRow["kind"], { key = "", instance }: ProcessV
 }
 
 /**
- * Workers that exit cleanly are also marked lost. We only report a lost worker as unresponsive for a day, and only if one of its tasks has
- * no live worker.
+ * Workers that exit cleanly are also marked lost. We only report a lost worker as unresponsive for a day, and only if
+ * one of its tasks has no live worker.
  */
 function workersOf({ engine }: DashboardContext, tenant: Tenant): ProcessRow[] {
   const { workers } = engine.state;
@@ -142,7 +145,10 @@ export function startsOf({ restarts, workers }: State, tenant: Tenant): ProcessS
   return starts.sort((a, b) => b.atMs - a.atMs);
 }
 
-/** Returns the recorded periods of downtime, oldest first. If Kron is stopped after a clean shutdown, the last period ends now. */
+/**
+ * Returns the recorded periods of downtime, oldest first. If Kron is stopped after a clean shutdown, the last period
+ * ends now.
+ */
 export function downtimes(context: DashboardContext): Downtime[] {
   const { state, clock } = context.engine;
   const { all, stoppedAtMs } = state.restarts;

@@ -36,8 +36,8 @@ export function queueStatus(queue: QueueView, health: Health | undefined): Queue
 }
 
 /**
- * Sorts queues by their most urgent issue, then busiest first. A queue's load is its backlog plus a minute of throughput. Only its order of
- * magnitude counts, so that rows don't trade places on every refresh.
+ * Sorts queues by their most urgent issue, then busiest first. A queue's load is its backlog plus a minute of
+ * throughput. Only its order of magnitude counts, so that rows don't trade places on every refresh.
  */
 export function sortByUrgency(
   queues: readonly QueueView[],
@@ -113,7 +113,10 @@ export const limitText = {
 /** The names of a queue's limits, in display order. */
 export const limitNames = Object.keys(limitText) as readonly (keyof typeof limitText)[];
 
-/** Returns text like `8 per process, 6 per group`, or an empty string if there are no limits. Marks the ones in `overrides`. */
+/**
+ * Returns text like `8 per process, 6 per group`, or an empty string if there are no limits. Marks the ones in
+ * `overrides`.
+ */
 export function formatLimits(limits: QueueLimitOptions, overrides: QueueLimitOptions = {}): string {
   return limitNames
     .filter((name) => limits[name])
@@ -138,8 +141,8 @@ export function describeResuming({ waiting, slots, processCount }: QueueView): s
 }
 
 /**
- * Estimates how many jobs arrive per minute, from the last five whole minutes of a one-hour series. It's their median, so that one bulk
- * enqueue isn't mistaken for a trend. Undefined if there's no data.
+ * Estimates how many jobs arrive per minute, from the last five whole minutes of a one-hour series. It's their median,
+ * so that one bulk enqueue isn't mistaken for a trend. Undefined if there's no data.
  */
 export function arrivalsPerMinute({ buckets }: ActivitySeries): number | undefined {
   const window = buckets.slice(-7, -1);
@@ -161,7 +164,10 @@ export function describeWork({ waiting, running }: Pick<QueueView, "waiting" | "
   return `${pluralize(waiting, "job is", "jobs are")} waiting and ${runningText} running.`;
 }
 
-/** Says whether a missing process, a paused group, or a concurrency limit is holding up a queue's waiting jobs. Returns an empty string otherwise. */
+/**
+ * Says whether a missing process, a paused group, or a concurrency limit is holding up a queue's waiting jobs. Returns
+ * an empty string otherwise.
+ */
 export function describeBottleneck({ queue, groups }: QueueDetails): string {
   const { waiting, running, slots, limits, isPaused, processCount } = queue;
   if (waiting === 0 || isPaused) return "";
@@ -176,7 +182,10 @@ export function describeBottleneck({ queue, groups }: QueueDetails): string {
   return `Group ${bidiIsolate(full.group)} is at its concurrency limit of ${formatCount(limit)}.`;
 }
 
-/** Previews the effect of new limits. The count is an upper bound, since the rate limit and the process's own limit also apply. */
+/**
+ * Previews the effect of new limits. The count is an upper bound, since the rate limit and the process's own limit also
+ * apply.
+ */
 export function previewLimits({ queue, groups }: QueueDetails, limits: QueueLimitOptions): string {
   const { waiting, running, processCount } = queue;
   const { concurrency = Infinity, globalConcurrency = Infinity, groupConcurrency = Infinity } = limits;

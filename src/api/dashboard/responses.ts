@@ -1,8 +1,9 @@
 /**
  * Response types for the dashboard's queries, such as `overview`, `timeline` and `timer.table`.
  *
- * Responses contain only data, and the UI supplies the wording. IDs are relative to the tenant, unless a query covers all tenants. Times
- * are epoch milliseconds. Unless noted, a missing property means "unknown" or "none", and values aren't estimates.
+ * Responses contain only data, and the UI supplies the wording. IDs are relative to the tenant, unless a query covers
+ * all tenants. Times are epoch milliseconds. Unless noted, a missing property means "unknown" or "none", and values
+ * aren't estimates.
  */
 
 import type { RunOutcome } from "../../core/model/outcome.ts";
@@ -17,8 +18,8 @@ export interface AggregatedResponse {
   /** When the data was collected. With many timers, a result is reused for a few seconds. */
   readonly atMs: number;
   /**
-   * False if `wait` ran out, in which case older runs are missing, and on a first request possibly all timer counts. Poll again to
-   * continue.
+   * False if `wait` ran out, in which case older runs are missing, and on a first request possibly all timer counts.
+   * Poll again to continue.
    */
   readonly isComplete: boolean;
 }
@@ -30,8 +31,8 @@ export interface ScanResponse extends AggregatedResponse {
 }
 
 /**
- * The group that runs are counted under: a single timer, a task's jobs, timers whose IDs start with `id` (such as `renew:`), or the
- * overflow that didn't fit in the response.
+ * The group that runs are counted under: a single timer, a task's jobs, timers whose IDs start with `id` (such as
+ * `renew:`), or the overflow that didn't fit in the response.
  */
 export interface GroupKey {
   readonly kind: "timer" | "task" | "prefix" | "others";
@@ -39,8 +40,8 @@ export interface GroupKey {
 }
 
 /**
- * The start of a runtime or an `application` (an attached app or a worker). In a cluster or on PostgreSQL, a failover counts as a runtime
- * start.
+ * The start of a runtime or an `application` (an attached app or a worker). In a cluster or on PostgreSQL, a failover
+ * counts as a runtime start.
  */
 export interface ProcessStart {
   readonly kind: "runtime" | "application";
@@ -72,7 +73,9 @@ export interface FailedTimerGroup extends GroupKey {
   readonly count: number;
   readonly firstAtMs: number;
   readonly last: DeadRun;
-  /** The number of its timers and jobs whose latest result is this failure, unless they've been cancelled or dismissed. */
+  /**
+   * The number of its timers and jobs whose latest result is this failure, unless they've been cancelled or dismissed.
+   */
   readonly openCount: number;
   /** The most recent of those unresolved failures. */
   readonly lastOpen?: DeadRun | undefined;
@@ -100,7 +103,10 @@ export interface FailureGroup {
   /** The unresolved failures across all timer groups, and the first 1,000 of their IDs, for retrying. */
   readonly openCount: number;
   readonly openIds: readonly string[];
-  /** A process start within the hour before `firstAtMs`, if in the previous 7 days the work succeeded and the error didn't occur. */
+  /**
+   * A process start within the hour before `firstAtMs`, if in the previous 7 days the work succeeded and the error
+   * didn't occur.
+   */
   readonly afterStart?: ProcessStart | undefined;
 }
 
@@ -117,7 +123,10 @@ export interface FailureList extends AggregatedResponse {
 
 /** A process that executes runs. */
 export interface ProcessRow {
-  /** The `runtime` hosts the engine, an `application` is attached to it, a `host` executes modules, and a `worker` polls over HTTP. */
+  /**
+   * The `runtime` hosts the engine, an `application` is attached to it, a `host` executes modules, and a `worker` polls
+   * over HTTP.
+   */
   readonly kind: "runtime" | "application" | "host" | "worker";
   readonly name: string;
   /** Such as `ready`, `unresponsive`, `starting` or `draining`. */
@@ -149,9 +158,15 @@ export interface Overview extends AggregatedResponse {
   readonly isEmpty: boolean;
   /** The five timers or groups that are due soonest. `count` of a group's timers are due at `atMs`. */
   readonly upcoming: readonly { readonly timerGroup: GroupKey; readonly atMs: number; readonly count: number }[];
-  /** The minute in the next 24 hours when the most timers are next due, if there are at least 50. `prefix` is their common ID prefix. */
+  /**
+   * The minute in the next 24 hours when the most timers are next due, if there are at least 50. `prefix` is their
+   * common ID prefix.
+   */
   readonly peak?: { readonly atMs: number; readonly count: number; readonly prefix?: string | undefined } | undefined;
-  /** The time zones that cron timers use, each with sample timers, so the UI can explain upcoming daylight saving changes. */
+  /**
+   * The time zones that cron timers use, each with sample timers, so the UI can explain upcoming daylight saving
+   * changes.
+   */
   readonly zones: readonly { readonly timezone: string; readonly timers: readonly CronTimer[] }[];
 }
 
@@ -175,7 +190,10 @@ export interface Mark {
   readonly outcome: RunOutcome | "RUNNING";
   readonly timerId: string;
   readonly runId?: string | undefined;
-  /** A run waited from `dueAtMs` to `fromMs`. For missed occurrences, `fromMs` and `toMs` are the first and last due times. */
+  /**
+   * A run waited from `dueAtMs` to `fromMs`. For missed occurrences, `fromMs` and `toMs` are the first and last due
+   * times.
+   */
   readonly dueAtMs: number;
   readonly fromMs: number;
   readonly toMs: number;
@@ -192,7 +210,10 @@ export interface TimelineRow extends GroupKey {
   /** The first tag without a colon on one of the row's timers. */
   readonly tag?: string | undefined;
   readonly counts: StepCounts;
-  /** For a single timer with up to 200 runs in the window, all of them, oldest first. Otherwise, up to 10 running attempts. */
+  /**
+   * For a single timer with up to 200 runs in the window, all of them, oldest first. Otherwise, up to 10 running
+   * attempts.
+   */
   readonly marks: readonly Mark[];
   readonly hasAllMarks: boolean;
   /** Set for a single timer with up to 200 due times in the window. */
@@ -209,8 +230,8 @@ export interface TimelineRow extends GroupKey {
 }
 
 /**
- * The `timeline` response. Step `i` starts at `fromMs + i * stepMs`. `fromMs` is a multiple of `stepMs`, so counts stay put as the window
- * moves.
+ * The `timeline` response. Step `i` starts at `fromMs + i * stepMs`. `fromMs` is a multiple of `stepMs`, so counts stay
+ * put as the window moves.
  */
 export interface TimelineView extends ScanResponse {
   readonly fromMs: number;
@@ -311,8 +332,8 @@ export interface RunExplanation extends Pick<AggregatedResponse, "isComplete"> {
   /** The last 200 lines of a command's or module's output. */
   readonly output: readonly string[];
   /**
-   * For a dead run: the runs with the same error in the last 24 hours, or in the 24 hours around it if it's older. Only set if
-   * `isComplete`.
+   * For a dead run: the runs with the same error in the last 24 hours, or in the 24 hours around it if it's older. Only
+   * set if `isComplete`.
    */
   readonly group?: FailureGroup | undefined;
   /** The timer's success streak before this run, capped at 100. */

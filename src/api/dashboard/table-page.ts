@@ -1,8 +1,9 @@
 /**
- * Picks one page out of a sorted list without sorting or storing the list. Rows arrive in any order, and only those nearest to the cursor
- * are retained.
+ * Picks one page out of a sorted list without sorting or storing the list. Rows arrive in any order, and only those
+ * nearest to the cursor are retained.
  *
- * Rows are ordered by a numeric key, then by ID. A cursor is `<key>,<id>`, so it stays valid after its row has moved or disappeared.
+ * Rows are ordered by a numeric key, then by ID. A cursor is `<key>,<id>`, so it stays valid after its row has moved or
+ * disappeared.
  */
 
 import { optionError } from "../../core/options/option-parser.ts";

@@ -1,10 +1,12 @@
 /**
- * Implements `timeline`: past and upcoming runs as counts per row and time step, so the response size doesn't depend on the number of runs.
+ * Implements `timeline`: past and upcoming runs as counts per row and time step, so the response size doesn't depend on
+ * the number of runs.
  *
- * The past is an incremental aggregate over the history (`aggregates.ts`), and the future comes from one scan of the timers. Both look up
- * rows in the same table, so a timer has its own row in both or in neither.
+ * The past is an incremental aggregate over the history (`aggregates.ts`), and the future comes from one scan of the
+ * timers. Both look up rows in the same table, so a timer has its own row in both or in neither.
  *
- * The terminal UI queries all tenants at once. That yields only the future, in a single row, along with its busiest seconds.
+ * The terminal UI queries all tenants at once. That yields only the future, in a single row, along with its busiest
+ * seconds.
  */
 
 import type { FinishedRun } from "../../core/model/history.ts";
@@ -82,8 +84,8 @@ class PastAggregate implements Aggregate {
   }
 
   /**
-   * Returns a group's row, or undefined if it doesn't match the filter. Some rows are reserved for tasks, prefixes and `isImportant`
-   * groups.
+   * Returns a group's row, or undefined if it doesn't match the filter. Some rows are reserved for tasks, prefixes and
+   * `isImportant` groups.
    */
   rowOf(group: GroupKey, isImportant = group.kind !== "timer"): PastRow | undefined {
     const known = group.kind === "timer" ? undefined : this.#shared.get(group);
@@ -120,7 +122,10 @@ class PastAggregate implements Aggregate {
     if (row.marks.length > 2 * maxMarks) row.marks = undefined;
   }
 
-  /** Spreads a batch of missed occurrences, which is a single history row, evenly over its steps. Skips those that no window shows. */
+  /**
+   * Spreads a batch of missed occurrences, which is a single history row, evenly over its steps. Skips those that no
+   * window shows.
+   */
   #spread(counts: Map<number, number>, first: number, last: number, count: number): void {
     const upTo = (step: number): number => Math.ceil((count * (step - first)) / (last - first + 1));
     const lastShown = Math.min(last, Math.floor(this.#untilMs / this.#stepMs));
@@ -313,8 +318,8 @@ async function scanPresent(
 }
 
 /**
- * Returns the time since which a timer has been due without starting an attempt, if that's before `beforeMs`. A timer that's waiting on its
- * own running attempt doesn't count, because it's following its overlap policy.
+ * Returns the time since which a timer has been due without starting an attempt, if that's before `beforeMs`. A timer
+ * that's waiting on its own running attempt doesn't count, because it's following its overlap policy.
  */
 function waitingSince(state: State, timerIndex: number, beforeMs: number): number | undefined {
   const { timers } = state;

@@ -1,6 +1,6 @@
 /**
- * `timer.table`: one page of the sorted, filtered list of timers, for the dashboard and the terminal UI. A single time-sliced scan picks the
- * page, and only its rows are built.
+ * `timer.table`: one page of the sorted, filtered list of timers, for the dashboard and the terminal UI. A single
+ * time-sliced scan picks the page, and only its rows are built.
  */
 
 import { Status } from "../../core/model/outcome.ts";
@@ -24,7 +24,9 @@ import { formatCursor, type TablePage, TablePager } from "./table-page.ts";
 type Query = InputOf<"timer.table">;
 
 const maxGroups = 100;
-/** Even past its deadline, a request reads the last runs of this many uncached timers, so that polling makes progress. */
+/**
+ * Even past its deadline, a request reads the last runs of this many uncached timers, so that polling makes progress.
+ */
 const minHistoryReads = 10;
 /** The sort key of a timer that has no value to sort by. These come last in either direction. */
 const noKey = Number.MAX_SAFE_INTEGER;
@@ -163,7 +165,10 @@ interface Group {
   schedule: TimerDefinition["schedule"] | undefined;
 }
 
-/** Counts the timers that are active or dead, leaving out tasks' jobs. Without a filter, it also collapses each prefix into one row. */
+/**
+ * Counts the timers that are active or dead, leaving out tasks' jobs. Without a filter, it also collapses each prefix
+ * into one row.
+ */
 class SummaryCollector {
   readonly #state: State;
   readonly #isFirstPage: boolean;

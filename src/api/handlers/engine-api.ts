@@ -27,7 +27,9 @@ import { listReaderOf, readFromLeader } from "./leader-reads.ts";
 import { type PageOptions, paginate } from "./reads.ts";
 import type { ServedRuntime } from "./served-runtime.ts";
 
-/** A target kind that clients may use. Workers execute `task`. The server executes the others, with its own privileges. */
+/**
+ * A target kind that clients may use. Workers execute `task`. The server executes the others, with its own privileges.
+ */
 export type AllowedTarget = "task" | "http" | "command" | "module";
 
 /** Options for `openApi`. */
@@ -45,9 +47,9 @@ type Methods<Api> = Pick<Api, keyof Api>;
 /**
  * The server's API. Close it before closing its runtime.
  *
- * Each method resolves once its effect is durable, and rejects with a `KronError`. Any method may reject with `KRON_NOT_LEADER` (with
- * `details.leaderId` and `details.leaderHttp`, null if unknown) or `KRON_OPTION_INVALID`. Writes may also reject with `KRON_STOPPED`,
- * `KRON_DISK_FULL` or `KRON_BACKLOG_FULL`.
+ * Each method resolves once its effect is durable, and rejects with a `KronError`. Any method may reject with
+ * `KRON_NOT_LEADER` (with `details.leaderId` and `details.leaderHttp`, null if unknown) or `KRON_OPTION_INVALID`.
+ * Writes may also reject with `KRON_STOPPED`, `KRON_DISK_FULL` or `KRON_BACKLOG_FULL`.
  */
 export interface ServerApi extends Methods<EngineWorkApi> {
   readonly targets: readonly AllowedTarget[];
@@ -55,7 +57,10 @@ export interface ServerApi extends Methods<EngineWorkApi> {
   withLocalReads(): ServerApi;
   /** Lists the workers of one tenant, or of all, including recently lost ones. */
   workers(tenant?: Tenant): Promise<readonly WorkerInfo[]>;
-  /** Executes an operation on timers or runs. Doesn't check permissions. A change needs `callerTenant`, which scopes its request ID. */
+  /**
+   * Executes an operation on timers or runs. Doesn't check permissions. A change needs `callerTenant`, which scopes its
+   * request ID.
+   */
   call<Name extends HandlerName>(
     name: Name,
     input: InputOf<Name>,
@@ -71,8 +76,8 @@ export interface ServerApi extends Methods<EngineWorkApi> {
   /** Opens a feed. `notify` is called when the first event arrives after `take` has returned all earlier ones. */
   events(query: EventsQuery, notify: () => void): EventFeed;
   /**
-   * Resolves once this node has applied every change that any node has already acknowledged. Rejects with `KRON_DEADLINE` if a majority
-   * doesn't confirm that in time.
+   * Resolves once this node has applied every change that any node has already acknowledged. Rejects with
+   * `KRON_DEADLINE` if a majority doesn't confirm that in time.
    */
   catchUp(): Promise<void>;
   status(): ApiStatus;

@@ -131,8 +131,8 @@ export type HandlerName = keyof typeof handlers | ListName;
 const neverAborted = new AbortController().signal;
 
 /**
- * Executes an operation, returning a list in full. `signal` aborts a wait. Deliberately not `async`, because thousands of calls may be
- * pending.
+ * Executes an operation, returning a list in full. `signal` aborts a wait. Deliberately not `async`, because thousands
+ * of calls may be pending.
  */
 export function executeOperation<Name extends HandlerName>(
   context: QueryContext,
@@ -253,8 +253,8 @@ async function copyJob(context: QueryContext, { id, copyId }: InputOf<"job.copy"
 const maxNextRuns = 10_000;
 
 /**
- * Returns a timer's next `count` (0 to 10,000) due times, including jitter. Yields to the event loop, because a cron expression that rarely
- * matches is slow to evaluate. Rejects with `KRON_OPTION_INVALID`.
+ * Returns a timer's next `count` (0 to 10,000) due times, including jitter. Yields to the event loop, because a cron
+ * expression that rarely matches is slow to evaluate. Rejects with `KRON_OPTION_INVALID`.
  */
 async function nextRunsInSlices(engine: Engine, timerIndex: number, count = 10): Promise<number[]> {
   const { state, recurrences } = engine;
@@ -273,7 +273,10 @@ async function nextRunsInSlices(engine: Engine, timerIndex: number, count = 10):
   return runs;
 }
 
-/** Schedules a timer. Callback timers are rejected unless imported, because only the app that has the callback can schedule one. */
+/**
+ * Schedules a timer. Callback timers are rejected unless imported, because only the app that has the callback can
+ * schedule one.
+ */
 function scheduleTimer(
   { engine, commands, call }: QueryContext,
   input: InputOf<"timer.schedule">,
@@ -328,7 +331,8 @@ function updateTimer(
     const payload = state.timers.payload(timerIndex);
     const labels = { tags: state.timers.ownTags(timerIndex), group: state.timers.groups.get(timerIndex) };
     const before = { ...scheduleOptionsOf(definition, state.timers.anchorMs.get(timerIndex)), payload, ...labels };
-    // An `onDead` job can be updated even though its ID is reserved, so the options are validated under a placeholder ID.
+    // An `onDead` job can be updated even though its ID is reserved, so the options are validated under a placeholder
+    // ID.
     const options = mergeOptions(before, updates, input.timezone);
     const registration = { ...parseRegistration("update", options, engine.recurrences, clock.nowMs()), id };
 
@@ -348,7 +352,10 @@ function updateTimer(
   return commands.scheduleWithLock(id, build, call);
 }
 
-/** A job that didn't succeed can be edited before it's retried. An update can't reschedule a finished job or revive a cancelled timer. */
+/**
+ * A job that didn't succeed can be edited before it's retried. An update can't reschedule a finished job or revive a
+ * cancelled timer.
+ */
 function requireUpdatable(state: State, timerIndex: number, hasSchedule: boolean): void {
   const status = state.timers.status.get(timerIndex);
   if (!isFinishedStatus(status) || (state.isJob(timerIndex) && status !== Status.COMPLETED && !hasSchedule)) return;
@@ -409,7 +416,8 @@ function hasOneOf(options: RawOptions, names: readonly string[]): boolean {
 /** Enqueues a single-attempt test notification for each rule, and resolves once they're durable. */
 async function testNotifications({ engine, call }: QueryContext): Promise<TestNotification[]> {
   engine.requireWritable();
-  // This no-op record acts as a barrier: a process that just started may have proposed rules that haven't been applied yet.
+  // This no-op record acts as a barrier: a process that just started may have proposed rules that haven't been applied
+  // yet.
   await engine.logWriter.submit([Kind.DEADLINES_PASSED, [], []]);
 
   const planned = engine.state.alerts.rules.map(([, rule], at) => planTestNotification(engine, rule, at + 1));

@@ -17,8 +17,9 @@ export function createLeaderGuard({ engine, cluster, hasStore }: ServedRuntime):
 }
 
 /**
- * Guards operations that only the cluster leader may serve. A majority confirms every write, but a response that involves no write reflects
- * only this node's state. In that case the node first confirms that it's still the leader, since a partition may have produced a new one.
+ * Guards operations that only the cluster leader may serve. A majority confirms every write, but a response that
+ * involves no write reflects only this node's state. In that case the node first confirms that it's still the leader,
+ * since a partition may have produced a new one.
  */
 export class LeaderGuard {
   readonly #leadership: Leadership;
@@ -32,7 +33,10 @@ export class LeaderGuard {
     return this.#leadership.catchUp();
   }
 
-  /** Runs a change on the leader. `isWritten` returns whether the result was committed to the log. Rejects with `KRON_NOT_LEADER`. */
+  /**
+   * Runs a change on the leader. `isWritten` returns whether the result was committed to the log. Rejects with
+   * `KRON_NOT_LEADER`.
+   */
   async run<Result>(
     change: () => Promise<Result>,
     isWritten: (result: Result) => boolean = wasWritten,
@@ -55,7 +59,8 @@ export class LeaderGuard {
     try {
       await this.#leadership.catchUp();
     } finally {
-      // Check even if no peer was reachable: this node will have stepped down by then, and the others may have a new leader.
+      // Check even if no peer was reachable: this node will have stepped down by then, and the others may have a new
+      // leader.
       this.#requireLeader();
     }
   }
@@ -67,13 +72,18 @@ export class LeaderGuard {
 }
 
 interface Leadership {
-  /** Returns the error to reject writes with if this node is a follower, or undefined if it's the leader or standalone. */
+  /**
+   * Returns the error to reject writes with if this node is a follower, or undefined if it's the leader or standalone.
+   */
   readonly checkLeader: () => KronError | undefined;
   /** Resolves once a majority or the store has confirmed that this node's state is current. */
   readonly catchUp: () => Promise<void>;
 }
 
-/** Whether the result, or every result in an array, was written to the log. A dry run is only detected if it reports `isDryRun`. */
+/**
+ * Whether the result, or every result in an array, was written to the log. A dry run is only detected if it reports
+ * `isDryRun`.
+ */
 function wasWritten(result: unknown): boolean {
   if (Array.isArray(result)) return result.every(wasWritten);
   const { changed, action, changedCount, isDryRun } = (result ?? {}) as Readonly<Record<string, unknown>>;

@@ -1,7 +1,7 @@
 /**
- * Makes every cluster node give the same response to a read. Only the leader knows why a job is waiting, how far along it is, and which
- * apps are attached, so a follower forwards each read unless its operation is marked `isLocal`. If there's no leader to ask, the follower
- * responds from its own state.
+ * Makes every cluster node give the same response to a read. Only the leader knows why a job is waiting, how far along
+ * it is, and which apps are attached, so a follower forwards each read unless its operation is marked `isLocal`. If
+ * there's no leader to ask, the follower responds from its own state.
  */
 
 import type { HistoryGaps } from "../../core/model/history.ts";
@@ -17,7 +17,10 @@ import { runtimeStatus, type ServedRuntime } from "./served-runtime.ts";
 /** The part of a runtime that forwarding needs. */
 export type ForwardingContext = Pick<ServedRuntime, "engine" | "cluster">;
 
-/** A read as it's sent to the leader. The response must reflect at least `minIndex`, so it's never older than the follower's own. */
+/**
+ * A read as it's sent to the leader. The response must reflect at least `minIndex`, so it's never older than the
+ * follower's own.
+ */
 export type ForwardedRead = readonly [name: string, input: unknown, minIndex: number];
 
 /** Whether this runtime is a cluster node that isn't leading. */
@@ -26,8 +29,8 @@ export function isFollower(context: ForwardingContext): boolean {
 }
 
 /**
- * Forwards a read to the leader's `serveForwardedRead`. Resolves to its response, or to undefined if this node should respond itself.
- * Rejects with the read's own errors.
+ * Forwards a read to the leader's `serveForwardedRead`. Resolves to its response, or to undefined if this node should
+ * respond itself. Rejects with the read's own errors.
  */
 export async function queryLeader<Result>(
   context: ForwardingContext,
@@ -67,7 +70,10 @@ export function withLeaderStatus(own: RuntimeStatus, leader: RuntimeStatus): Run
   return { ...own, running, concurrency, waiting, due, abandoned, apps, hosts, cluster };
 }
 
-/** Requests the next part of a list. `input` describes what's left of it, so any leader can continue, and `listId` saves it a scan. */
+/**
+ * Requests the next part of a list. `input` describes what's left of it, so any leader can continue, and `listId` saves
+ * it a scan.
+ */
 export interface ListRequest {
   readonly name: ListName;
   readonly input: InputOf<ListName>;

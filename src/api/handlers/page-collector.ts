@@ -10,7 +10,10 @@ export class PageCollector<Item> {
     this.#compare = compare;
   }
 
-  /** Set once an item has been left out. Nothing that sorts after it can be on the page, so callers needn't build such items. */
+  /**
+   * Set once an item has been left out. Nothing that sorts after it can be on the page, so callers needn't build such
+   * items.
+   */
   get cutoff(): Item | undefined {
     return this.#cutoff;
   }

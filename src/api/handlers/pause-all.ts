@@ -1,7 +1,8 @@
 /**
  * Pauses and resumes all timers, or one tenant's, and reports the effect.
  *
- * During a pause, due times pass without an outcome, just as they do during downtime. When it ends, each timer's misfire policy applies.
+ * During a pause, due times pass without an outcome, just as they do during downtime. When it ends, each timer's
+ * misfire policy applies.
  */
 
 import { encodeTenant, parseName, splitScopedId, type Tenant } from "../../core/model/ids.ts";
@@ -126,8 +127,9 @@ function parseTenant(tenant: string | undefined): Tenant {
 }
 
 /**
- * Returns the end time (0 for none) and reason that result from asking for a pause. If the current pause lasts longer, it stays as it is, so
- * that a handler that backs off can't end an operator's pause. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`.
+ * Returns the end time (0 for none) and reason that result from asking for a pause. If the current pause lasts longer,
+ * it stays as it is, so that a handler that backs off can't end an operator's pause. Throws `KRON_OPTION_INVALID` or
+ * `KRON_DURATION_INVALID`.
  */
 export function planPause(
   current: Pick<Pause, "untilMs" | "reason"> | undefined,

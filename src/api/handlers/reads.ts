@@ -1,9 +1,9 @@
 /**
- * Read queries for timers, runs and history. Each query has a single implementation, whether it's called in-process, on the socket, over
- * HTTP or offline.
+ * Read queries for timers, runs and history. Each query has a single implementation, whether it's called in-process, on
+ * the socket, over HTTP or offline.
  *
- * A list is a generator of small chunks. `paginate` consumes it in time slices, so that no list delays a run. The state can change between
- * slices.
+ * A list is a generator of small chunks. `paginate` consumes it in time slices, so that no list delays a run. The state
+ * can change between slices.
  */
 
 import type { HistoryGaps } from "../../core/model/history.ts";
@@ -38,7 +38,10 @@ import type { QueryContext } from "./query-context.ts";
 import { RemovedJobs } from "./removed-jobs.ts";
 import { scanTimers } from "./scan-timers.ts";
 
-/** Returns a timer, even one that has been evicted to the history. Rejects with `KRON_TIMER_NOT_FOUND` unless `orNull` is set. */
+/**
+ * Returns a timer, even one that has been evicted to the history. Rejects with `KRON_TIMER_NOT_FOUND` unless `orNull`
+ * is set.
+ */
 export async function getTimer(
   { engine, history }: QueryContext,
   { id, orNull, maxPayloadSize }: InputOf<"timer.get">,
@@ -78,7 +81,10 @@ function belongsToTenant({ state }: Engine, timerIndex: number, scope: TenantSco
   return scope === undefined || state.timers.tenantOf(timerIndex) === scope;
 }
 
-/** A chunk of a list, pairing each item with the cursor that follows it. An empty chunk gives the consumer a chance to yield. */
+/**
+ * A chunk of a list, pairing each item with the cursor that follows it. An empty chunk gives the consumer a chance to
+ * yield.
+ */
 export type Chunk<Item> = readonly (readonly [item: Item, cursor: string | number])[];
 type Chunks<Item> = Iterable<Chunk<Item>> | AsyncIterable<Chunk<Item>>;
 
@@ -166,7 +172,8 @@ export async function* paginate<Name extends ListName, Sent>(
 }
 
 /**
- * Returns every item of a list. Runs and history are a consistent snapshot. Timers are read in time slices, because there may be millions.
+ * Returns every item of a list. Runs and history are a consistent snapshot. Timers are read in time slices, because
+ * there may be millions.
  */
 export async function listAll<Name extends ListName>(
   context: QueryContext,
@@ -182,7 +189,10 @@ export async function listAll<Name extends ListName>(
   return value?.items ?? [];
 }
 
-/** Lists timers by ID. A timer that exists throughout appears exactly once. One created or removed in the meantime may be missing. */
+/**
+ * Lists timers by ID. A timer that exists throughout appears exactly once. One created or removed in the meantime may
+ * be missing.
+ */
 async function* listTimers(context: QueryContext, input: InputOf<"timer.list">): AsyncIterable<Chunk<TimerRow>> {
   const { engine, history } = context;
   const { state, prefix, task, cursor = "" } = input;
@@ -254,8 +264,8 @@ const maxEvictedBytes = 16 << 20;
 const evictedOverheadBytes = 512;
 
 /**
- * Appends the IDs of evicted timers to `ids`, and returns as many of those timers as fit the memory budget. An unfiltered list includes
- * only dead ones, because the history may hold millions of others.
+ * Appends the IDs of evicted timers to `ids`, and returns as many of those timers as fit the memory budget. An
+ * unfiltered list includes only dead ones, because the history may hold millions of others.
  */
 async function* findEvicted(
   { engine: { state: engineState }, history }: QueryContext,
@@ -301,8 +311,8 @@ const maxSortStepSize = 1_024;
 const pivotSampleSize = 31;
 
 /**
- * Yields `ids` in order, interspersed with undefined as a chance to yield to the event loop. This is an incremental quicksort: it only
- * partitions the range needed next, so the first page of a long list doesn't require a full sort.
+ * Yields `ids` in order, interspersed with undefined as a chance to yield to the event loop. This is an incremental
+ * quicksort: it only partitions the range needed next, so the first page of a long list doesn't require a full sort.
  */
 function* sortIncrementally(ids: string[]): Generator<string | undefined> {
   const parts = [ids];
@@ -336,7 +346,8 @@ function parseTimeParam(
 }
 
 /**
- * Lists finished occurrences, newest first. The cursor is a row's sequence number. Throws `KRON_TIMER_NOT_FOUND` or `KRON_OPTION_INVALID`.
+ * Lists finished occurrences, newest first. The cursor is a row's sequence number. Throws `KRON_TIMER_NOT_FOUND` or
+ * `KRON_OPTION_INVALID`.
  */
 async function* listHistory(
   { engine, history }: QueryContext,
@@ -390,7 +401,10 @@ async function* listHistory(
   onGaps(await history.gaps({ ...scope, sinceMs: Math.max(sinceMs, createdAtMs) }));
 }
 
-/** Lists runs in creation order. Runs created or finished in the meantime may be missing. Throws the same errors as `listHistory`. */
+/**
+ * Lists runs in creation order. Runs created or finished in the meantime may be missing. Throws the same errors as
+ * `listHistory`.
+ */
 function* listRuns({ engine }: QueryContext, input: InputOf<"run.list">): Iterable<Chunk<RunView>> {
   const { state, timerId, cursor } = input;
   const tenant = decodeTenantScope(input.tenant);

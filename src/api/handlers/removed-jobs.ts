@@ -5,9 +5,11 @@ import type { QueryContext } from "./query-context.ts";
 type Context = Pick<QueryContext, "engine" | "history">;
 
 /**
- * Recognizes the history rows of removed jobs. History files are immutable, so readers have to skip them. Create one per request.
+ * Recognizes the history rows of removed jobs. History files are immutable, so readers have to skip them. Create one
+ * per request.
  *
- * Nothing is stored about a removed job. But whatever has its ID now knows how many rows it has written, and any older ones aren't its own.
+ * Nothing is stored about a removed job. But whatever has its ID now knows how many rows it has written, and any older
+ * ones aren't its own.
  */
 export class RemovedJobs {
   readonly #context: Context;

@@ -1,6 +1,6 @@
 /**
- * Reads the output of commands and modules. It's stored in files on the machine that executed the attempt, so in a cluster, we ask every
- * node: any of them may have been the leader at the time.
+ * Reads the output of commands and modules. It's stored in files on the machine that executed the attempt, so in a
+ * cluster, we ask every node: any of them may have been the leader at the time.
  */
 
 import { formatRunId, parseRunId } from "../../core/model/run.ts";
@@ -15,7 +15,10 @@ import type { ServedRuntime } from "./served-runtime.ts";
 
 type OutputContext = Pick<ServedRuntime, "dataDir" | "cluster">;
 
-/** A query on one node's output files. `positions` maps each node ID to how many bytes of the run's output it has already sent. */
+/**
+ * A query on one node's output files. `positions` maps each node ID to how many bytes of the run's output it has
+ * already sent.
+ */
 export type OutputQuery =
   | { readonly kind: "list"; readonly timerId: string }
   | { readonly kind: "tail"; readonly timerId: string; readonly runId: string; readonly lines: number }
@@ -65,7 +68,10 @@ export async function tailOutput(
     .slice(-lines);
 }
 
-/** Yields a run's output. With `follow`, keeps going until the run finishes or `signal` is aborted. Throws `KRON_RUN_NOT_FOUND`. */
+/**
+ * Yields a run's output. With `follow`, keeps going until the run finishes or `signal` is aborted. Throws
+ * `KRON_RUN_NOT_FOUND`.
+ */
 export function readOutput(
   runtime: ServedRuntime,
   { timerId, runId, follow = false }: InputOf<"run.output">,

@@ -16,7 +16,10 @@ import { KronError } from "../../primitives/errors.ts";
 import type { QueryContext } from "./query-context.ts";
 import { RemovedJobs } from "./removed-jobs.ts";
 
-/** Identifies a run. Defaults to the timer's due or running run, a pending job's next run, or else the most recently finished one. */
+/**
+ * Identifies a run. Defaults to the timer's due or running run, a pending job's next run, or else the most recently
+ * finished one.
+ */
 export interface AwaitedRun {
   /** A timer ID or a run ID. If it's scoped to a tenant, the run must belong to that tenant. */
   readonly id: string;
@@ -55,8 +58,8 @@ class TimerWaiters {
 const waitersByHub = new WeakMap<EventHub, TimerWaiters>();
 
 /**
- * Resolves to a run's history entry once it has finished. Rejects with `KRON_TIMER_NOT_FOUND` or `KRON_RUN_NOT_FOUND`, or if `signal` is
- * aborted.
+ * Resolves to a run's history entry once it has finished. Rejects with `KRON_TIMER_NOT_FOUND` or `KRON_RUN_NOT_FOUND`,
+ * or if `signal` is aborted.
  */
 export async function waitForRunResult(
   runtime: WaitContext,

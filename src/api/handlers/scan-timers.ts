@@ -17,8 +17,8 @@ export interface ScanOptions {
 const cheapVisitsPerCheck = 128;
 
 /**
- * Visits every timer and job in memory, in time slices, so the state can change between visits. If `visit` returns a promise, the scan
- * waits for it. Resolves to the milliseconds spent, excluding yields. Rejects with `signal.reason`.
+ * Visits every timer and job in memory, in time slices, so the state can change between visits. If `visit` returns a
+ * promise, the scan waits for it. Resolves to the milliseconds spent, excluding yields. Rejects with `signal.reason`.
  */
 export async function scanTimers(
   { timers }: State,

@@ -1,8 +1,9 @@
 /**
  * Matches search words against values such as payloads, in time proportional to their size.
  *
- * Text matches any substring, ignoring case. A property is matched as `name:value`. Numbers only match in full, so that `4711` doesn't find
- * every timestamp containing those digits. A date matches the start of its ISO string, from the month on. Binary data never matches.
+ * Text matches any substring, ignoring case. A property is matched as `name:value`. Numbers only match in full, so that
+ * `4711` doesn't find every timestamp containing those digits. A date matches the start of its ISO string, from the
+ * month on. Binary data never matches.
  */
 
 import { isDate } from "node:util/types";
@@ -58,8 +59,8 @@ function remainderAfter(label: string, word: string): Remainder | undefined {
 }
 
 /**
- * Returns a fast prefilter for encoded history blocks, which is false if they can't contain all `words`. It looks for a single
- * fragment of one word. Returns undefined if no fragment is long enough to be selective.
+ * Returns a fast prefilter for encoded history blocks, which is false if they can't contain all `words`. It looks for a
+ * single fragment of one word. Returns undefined if no fragment is long enough to be selective.
  */
 export function createBytePrefilter(words: readonly string[]): ((bytes: Uint8Array) => boolean) | undefined {
   // A date is encoded as a number.

@@ -1,8 +1,8 @@
 /**
  * Implements `search`. It scans unfinished items in the state first, then the history, both in time slices.
  *
- * A run that finishes between two pages may appear in both, but is never skipped. A cursor is either `w` plus an unfinished item's
- * position, or `f` plus a history row's sequence number.
+ * A run that finishes between two pages may appear in both, but is never skipped. A cursor is either `w` plus an
+ * unfinished item's position, or `f` plus a history row's sequence number.
  */
 
 import { fingerprintOf } from "../../core/model/error-fingerprint.ts";
@@ -132,7 +132,9 @@ export async function search(
   return withGaps({ items, ...reached });
 }
 
-/** The sort key for unfinished items: creation time, timer index, and run ID (0 for a scheduled occurrence or a job). */
+/**
+ * The sort key for unfinished items: creation time, timer index, and run ID (0 for a scheduled occurrence or a job).
+ */
 type Position = readonly [atMs: number, timerIndex: number, run: number];
 
 function parseCursor(cursor: string | undefined): { readonly after?: Position; readonly below?: number } {
@@ -143,7 +145,10 @@ function parseCursor(cursor: string | undefined): { readonly after?: Position; r
   throw optionError("cursor", "Invalid cursor: pass the `next` value from an earlier search");
 }
 
-/** Combines a query's terms with its other fields. Throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID` or `KRON_ZONE_INVALID`. */
+/**
+ * Combines a query's terms with its other fields. Throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID` or
+ * `KRON_ZONE_INVALID`.
+ */
 export function parseSearchFilter(
   query: Omit<InputOf<"search">, "tenant" | "limit" | "cursor" | "state"> & { readonly group?: string | undefined },
   nowMs: number,
@@ -323,7 +328,8 @@ class UnfinishedSearch {
     const { state } = this.#engine;
     if (run === undefined ? state.timers.nextAtMs.get(timerIndex) === 0 : run.state === "finished") return;
 
-    // A job keeps its position when it becomes a run, unless that run is cancelled, since a follow-up may then take the position.
+    // A job keeps its position when it becomes a run, unless that run is cancelled, since a follow-up may then take the
+    // position.
     const usesTimerPosition =
       run === undefined ||
       (!run.isManual && run.cancellation === undefined && isOneShot(state.definitionOf(timerIndex)));

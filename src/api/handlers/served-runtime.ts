@@ -47,7 +47,9 @@ export interface ServedRuntime {
   phase(): RuntimePhase;
   /** The default drain timeout, which also applies to a shutdown by signal. */
   drainMs(): number;
-  /** Starts a shutdown. Resolves once all runs have finished or been stopped, before connections close. Never rejects. */
+  /**
+   * Starts a shutdown. Resolves once all runs have finished or been stopped, before connections close. Never rejects.
+   */
   shutdown(timeoutMs: number): Promise<void>;
   /** The attached apps, as plain data. */
   apps(): readonly ProcessView[];

@@ -80,7 +80,10 @@ const streams: Streams = {
 /** Reads that only other nodes can request. */
 const peerReads = { "list.part": readListPart, "stats.sample": sampleStats, "worker.list": listWorkers };
 
-/** How many reads may start in one event loop iteration. A history read takes about 1 ms, or 10 ms on a single-board computer. */
+/**
+ * How many reads may start in one event loop iteration. A history read takes about 1 ms, or 10 ms on a single-board
+ * computer.
+ */
 const maxReadsPerIteration = 4;
 const catchUpTimeoutMs = 5_000;
 
@@ -252,7 +255,10 @@ async function listTasks(runtime: ServedRuntime, _input: object, signal: AbortSi
   return [...views.values()].sort((a, b) => (a.task < b.task ? -1 : 1));
 }
 
-/** Whether a job is dead, or a recurring timer's last run is dead and hasn't been dismissed. Evicted jobs are counted by the same rule. */
+/**
+ * Whether a job is dead, or a recurring timer's last run is dead and hasn't been dismissed. Evicted jobs are counted by
+ * the same rule.
+ */
 function isDead(state: State, timerIndex: number): boolean {
   const { timers } = state;
   if (timers.deadCount.get(timerIndex) === 0 || timers.liveRuns.get(timerIndex) > 0) return false;

@@ -16,7 +16,10 @@ export function listTokens({ engine }: QueryContext): OutputOf<"token.list"> {
   return (engine.state.tokens ?? []).map(({ digest: _, ...token }) => token);
 }
 
-/** Creates a token. Rejects with `KRON_CONFLICT` if its name is taken and `keepOldMs` isn't set, or with `KRON_QUEUE_FULL`. */
+/**
+ * Creates a token. Rejects with `KRON_CONFLICT` if its name is taken and `keepOldMs` isn't set, or with
+ * `KRON_QUEUE_FULL`.
+ */
 export async function createToken(
   { engine, call }: QueryContext,
   { token, keepOldMs }: InputOf<"token.create">,
@@ -52,7 +55,10 @@ export async function revokeToken(
   return { changedCount };
 }
 
-/** Sets the initial tokens. Importing the same ones again counts as a success, since every node may have a copy of the file. */
+/**
+ * Sets the initial tokens. Importing the same ones again counts as a success, since every node may have a copy of the
+ * file.
+ */
 export async function importTokens(
   { engine, call }: QueryContext,
   { tokens }: InputOf<"token.import">,

@@ -1,8 +1,10 @@
 /**
- * Collects the facts, and passes them to the rules in `core/health`, both for `health` requests and on the leader's own schedule.
+ * Collects the facts, and passes them to the rules in `core/health`, both for `health` requests and on the leader's own
+ * schedule.
  *
- * Facts are collected for all tenants at once, so concurrent callers share the work. A healthy system costs one scan of the timers, and a
- * read of the history's new dead runs. Recent runs are read only for tasks and timers that look unhealthy.
+ * Facts are collected for all tenants at once, so concurrent callers share the work. A healthy system costs one scan of
+ * the timers, and a read of the history's new dead runs. Recent runs are read only for tasks and timers that look
+ * unhealthy.
  */
 
 import { assessHealth, noTrackedIssues } from "../../core/health/assess.ts";
@@ -36,7 +38,9 @@ import { WorkloadScan } from "./workload-scan.ts";
 const maxSampleAgeMs = 30_000;
 /** How far past its deadline a request waits for a sample. */
 const sampleGraceMs = 150;
-/** How many of `WorkloadScan.maybeDead` to look up in the history. The rest are covered only by the `missed-runs` check. */
+/**
+ * How many of `WorkloadScan.maybeDead` to look up in the history. The rest are covered only by the `missed-runs` check.
+ */
 const maxMaybeDeadTimers = 200;
 
 /** Keeps a result well within the 30 seconds after which the dashboard stops trusting it, however slow the scan. */
@@ -46,7 +50,10 @@ const scheduledWaitMs = 10_000;
 
 const monitors = new WeakMap<Engine, HealthMonitor>();
 
-/** Runs the health checks on this node's state. A cluster's follower only gets here if it couldn't forward the request to the leader. */
+/**
+ * Runs the health checks on this node's state. A cluster's follower only gets here if it couldn't forward the request
+ * to the leader.
+ */
 export async function checkHealth(context: HealthContext, input: InputOf<"health">): Promise<Health> {
   const waitMs = parseDuration(input.wait ?? 2_000, "wait", { minMs: 0, maxMs: 4_000 });
   const tenant = decodeTenantScope(input.tenant);
@@ -216,7 +223,10 @@ class HealthMonitor {
     }
   }
 
-  /** Returns copies of the workloads, since scans are shared, with their last deaths. Adds tasks whose jobs have all left the state. */
+  /**
+   * Returns copies of the workloads, since scans are shared, with their last deaths. Adds tasks whose jobs have all
+   * left the state.
+   */
   #withDeaths(engine: Engine, scanned: readonly Workload[], nowMs: number): Workload[] {
     const { byTask } = this.#deaths.aggregate;
     const workloads = scanned.map((workload) => ({ ...workload }));
@@ -274,7 +284,8 @@ class HealthMonitor {
       if (nowMs - entry.refreshedAtMs > maxSampleAgeMs) continue;
 
       workload.recent = entry.sample.recent;
-      // The state only has the latest finished jobs across all tasks, so the scan may not have seen this task's last success.
+      // The state only has the latest finished jobs across all tasks, so the scan may not have seen this task's last
+      // success.
       const success = workload.recent?.runs.find(({ isDead }) => !isDead);
       workload.lastSuccessMs = Math.max(workload.lastSuccessMs, success?.finishedAtMs ?? 0);
     }

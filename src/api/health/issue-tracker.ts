@@ -1,8 +1,8 @@
 /**
  * Turns the leader's verdicts into log lines and records, from which `apply` derives events and notifications.
  *
- * A new leader starts from the issues in the state, so it doesn't report them again. It then keeps its own copy, so that an issue is logged
- * even if the problem is that nothing can be written.
+ * A new leader starts from the issues in the state, so it doesn't report them again. It then keeps its own copy, so
+ * that an issue is logged even if the problem is that nothing can be written.
  */
 
 import { noTrackedIssues, type TrackedIssues, updateTrackedIssues } from "../../core/health/assess.ts";
@@ -27,7 +27,10 @@ export class IssueTracker {
     this.issues = { ...noTrackedIssues, open: [...engine.state.alerts.issues.values()] };
   }
 
-  /** Reports the issues that have opened, changed severity, or cleared. Whatever can't be written is retried by the next update. */
+  /**
+   * Reports the issues that have opened, changed severity, or cleared. Whatever can't be written is retried by the next
+   * update.
+   */
   update(facts: HealthFacts): void {
     const { state, logWriter } = this.#engine;
     const before = this.issues.open;

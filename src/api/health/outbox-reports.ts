@@ -1,4 +1,7 @@
-/** An engine may have no connection to the database that holds the outbox, so the apps that read the table report what's in it. */
+/**
+ * An engine may have no connection to the database that holds the outbox, so the apps that read the table report what's
+ * in it.
+ */
 
 import { checkOutbox, type OutboxFacts } from "../../core/health/outbox-rule.ts";
 import type { Engine } from "../../engine/engine.ts";

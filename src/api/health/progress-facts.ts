@@ -1,4 +1,7 @@
-/** Collects the facts that `core/health/progress.ts` needs: what a workload's runs are doing, and what its due work is waiting for. */
+/**
+ * Collects the facts that `core/health/progress.ts` needs: what a workload's runs are doing, and what its due work is
+ * waiting for.
+ */
 
 import type { Workload } from "../../core/health/facts.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
@@ -70,15 +73,18 @@ function isInCrashLoop(run: Run, nowMs: number): boolean {
     .every(({ outcome, endedAtMs }) => outcome === "LOST" && endedAtMs >= fromMs);
 }
 
-/** Work always waits for a moment after a pause or a rate limit ends, so a wait is only unexplained once it has been seen for this long. */
+/**
+ * Work always waits for a moment after a pause or a rate limit ends, so a wait is only unexplained once it has been
+ * seen for this long.
+ */
 const confirmationMs = 30_000;
 
 /** When each engine's scans first saw a job waiting for no good reason, by its reference. */
 const suspectWaits = new WeakMap<Engine, ReadonlyMap<number, number>>();
 
 /**
- * Works out what the workloads are waiting for, given the index of each one's oldest waiting job. Sets `blocks` on those that are in the
- * way, which it looks up with `workloadOf`. Only call it on the leader.
+ * Works out what the workloads are waiting for, given the index of each one's oldest waiting job. Sets `blocks` on
+ * those that are in the way, which it looks up with `workloadOf`. Only call it on the leader.
  */
 export function explainWaits(
   engine: Engine,

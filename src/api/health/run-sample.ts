@@ -9,7 +9,10 @@ import { ErrorTally } from "../queues/error-tally.ts";
 const noFailures: readonly number[] = [];
 const maxDeaths = 20;
 
-/** The newest succeeded and dead runs that match a filter. Each refresh only reads the rows that have been added since the last one. */
+/**
+ * The newest succeeded and dead runs that match a filter. Each refresh only reads the rows that have been added since
+ * the last one.
+ */
 export class RunSample {
   /** Undefined until the first refresh has finished. */
   recent: RecentRuns | undefined;

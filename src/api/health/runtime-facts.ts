@@ -59,7 +59,10 @@ function roleOf(context: HealthContext): RuntimeFacts["role"] {
   return engine.phase === "draining" ? "unknown" : "stopped";
 }
 
-/** Returns the free space if it may not be enough for a checkpoint, which writes new files before it deletes the old ones. */
+/**
+ * Returns the free space if it may not be enough for a checkpoint, which writes new files before it deletes the old
+ * ones.
+ */
 function lowFreeBytes({ dataDir, disk }: HealthContext): number | undefined {
   const freeBytes = dataDir === undefined ? undefined : diskSpace(dataDir)?.freeBytes;
   if (dataDir === undefined || disk === undefined || freeBytes === undefined) return undefined;

@@ -1,6 +1,6 @@
 /**
- * Collects the workloads in one time-sliced pass over the timers. It reads only the state, and allocates per task and per unhealthy timer
- * rather than per job.
+ * Collects the workloads in one time-sliced pass over the timers. It reads only the state, and allocates per task and
+ * per unhealthy timer rather than per job.
  */
 
 import { latenessOf } from "../../core/apply/apply-alerts.ts";
@@ -45,14 +45,19 @@ interface TenantDraft extends TenantFacts {
   readonly workloadCounts: Map<string, number>;
 }
 
-/** Accumulates workloads. Call `visit` for each timer, look up `missed` and `maybeDead` in the history, and then call `finish`. */
+/**
+ * Accumulates workloads. Call `visit` for each timer, look up `missed` and `maybeDead` in the history, and then call
+ * `finish`.
+ */
 export class WorkloadScan {
   readonly nowMs: number;
   /** See `HealthOutlook`. This only accounts for the timers. */
   readonly outlook = { isIdle: true, nextDueMs: Number.POSITIVE_INFINITY };
   /** The references of timers whose latest occurrence was missed, by its history row. Only the row has the reason. */
   readonly missed = new Map<number, number>();
-  /** The references of timers whose last finished run may be dead, but was followed by an occurrence that didn't run. */
+  /**
+   * The references of timers whose last finished run may be dead, but was followed by an occurrence that didn't run.
+   */
   readonly maybeDead: number[] = [];
   readonly #engine: Engine;
   readonly #state: State;
@@ -72,7 +77,10 @@ export class WorkloadScan {
     if (!this.#visitNewJob(timerIndex)) this.#visitFully(timerIndex);
   }
 
-  /** Whether anything that's wrong with a job is reported for the job that it depends on. A critical job's death is always an issue. */
+  /**
+   * Whether anything that's wrong with a job is reported for the job that it depends on. A critical job's death is
+   * always an issue.
+   */
   #isCoveredByDependency(timerIndex: number): boolean {
     const { dependencies, timers } = this.#state;
     if (dependencies.isBlocked(timerIndex)) return timers.liveRuns.get(timerIndex) === 0;
@@ -202,7 +210,10 @@ export class WorkloadScan {
     };
   }
 
-  /** A shortcut for a job that's like an earlier one and has never run, as nearly all in a large backlog are. Returns whether it applied. */
+  /**
+   * A shortcut for a job that's like an earlier one and has never run, as nearly all in a large backlog are. Returns
+   * whether it applied.
+   */
   #visitNewJob(timerIndex: number): boolean {
     const { timers } = this.#state;
     const task = this.#tasksByDefinition[timers.definition.get(timerIndex)];
@@ -323,7 +334,10 @@ export class WorkloadScan {
     if (draft !== undefined) draft.workload.late = late;
   }
 
-  /** Whether nobody has dismissed the timer's failure or cancelled it. A job that has been retried has a live run or a due time. */
+  /**
+   * Whether nobody has dismissed the timer's failure or cancelled it. A job that has been retried has a live run or a
+   * due time.
+   */
   #isUnacknowledged(timerIndex: number): boolean {
     const state = this.#state;
     const status = state.timers.status.get(timerIndex);
@@ -363,7 +377,10 @@ export class WorkloadScan {
     draft.workload.longAttempts.push(attempt);
   }
 
-  /** `task` is undefined for a timer's run, which only gets a workload if it's long or part of a streak. Both are limited in number. */
+  /**
+   * `task` is undefined for a timer's run, which only gets a workload if it's long or part of a streak. Both are
+   * limited in number.
+   */
   #addProgress(run: Run, task: Draft | undefined): void {
     const state = this.#state;
     const isRunning = run.state === "running";
@@ -474,7 +491,10 @@ export class WorkloadScan {
     return draft;
   }
 
-  /** Returns a timer's workload. If the tenant already has too many for `check`, only counts the timer and returns undefined. */
+  /**
+   * Returns a timer's workload. If the tenant already has too many for `check`, only counts the timer and returns
+   * undefined.
+   */
   #timerOf(timerIndex: number, check?: HealthCheckName, isOutage = false): Draft | undefined {
     const { timers } = this.#state;
     const tenant = this.#tenantOf(timers.tenantOf(timerIndex));
@@ -498,8 +518,8 @@ export class WorkloadScan {
   }
 
   /**
-   * Counts a timer toward `maxTimerWorkloads`, and returns whether it gets a workload. Critical timers, and those that a notify rule
-   * names, have limits of their own, so that others can't crowd them out.
+   * Counts a timer toward `maxTimerWorkloads`, and returns whether it gets a workload. Critical timers, and those that
+   * a notify rule names, have limits of their own, so that others can't crowd them out.
    */
   #admit(
     draft: TenantDraft,

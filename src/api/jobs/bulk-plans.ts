@@ -105,7 +105,10 @@ async function sharedPlan(
   }
 }
 
-/** Returns a priority that runs before each of the tenant's unfinished timers, and before new jobs that have the default. */
+/**
+ * Returns a priority that runs before each of the tenant's unfinished timers, and before new jobs that have the
+ * default.
+ */
 async function frontPriority({ engine }: QueryContext, scope: TenantScope): Promise<number> {
   const { evictable, timers } = engine.state;
   let lowest = 0;

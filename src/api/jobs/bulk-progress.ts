@@ -1,4 +1,7 @@
-/** How far a bulk change has got. Each batch logs this along with its records, so the next leader can continue if the call is resent. */
+/**
+ * How far a bulk change has got. Each batch logs this along with its records, so the next leader can continue if the
+ * call is resent.
+ */
 
 import { type Outcome, type Rejection, rejected } from "../../core/apply/applied.ts";
 import { rejectedOutcome } from "../../core/state/session-table.ts";
@@ -12,7 +15,9 @@ export interface Cutoff {
   readonly row: number;
 }
 
-/** What happened to a match: the ID of the run that changed, 0 for any other change, a rejection, or null for a no-op. */
+/**
+ * What happened to a match: the ID of the run that changed, 0 for any other change, a rejection, or null for a no-op.
+ */
 export type MatchOutcome = number | Rejection | null;
 
 /** A match's name, or its position in the request's IDs, which is shorter. */
@@ -48,7 +53,10 @@ export class BulkProgress {
   removing: readonly number[] = [];
   /** The matches that the response lists, by name. */
   readonly listed = new Map<string, MatchOutcome>();
-  /** The finished jobs that were skipped and aren't listed. They're left out of what's saved, because a resumed scan finds them again. */
+  /**
+   * The finished jobs that were skipped and aren't listed. They're left out of what's saved, because a resumed scan
+   * finds them again.
+   */
   #unsavedCount = 0;
   readonly #ids: readonly string[] | undefined;
   readonly #positions: ReadonlyMap<string, number>;

@@ -1,8 +1,9 @@
 /**
  * The one bulk change, behind `job.change`, `timer.change`, and `queue.clear`.
  *
- * There may be a million matches, so they're changed in batches of one log entry each, with the same plans as a single change. That isn't
- * atomic. Jobs that are enqueued or finish after the change begins are left alone, so it always ends, and retries no job twice.
+ * There may be a million matches, so they're changed in batches of one log entry each, with the same plans as a single
+ * change. That isn't atomic. Jobs that are enqueued or finish after the change begins are left alone, so it always
+ * ends, and retries no job twice.
  */
 
 import { type Outcome, rejected } from "../../core/apply/applied.ts";
@@ -42,10 +43,15 @@ interface BulkRequest {
 const never = Number.MAX_SAFE_INTEGER;
 /** Planning and applying a batch blocks the event loop, so it has to be small. */
 const maxBatchSize = 200;
-/** Restoring or prioritizing a job writes its payload to the log, and cancelling it copies the payload into the history. */
+/**
+ * Restoring or prioritizing a job writes its payload to the log, and cancelling it copies the payload into the history.
+ */
 const maxBatchBytes = 1024 * 1024;
 
-/** Rejects with `KRON_OPTION_INVALID` or `KRON_QUEUE_NOT_FOUND` before changing anything. It continues even if the caller disconnects. */
+/**
+ * Rejects with `KRON_OPTION_INVALID` or `KRON_QUEUE_NOT_FOUND` before changing anything. It continues even if the
+ * caller disconnects.
+ */
 export async function changeInBulk(context: QueryContext, { scope, input: given }: BulkRequest): Promise<BulkResult> {
   const input = withExplicitTenant(given);
   requireCondition(input);
@@ -53,7 +59,10 @@ export async function changeInBulk(context: QueryContext, { scope, input: given 
   return execute(context, { scope, input }, new BulkProgress(input.ids, context.call?.progress));
 }
 
-/** Changes a single job. Unlike a bulk change, it rejects if the job doesn't exist, or if the action doesn't apply to it. */
+/**
+ * Changes a single job. Unlike a bulk change, it rejects if the job doesn't exist, or if the action doesn't apply to
+ * it.
+ */
 export async function changeJob(context: QueryContext, { id, ...options }: InputOf<"job.act">): Promise<BulkItem> {
   const { tenant, name } = splitScopedId(id);
   // Over HTTP, it comes from the path, which no schema checks.
@@ -381,7 +390,10 @@ const notFound = {
   timers: rejected("KRON_TIMER_NOT_FOUND", "No timer has this ID"),
 };
 
-/** Returns when a job entered its state. Reschedules and pauses aren't timestamped, so they use the time of the previous event. */
+/**
+ * Returns when a job entered its state. Reschedules and pauses aren't timestamped, so they use the time of the previous
+ * event.
+ */
 function enteredAtMs({ state: engineState }: Engine, timerIndex: number, [state, atMs]: TimerStatus): number {
   const { timers } = engineState;
   const run = currentRunOf(engineState, timerIndex);

@@ -1,4 +1,7 @@
-/** Reads the results of a running job's dependencies. Pages follow the history's order, so that each block is decoded about once. */
+/**
+ * Reads the results of a running job's dependencies. Pages follow the history's order, so that each block is decoded
+ * about once.
+ */
 
 import type { DependencyPage, DependencyResult } from "../../core/model/dependency-result.ts";
 import type { FinishedRun, HistorySource } from "../../core/model/history.ts";

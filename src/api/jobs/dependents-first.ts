@@ -1,6 +1,6 @@
 /**
- * Orders a bulk cancellation so that each job comes after the jobs that are waiting for it. Otherwise they'd die, or with `on: "finished"`
- * even run, before their batch is written.
+ * Orders a bulk cancellation so that each job comes after the jobs that are waiting for it. Otherwise they'd die, or
+ * with `on: "finished"` even run, before their batch is written.
  */
 
 import type { Dependent } from "../../core/state/dependency-table.ts";
@@ -25,7 +25,9 @@ export class DependentsFirst {
     return true;
   }
 
-  /** Visits the jobs that are blocked behind `id`, and yields their IDs, deepest first. The state may change in between. */
+  /**
+   * Visits the jobs that are blocked behind `id`, and yields their IDs, deepest first. The state may change in between.
+   */
   *blockedBy(id: string): Generator<string> {
     const { dependencies, timers } = this.#state;
     const stepAt = (id: string) => ({ id, remaining: dependencies.dependentsOf(id).keys() });

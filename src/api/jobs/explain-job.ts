@@ -33,7 +33,8 @@ export async function getJobDetails(
   const { engine } = context;
   const { state: engineState, clock } = engine;
 
-  // The slow reads come first, so that everything else describes a single moment. If the job changed in the meantime, start over.
+  // The slow reads come first, so that everything else describes a single moment. If the job changed in the meantime,
+  // start over.
   for (let tries = 1; ; tries++) {
     const version = versionOf(engine, id);
     const peers = await countPeers(context, id, signal);
@@ -82,7 +83,10 @@ function versionOf({ state }: Engine, id: string): number {
   return timerIndex === undefined ? -Number(isEvicted(state, id)) : state.timers.lastRow.get(timerIndex);
 }
 
-/** Reads a job's newest runs. Without the bounds, finding that there are no more would take a pass over the whole history. */
+/**
+ * Reads a job's newest runs. Without the bounds, finding that there are no more would take a pass over the whole
+ * history.
+ */
 async function readRuns({ engine, history }: QueryContext, timerId: string): Promise<FinishedRun[]> {
   const { timers, tombstones } = engine.state;
   const timerIndex = timers.indexOf(timerId);
@@ -119,7 +123,9 @@ interface Peers {
   aheadCount: number;
 }
 
-/** Counts from the state rather than the scheduler's counters, so that followers and offline reads get the same result. */
+/**
+ * Counts from the state rather than the scheduler's counters, so that followers and offline reads get the same result.
+ */
 async function countPeers(context: QueryContext, id: string, signal: AbortSignal): Promise<Peers> {
   const { engine } = context;
   const { state, queues, scheduler, clock } = engine;

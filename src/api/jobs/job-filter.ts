@@ -1,8 +1,8 @@
 /**
  * The one filter behind every list, count, and bulk change of jobs, so that they all agree.
  *
- * A job is either in memory or, once it has been evicted, only in the history. So that eviction doesn't change the results, text is
- * matched against what both have: the ID, task, tags, payload, and latest error.
+ * A job is either in memory or, once it has been evicted, only in the history. So that eviction doesn't change the
+ * results, text is matched against what both have: the ID, task, tags, payload, and latest error.
  */
 
 import { isOneTimeSchedule } from "../../core/model/definition.ts";
@@ -31,8 +31,8 @@ import { Matcher, parseSearchFilter } from "../handlers/search.ts";
 export type Conditions = Pick<InputOf<"timer.change">, keyof typeof filterFields | "tenant">;
 
 /**
- * What a filter chooses from: tasks' `jobs`, scheduled `timers`, or everything that's `queued`, which adds the tasks' recurring timers to
- * their jobs. With `ids`, `jobs` covers anything that runs once, and `timers` covers everything.
+ * What a filter chooses from: tasks' `jobs`, scheduled `timers`, or everything that's `queued`, which adds the tasks'
+ * recurring timers to their jobs. With `ids`, `jobs` covers anything that runs once, and `timers` covers everything.
  */
 export type Scope = "jobs" | "timers" | "queued";
 
@@ -69,7 +69,10 @@ export class JobMatcher {
   readonly #queue: string | undefined;
   readonly #terms: Matcher;
 
-  /** `defaultStates` applies unless the filter names a state or an ID, however it's spelled. Rejects with `KRON_OPTION_INVALID`. */
+  /**
+   * `defaultStates` applies unless the filter names a state or an ID, however it's spelled. Rejects with
+   * `KRON_OPTION_INVALID`.
+   */
   static async create(
     context: QueryContext,
     scope: Scope,
@@ -179,7 +182,10 @@ export class JobMatcher {
     }
   }
 
-  /** Yields the matching evicted jobs in any of `states`, newest first, in batches that may be empty. `below` is as in `HistoryBatch`. */
+  /**
+   * Yields the matching evicted jobs in any of `states`, newest first, in batches that may be empty. `below` is as in
+   * `HistoryBatch`.
+   */
   readEvicted(states: readonly TimerState[], range: RowRange = {}): EvictedBatches {
     return this.#readParts(states, this.#narrow(range));
   }
@@ -204,7 +210,10 @@ export class JobMatcher {
     }
   }
 
-  /** The history only reads backward. To hold just one batch at a time, this notes where each one is, and then reads them again. */
+  /**
+   * The history only reads backward. To hold just one batch at a time, this notes where each one is, and then reads
+   * them again.
+   */
   async *#readOldestFirst(range: RowRange): AsyncGenerator<{ readonly jobs: readonly EvictedJob[] }, void> {
     const parts: RowRange[] = [];
     for await (const { jobs } of this.readEvicted(this.states, range)) {
@@ -342,7 +351,9 @@ export function positionOf(
   return [scheduler.router.priorityOf(timerIndex), placeMs, rank, timerIndex];
 }
 
-/** Returns the position of the finished job whose last history row is `seq`. It doesn't change when the job is evicted. */
+/**
+ * Returns the position of the finished job whose last history row is `seq`. It doesn't change when the job is evicted.
+ */
 export function finishedPosition(seq: number): Position {
   return [-seq, 0, 0, 0];
 }

@@ -59,7 +59,10 @@ export function toJobView(job: JobSnapshot): JobView {
   }) as unknown as JobView;
 }
 
-/** Reads a job from the state synchronously, then looks up its last run if it has finished. Skips a payload over `maxPayloadBytes`. */
+/**
+ * Reads a job from the state synchronously, then looks up its last run if it has finished. Skips a payload over
+ * `maxPayloadBytes`.
+ */
 export async function readJob(
   { engine, history }: QueryContext,
   timerIndex: number,

@@ -1,6 +1,6 @@
 /**
- * Gets, lists, and counts jobs. One time-sliced pass over the state finds a page. The history adds the evicted jobs, but it may hold
- * millions, so a page only reads it until a deadline.
+ * Gets, lists, and counts jobs. One time-sliced pass over the state finds a page. The history adds the evicted jobs,
+ * but it may hold millions, so a page only reads it until a deadline.
  */
 
 import { finishedStates } from "../../core/model/outcome.ts";
@@ -35,11 +35,15 @@ import {
 } from "./job-filter.ts";
 import { type JobSnapshot, readEvictedJob, readJob, toJobView } from "./job-row.ts";
 
-/** Counting evicted completed, cancelled, or missed jobs stops at this total, which is then reported as a lower bound. */
+/**
+ * Counting evicted completed, cancelled, or missed jobs stops at this total, which is then reported as a lower bound.
+ */
 const maxCountedJobs = 1_000;
 /** The history batches to read even after the deadline, which a long scan of the state may have used up. */
 const minBatchCount = 16;
-/** A `job.list` response ends early once finding or reading its jobs has taken this long, or it has reached this size. */
+/**
+ * A `job.list` response ends early once finding or reading its jobs has taken this long, or it has reached this size.
+ */
 const findBudgetMs = 2_000;
 const readBudgetMs = 10_000;
 const maxPageBytes = 1024 * 1024;

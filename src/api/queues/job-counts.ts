@@ -1,9 +1,9 @@
 /**
  * Counts jobs by task, tenant, and state, so that reading a queue's counts doesn't depend on how many jobs it has.
  *
- * A runtime builds the counters in the background when it starts, and from then on, only the timers that change are recounted. Pending
- * jobs sit in sets ordered by due time, which gives the oldest waiting job, and lets a read find the jobs that have come due since the
- * last one.
+ * A runtime builds the counters in the background when it starts, and from then on, only the timers that change are
+ * recounted. Pending jobs sit in sets ordered by due time, which gives the oldest waiting job, and lets a read find the
+ * jobs that have come due since the last one.
  */
 
 import type { FinishedRun, HistorySource } from "../../core/model/history.ts";
@@ -45,7 +45,10 @@ export class TaskCounts {
   }
 }
 
-/** One tenant's evicted jobs of one task that died, or were missed for the same reason. `task` is undefined for other targets. */
+/**
+ * One tenant's evicted jobs of one task that died, or were missed for the same reason. `task` is undefined for other
+ * targets.
+ */
 export interface EvictedFailures {
   readonly tenant: Tenant;
   readonly task: string | undefined;
@@ -99,7 +102,10 @@ export class JobCounts {
     this.#initialCount = this.#countAll();
   }
 
-  /** Returns the counters as of `nowMs()`, for every task that has unfinished or dead jobs. Read them before the next `await`. */
+  /**
+   * Returns the counters as of `nowMs()`, for every task that has unfinished or dead jobs. Read them before the next
+   * `await`.
+   */
   async read(history: HistorySource, nowMs: () => number): Promise<readonly TaskCounts[]> {
     await this.#initialCount;
     await this.#countEvicted(history, nowMs);

@@ -1,4 +1,7 @@
-/** Handlers for the operations that inspect, pause, and update queues. Without a tenant, they apply to every tenant's jobs. */
+/**
+ * Handlers for the operations that inspect, pause, and update queues. Without a tenant, they apply to every tenant's
+ * jobs.
+ */
 
 import { parseGroup } from "../../core/model/group.ts";
 import { noTenant, parseName, splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
@@ -40,7 +43,10 @@ export async function listQueues(context: QueryContext, input: InputOf<"queue.li
   return [...queues.keys()].sort().map((name) => viewQueue(context.engine, name, tenant, queues.get(name)));
 }
 
-/** Returns every queue's counts across all tenants, with the earliest due time of any job that isn't running. That may be in the future. */
+/**
+ * Returns every queue's counts across all tenants, with the earliest due time of any job that isn't running. That may
+ * be in the future.
+ */
 export async function summarizeQueues(context: QueryContext) {
   return Array.from(await findQueues(context, null, true), ([name, contents]) => {
     const { waiting, scheduled, running, retrying, dead, isPaused } = viewQueue(context.engine, name, null, contents);
@@ -146,7 +152,8 @@ async function changeQueue(
     const receipt = call?.progressReceipt(() => null);
     const { kind } = await engine.logWriter.submit(record, undefined, receipt);
 
-    // Starts that were proposed under the old settings may follow the record. Wait for them, so that none appears after we respond.
+    // Starts that were proposed under the old settings may follow the record. Wait for them, so that none appears after
+    // we respond.
     await engine.logWriter.caughtUp();
     return describe(kind !== "rejected");
   });

@@ -1,8 +1,9 @@
 /**
  * Resumable event feeds for HTTP clients. Each feed is a cursor on the event ring.
  *
- * An event's ID is its position in the log, so it's the same after a restart and on every cluster node. A client that reconnects resumes
- * from the ring if it can. Older events are replayed from the journal, in a single pass for all clients that reconnect together.
+ * An event's ID is its position in the log, so it's the same after a restart and on every cluster node. A client that
+ * reconnects resumes from the ring if it can. Older events are replayed from the journal, in a single pass for all
+ * clients that reconnect together.
  */
 
 import { isInScope, splitScopedId } from "../../core/model/ids.ts";
@@ -40,7 +41,10 @@ export interface ReplayRange {
 /** Replays the events of a range of log entries, oldest first. */
 export type Replay = (range: ReplayRange, onEvent: (event: JournalEvent) => void, signal: AbortSignal) => Promise<void>;
 
-/** How long recent events stay in the ring after the last client disconnects, so that a quick reconnect doesn't need a replay. */
+/**
+ * How long recent events stay in the ring after the last client disconnects, so that a quick reconnect doesn't need a
+ * replay.
+ */
 export const reconnectWindowMs = 60_000;
 const maxBatchSize = 1_000;
 

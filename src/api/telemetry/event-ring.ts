@@ -1,9 +1,9 @@
 /**
  * The buffer between a runtime and its remote event subscribers, on the socket and over HTTP.
  *
- * Each event is stored once, and each subscriber has a cursor. The ring holds an event only until every cursor that wants it has moved past
- * it. When it's full, it evicts the oldest event and reports that to each cursor that still wanted it. A slow subscriber therefore never
- * delays the engine or another subscriber.
+ * Each event is stored once, and each subscriber has a cursor. The ring holds an event only until every cursor that
+ * wants it has moved past it. When it's full, it evicts the oldest event and reports that to each cursor that still
+ * wanted it. A slow subscriber therefore never delays the engine or another subscriber.
  */
 
 import { wellFormed } from "../../core/model/logged-error.ts";
@@ -54,7 +54,9 @@ export interface Subscriber {
   readonly accepts?: (event: RingEvent) => boolean;
   /** Drop the oldest unread event when there are more than this many, even if the ring has room. */
   readonly maxBacklog?: number;
-  /** Called when there are events to read, possibly while the engine is in the middle of a log entry. Must not throw. */
+  /**
+   * Called when there are events to read, possibly while the engine is in the middle of a log entry. Must not throw.
+   */
   readonly onEvent?: () => void;
   /** Called, in order, for each event that's dropped unread. */
   readonly onDrop: (event: RingEvent) => void;

@@ -1,6 +1,6 @@
 /**
- * Implements `runtime.metrics`: metrics for the engine, each recurring timer, and each task. Jobs have no series of their own, because a
- * series per job ID would explode Prometheus's cardinality.
+ * Implements `runtime.metrics`: metrics for the engine, each recurring timer, and each task. Jobs have no series of
+ * their own, because a series per job ID would explode Prometheus's cardinality.
  */
 
 import type { Health } from "../../core/health/health.ts";
@@ -51,8 +51,8 @@ const catchUpTimeoutMs = 1_000;
 type MetricsContext = QueryContext & Pick<ServedRuntime, "cluster">;
 
 /**
- * Collects the metrics. With a `tenant`, only those for its timers and their tasks. A follower reports the leader's gauges, but its own
- * counters, which would otherwise jump at each failover.
+ * Collects the metrics. With a `tenant`, only those for its timers and their tasks. A follower reports the leader's
+ * gauges, but its own counters, which would otherwise jump at each failover.
  */
 export async function collectMetrics(context: MetricsContext, input: InputOf<"runtime.metrics">): Promise<Metric[]> {
   // Start counting now, not once the leader has responded.
@@ -245,8 +245,8 @@ interface Candidates {
 }
 
 /**
- * Scans all timers, and picks the tasks and timers that get series. Tenants take turns, so that one can't crowd out the others. Within a
- * tenant, tagged timers come first, then failing ones.
+ * Scans all timers, and picks the tasks and timers that get series. Tenants take turns, so that one can't crowd out the
+ * others. Within a tenant, tagged timers come first, then failing ones.
  */
 async function selectSeries(engine: Engine, tenant: TenantScope, maxTimers: number) {
   const { state, scheduler, clock } = engine;
@@ -329,7 +329,10 @@ function mayBeFailing({ timers }: Engine["state"], timerIndex: number): boolean 
   );
 }
 
-/** Returns the timers that haven't succeeded since their last dead run. If the history is inconclusive, a timer counts as failing. */
+/**
+ * Returns the timers that haven't succeeded since their last dead run. If the history is inconclusive, a timer counts
+ * as failing.
+ */
 async function confirmFailing(
   { state: { timers } }: Engine,
   maybeFailing: readonly number[],
@@ -509,8 +512,8 @@ async function timerMetrics(
 const lastRunCaches = new WeakMap<Stats, Map<string, { readonly count: number; readonly atMs: number }>>();
 
 /**
- * Finds the latest successful or dead runs for one response. The state has only a timer's last result, so earlier ones come from the
- * history.
+ * Finds the latest successful or dead runs for one response. The state has only a timer's last result, so earlier ones
+ * come from the history.
  */
 class LastRuns {
   readonly #context: QueryContext;
@@ -525,8 +528,9 @@ class LastRuns {
   }
 
   /**
-   * Returns when a run matching `filter` last had this outcome: 0 if none is known, or undefined if there was no time to search. A nonzero
-   * `knownMs` makes the search unnecessary. Otherwise the history is searched again whenever `count` changes.
+   * Returns when a run matching `filter` last had this outcome: 0 if none is known, or undefined if there was no time
+   * to search. A nonzero `knownMs` makes the search unnecessary. Otherwise the history is searched again whenever
+   * `count` changes.
    */
   async find(
     outcome: "SUCCEEDED" | "DEAD",

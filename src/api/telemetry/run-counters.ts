@@ -1,4 +1,7 @@
-/** Counts runs for stats and metrics. It consumes log records rather than events, which keeps the cost to tens of nanoseconds each. */
+/**
+ * Counts runs for stats and metrics. It consumes log records rather than events, which keeps the cost to tens of
+ * nanoseconds each.
+ */
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import { countOf, durationUsOf, Kind, type LogRecord, startsAttempt } from "../../core/model/record.ts";

@@ -72,8 +72,8 @@ export interface TenantStats {
 }
 
 /**
- * A non-cumulative histogram. Each count covers the values above the previous bound, up to and including its own. The last count is the
- * overflow.
+ * A non-cumulative histogram. Each count covers the values above the previous bound, up to and including its own. The
+ * last count is the overflow.
  */
 export interface Histogram {
   readonly bounds: readonly number[];

@@ -1,9 +1,9 @@
 /**
- * Implements the `stats` stream, which sends a sample once a second. Nothing is counted while there are no clients, and all clients share
- * the same counters.
+ * Implements the `stats` stream, which sends a sample once a second. Nothing is counted while there are no clients, and
+ * all clients share the same counters.
  *
- * Counts by state come from a scan of the timers, limited to `maxFirstScanMs` per second for the first scan and less afterward. With many
- * timers a scan takes several seconds, and `isComplete` is false until the first one completes.
+ * Counts by state come from a scan of the timers, limited to `maxFirstScanMs` per second for the first scan and less
+ * afterward. With many timers a scan takes several seconds, and `isComplete` is false until the first one completes.
  */
 
 import { finishedStates } from "../../core/model/outcome.ts";

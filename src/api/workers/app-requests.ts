@@ -63,8 +63,8 @@ const maxCachedDefinitionLength = 1_000;
 
 /**
  * Packs a registration for the socket as `[id, definition, atMs, payload, ageMs, isOutboxRow, isDeclared, tags,
- * traceparent, group, isCoalesced, omitsMisfire, dependsOn]`. It sends `ageMs`, the time since the call, because the runtime's clock
- * may differ.
+ * traceparent, group, isCoalesced, omitsMisfire, dependsOn]`. It sends `ageMs`, the time since the call, because the
+ * runtime's clock may differ.
  */
 export function packRegistration(registration: Registration, nowMs: number): readonly unknown[] {
   const { id, definition, atMs, payload, isOutboxRow = false, isDeclared = false } = registration;

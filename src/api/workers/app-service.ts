@@ -1,6 +1,6 @@
 /**
- * Handles requests from attached apps, which execute callbacks and tasks on behalf of this runtime. An app opens one link, registers its
- * timers and tasks, reports that it's ready, and then receives runs.
+ * Handles requests from attached apps, which execute callbacks and tasks on behalf of this runtime. An app opens one
+ * link, registers its timers and tasks, reports that it's ready, and then receives runs.
  *
  * | method         | parameters                   | effect                                                           |
  * | -------------- | ---------------------------- | ---------------------------------------------------------------- |
@@ -49,11 +49,17 @@ export interface AppServiceOptions {
   readonly commands: Commands;
   readonly output: OutputSink;
   readonly logger: Logger;
-  /** Whether this runtime spawned the app with this key. An earlier supervisor's app is about to exit, so it gets no new runs. */
+  /**
+   * Whether this runtime spawned the app with this key. An earlier supervisor's app is about to exit, so it gets no new
+   * runs.
+   */
   readonly isOwn?: ((key: string) => boolean) | undefined;
   /** Called when an app that this runtime spawned is ready. `key` is the key it was spawned with. */
   readonly onReady?: ((key: string) => void) | undefined;
-  /** Called when a spawned app is stuck in a handler that should have stopped. Other apps simply have their connection closed. */
+  /**
+   * Called when a spawned app is stuck in a handler that should have stopped. Other apps simply have their connection
+   * closed.
+   */
   readonly onBlocked?: ((key: string) => void) | undefined;
 }
 
@@ -256,7 +262,10 @@ export class AppService {
     return commands.scheduleOnce(registration, attach, requestId);
   }
 
-  /** Registers the app's callbacks, and returns the IDs that aren't in the state or belong to cancelled recurring timers. */
+  /**
+   * Registers the app's callbacks, and returns the IDs that aren't in the state or belong to cancelled recurring
+   * timers.
+   */
   #register(ids: readonly string[], connection: Connection): object {
     const { engine } = this.#options;
     const { timers } = engine.state;
@@ -275,8 +284,8 @@ export class AppService {
 }
 
 /**
- * A delay counts from the call, but a request's age leaves out its time in transit, which varies. This keeps a delay from beginning before
- * that of the app's previous call. It only ever postpones, and never past the request's arrival.
+ * A delay counts from the call, but a request's age leaves out its time in transit, which varies. This keeps a delay
+ * from beginning before that of the app's previous call. It only ever postpones, and never past the request's arrival.
  */
 function keepInCallOrder(registration: Registration, connection: Connection, nowMs: number): Registration {
   const { schedule } = registration.definition;

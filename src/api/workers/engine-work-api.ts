@@ -71,14 +71,18 @@ export class EngineWorkApi {
     this.#pollers.close();
   }
 
-  /** Registers a worker or updates its registration. Rejects if it's invalid or can't be written, or with `KRON_WORKERS_FULL`. */
+  /**
+   * Registers a worker or updates its registration. Rejects if it's invalid or can't be written, or with
+   * `KRON_WORKERS_FULL`.
+   */
   async registerWorker(worker: WorkerRegistration): Promise<void> {
     await this.#workers.register(worker);
   }
 
   /**
-   * Renews a worker's leases. If `holds` lists the worker's run IDs, other runs aren't renewed, because the worker never received their
-   * claims. Rejects with `KRON_PAYLOAD_INVALID` if the progress is too large, but renews the leases regardless.
+   * Renews a worker's leases. If `holds` lists the worker's run IDs, other runs aren't renewed, because the worker
+   * never received their claims. Rejects with `KRON_PAYLOAD_INVALID` if the progress is too large, but renews the
+   * leases regardless.
    */
   async heartbeat(
     workerId: string,
@@ -106,7 +110,10 @@ export class EngineWorkApi {
     return { known: worker !== undefined, stop: [...stopping, ...lost] };
   }
 
-  /** Saves an attempt's cursor. Resolves to undefined if the worker no longer holds the attempt. Rejects with `KRON_PAYLOAD_INVALID`. */
+  /**
+   * Saves an attempt's cursor. Resolves to undefined if the worker no longer holds the attempt. Rejects with
+   * `KRON_PAYLOAD_INVALID`.
+   */
   async saveCursor(tenant: Tenant, request: CursorRequest): Promise<CursorResponse | undefined> {
     const { workerRegistry, output, state } = this.#engine;
     const { workerId, runId, fencingToken, cursor, sequence } = request;
@@ -135,8 +142,9 @@ export class EngineWorkApi {
   }
 
   /**
-   * Claims up to `max` runs of the given tasks, subject to their queues' order and limits. If none are waiting, resolves when the first one
-   * arrives, or with no runs after `waitMs`. Unknown workers are registered, unless `autoRegister` is false.
+   * Claims up to `max` runs of the given tasks, subject to their queues' order and limits. If none are waiting,
+   * resolves when the first one arrives, or with no runs after `waitMs`. Unknown workers are registered, unless
+   * `autoRegister` is false.
    */
   async claim(request: ClaimRequest): Promise<readonly Claim[]> {
     const { workerId, tenant, signal } = request;
@@ -151,8 +159,8 @@ export class EngineWorkApi {
   }
 
   /**
-   * Records attempt results, and returns whether each was accepted, in order. An undefined `tenant` covers all tenants. Repeating a
-   * `requestId` returns the same results.
+   * Records attempt results, and returns whether each was accepted, in order. An undefined `tenant` covers all tenants.
+   * Repeating a `requestId` returns the same results.
    */
   async report(
     workerId: string,
@@ -221,7 +229,10 @@ class ReportRecorder {
     this.#resultRecorder = engine.results;
   }
 
-  /** Rejects if the log doesn't accept the records, in which case the worker must report again. `worker` is 0 for an unknown worker. */
+  /**
+   * Rejects if the log doesn't accept the records, in which case the worker must report again. `worker` is 0 for an
+   * unknown worker.
+   */
   async record(
     worker: number,
     scope: TenantScope,
@@ -254,8 +265,9 @@ class ReportRecorder {
   }
 
   /**
-   * Returns what earlier requests with this ID have already done. A request can span several log entries, and only some of them may have
-   * been written. Each entry is recorded as a numbered part, and a retry continues with the next number.
+   * Returns what earlier requests with this ID have already done. A request can span several log entries, and only some
+   * of them may have been written. Each entry is recorded as a numbered part, and a retry continues with the next
+   * number.
    */
   #findEarlierParts(requestId: string): { readonly runs: readonly number[]; readonly parts: number } {
     const { requests } = this.#engine.state;
@@ -267,7 +279,10 @@ class ReportRecorder {
     }
   }
 
-  /** Returns the reported attempt's lease, or the reason for rejecting the report. If several reasons apply, the first check wins. */
+  /**
+   * Returns the reported attempt's lease, or the reason for rejecting the report. If several reasons apply, the first
+   * check wins.
+   */
   #checkReport(worker: number, scope: TenantScope, { runId, fencingToken }: Report): WorkerLease | RejectionReason {
     const { workerRegistry, state } = this.#engine;
     const runNumber = parseRunId(runId) ?? 0;
@@ -277,7 +292,10 @@ class ReportRecorder {
     return scope !== undefined && state.timers.tenantOf(run.timerIndex) !== scope ? "other-tenant" : verdict;
   }
 
-  /** This bypasses `LeaseTable.complete`: if the log rejects the record, the lease must stay active so the worker can report again. */
+  /**
+   * This bypasses `LeaseTable.complete`: if the log rejects the record, the lease must stay active so the worker can
+   * report again.
+   */
   #recordOf(lease: WorkerLease, report: Report): Omit<PendingResult, "at"> {
     const { spec, stopReason } = lease;
     const { run, fencingToken: token } = spec;
@@ -286,7 +304,8 @@ class ReportRecorder {
     try {
       recordOutput(this.#engine, lease.spec, report);
     } catch (error) {
-      // Invalid progress is dropped. Rejecting the request would lose every result in it, and those jobs would run again.
+      // Invalid progress is dropped. Rejecting the request would lose every result in it, and those jobs would run
+      // again.
       if (!isKronError(error, "KRON_PAYLOAD_INVALID")) throw error;
     }
 
@@ -368,7 +387,9 @@ function* chunksOf(pendingResults: readonly PendingResult[]): Generator<readonly
   if (chunk.length > 0) yield chunk;
 }
 
-/** Converts a worker's error or snooze to what an in-process handler would have thrown, truncated to the log's limits. */
+/**
+ * Converts a worker's error or snooze to what an in-process handler would have thrown, truncated to the log's limits.
+ */
 function loggedErrorOf({ outcome, error, snoozeMs = 0 }: Report): LoggedError {
   if (outcome === "snoozed") return toLoggedError(new SnoozeError(snoozeMs));
   const { name = "Error", message = "The worker didn't report an error message", stack, code, details } = error ?? {};

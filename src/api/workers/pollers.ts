@@ -1,6 +1,6 @@
 /**
- * Serves workers' long polls: immediately if runs are waiting, otherwise as soon as one is due. The scheduler signals which tasks have
- * jobs waiting, and the longest-waiting worker gets one in the same event loop iteration.
+ * Serves workers' long polls: immediately if runs are waiting, otherwise as soon as one is due. The scheduler signals
+ * which tasks have jobs waiting, and the longest-waiting worker gets one in the same event loop iteration.
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
@@ -18,7 +18,10 @@ import type { KronError } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
 import type { Claim } from "../contract/work-api.ts";
 
-/** A response stops taking runs once its payloads reach this size. Clients accept 32 MiB of JSON, which can be six times as large. */
+/**
+ * A response stops taking runs once its payloads reach this size. Clients accept 32 MiB of JSON, which can be six times
+ * as large.
+ */
 const maxClaimBytes = 1024 * 1024;
 
 /** The tasks and tenants that a worker serves. */
@@ -64,8 +67,8 @@ export class Pollers {
   }
 
   /**
-   * Claims up to `max` attempts for the worker. Resolves with none if no run arrives in time or the signal is aborted. Repeating a request
-   * ID returns the same attempts, if the worker still holds them.
+   * Claims up to `max` attempts for the worker. Resolves with none if no run arrives in time or the signal is aborted.
+   * Repeating a request ID returns the same attempts, if the worker still holds them.
    */
   poll(request: PollRequest): Promise<readonly Claim[]> {
     return new Promise((resolve, reject) => {

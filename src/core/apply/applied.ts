@@ -28,12 +28,18 @@ export interface Accepted {
 /** The outcome of applying one record. Most run records return the updated run. */
 export type Outcome = Run | TimerOutcome | Rejection | Accepted;
 
-/** The effects of an entry: each record's outcome, and the timer indexes and runs that changed. The lists may contain duplicates. */
+/**
+ * The effects of an entry: each record's outcome, and the timer indexes and runs that changed. The lists may contain
+ * duplicates.
+ */
 export interface Applied {
   readonly outcomes: Outcome[];
   readonly timerIndexes: number[];
   readonly runs: Run[];
-  /** Running runs that were cancelled, or whose job was paused. They aren't in `runs`, because their state hasn't changed. */
+  /**
+   * Running runs that were cancelled, or whose job was paused. They aren't in `runs`, because their state hasn't
+   * changed.
+   */
   readonly runsToStop: Run[];
   /** Indexes of timers that have finished and have no live runs left. */
   readonly evictable: number[];
@@ -56,7 +62,10 @@ export function rejected(code: KronErrorCode, reason: string): Rejection {
   return { kind: "rejected", code, reason };
 }
 
-/** Resolves a record's timer reference, which may be `previousTimer`, to a timer index. Returns undefined if there's no such timer. */
+/**
+ * Resolves a record's timer reference, which may be `previousTimer`, to a timer index. Returns undefined if there's no
+ * such timer.
+ */
 export function resolveTimer(state: State, timer: number, { outcomes }: Applied): number | undefined {
   if (timer !== previousTimer) return state.timers.resolve(timer);
   const before = outcomes.at(-1);

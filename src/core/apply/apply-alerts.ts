@@ -1,11 +1,12 @@
 /**
  * The part of `apply` that raises alerts: notifications and `onDead` jobs.
  *
- * These jobs have no records of their own. `apply` creates each one while applying the record that caused it, using rules stored in the
- * state. That way the job is created exactly once, regardless of crashes and failovers.
+ * These jobs have no records of their own. `apply` creates each one while applying the record that caused it, using
+ * rules stored in the state. That way the job is created exactly once, regardless of crashes and failovers.
  *
- * No record tells us directly that a timer is late, a run is slow, or a problem has cleared. Those are deadlines derived from the state.
- * The leader writes `DEADLINES_PASSED` when one expires (`engine/maintenance/alert-scheduler.ts`), and `apply` rechecks it.
+ * No record tells us directly that a timer is late, a run is slow, or a problem has cleared. Those are deadlines
+ * derived from the state. The leader writes `DEADLINES_PASSED` when one expires
+ * (`engine/maintenance/alert-scheduler.ts`), and `apply` rechecks it.
  *
  * This file detects problems. `apply-notifications.ts` groups them into messages.
  */
@@ -260,8 +261,9 @@ export function lateAtMs(state: State, timerIndex: number): number {
 }
 
 /**
- * Returns the due time that a timer is late for, and its `expect.within`, or undefined if it isn't late at `nowMs`. This is the rule behind
- * `lateAtMs`, but it holds whether or not a notification rule subscribes to it, and after the timer has been reported.
+ * Returns the due time that a timer is late for, and its `expect.within`, or undefined if it isn't late at `nowMs`.
+ * This is the rule behind `lateAtMs`, but it holds whether or not a notification rule subscribes to it, and after the
+ * timer has been reported.
  */
 export function latenessOf(
   state: State,
@@ -291,13 +293,18 @@ function expectedByMs(state: State, timerIndex: number): number {
   return expectedSinceMs(state, timerIndex) + jitterMs + expectMs;
 }
 
-/** Returns the start of the window in which a success is expected. If the timer came due mid-run, that's the end of that run. */
+/**
+ * Returns the start of the window in which a success is expected. If the timer came due mid-run, that's the end of that
+ * run.
+ */
 function expectedSinceMs({ timers }: State, timerIndex: number): number {
   const dueMs = Math.max(timers.nextAtMs.get(timerIndex), timers.anchorMs.get(timerIndex));
   return timers.expectedMs.get(timerIndex) || Math.max(dueMs, timers.lastFinishedAtMs.get(timerIndex));
 }
 
-/** Call when the occurrence at `dueMs` becomes a run or is missed. With `expect`, this opens the window for a success. */
+/**
+ * Call when the occurrence at `dueMs` becomes a run or is missed. With `expect`, this opens the window for a success.
+ */
 function expectSuccess(state: State, timerIndex: number, dueMs: number): void {
   const { timers } = state;
   const expectedMs = timers.expectedMs.get(timerIndex);
@@ -306,7 +313,10 @@ function expectSuccess(state: State, timerIndex: number, dueMs: number): void {
   timers.expectedMs.set(timerIndex, state.definitionOf(timerIndex).expectMs === undefined ? 0 : sinceMs);
 }
 
-/** Call when occurrences are skipped, or missed because of a user's change. No success is expected for them, only for a live run. */
+/**
+ * Call when occurrences are skipped, or missed because of a user's change. No success is expected for them, only for a
+ * live run.
+ */
 function waiveExpectation(state: State, timerIndex: number, [kind]: LogRecord): void {
   const { timers } = state;
   const hasRun = kind === Kind.RUN_SKIPPED_OVERLAP || timers.liveRuns.get(timerIndex) > 0;
@@ -355,7 +365,10 @@ export function slowAtMs(state: State, run: Run): number {
   return longestMs === 0 ? Number.POSITIVE_INFINITY : run.startedAtMs + longestMs + Math.max(longestMs, slowMarginMs);
 }
 
-/** Returns the duration of the longest successful run, or 0 if there hasn't been one. For a job, that's across all of its task's jobs. */
+/**
+ * Returns the duration of the longest successful run, or 0 if there hasn't been one. For a job, that's across all of
+ * its task's jobs.
+ */
 function longestMsOf(state: State, timerIndex: number): number {
   if (state.definitionOf(timerIndex).notification !== undefined) return 0;
   const task = taskOfJob(state, timerIndex);

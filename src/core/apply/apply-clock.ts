@@ -1,11 +1,12 @@
 /**
  * The part of `apply` for a clock that is behind.
  *
- * A deadline computed from a clock that is earlier than the log ("in 30 days", "retry in an hour") is provisional: its distance from the clock is right, but its
- * date isn't. We track these deadlines and move them whenever the clock moves, so correcting the clock doesn't make them overdue. Deadlines
- * from before the clock was distrusted never move.
+ * A deadline computed from a clock that is earlier than the log ("in 30 days", "retry in an hour") is provisional: its
+ * distance from the clock is right, but its date isn't. We track these deadlines and move them whenever the clock
+ * moves, so correcting the clock doesn't make them overdue. Deadlines from before the clock was distrusted never move.
  *
- * A clock that's behind but later than the log only shows itself when it's set. We then find the delays by when they started.
+ * A clock that's behind but later than the log only shows itself when it's set. We then find the delays by when they
+ * started.
  */
 
 import {
@@ -56,7 +57,8 @@ export function applyClock(state: State, atMs: number, record: ClockDistrusted |
   state.untrustedClock = undefined;
   if (untrustedClock === undefined || state.format < 2) return;
 
-  // Runs that finished in the meantime are dated `untilMs`, and their retention starts now. The record number 0 matches no delay.
+  // Runs that finished in the meantime are dated `untilMs`, and their retention starts now. The record number 0 matches
+  // no delay.
   const { untilMs } = untrustedClock;
   if (atMs > untilMs) state.clockCorrections = withCorrection(state.clockCorrections, [untilMs, untilMs, atMs, 0]);
   else undoCorrections(state, atMs, untilMs - atMs, applied);
@@ -85,7 +87,10 @@ function undoCorrections(state: State, atMs: number, aheadMs: number, applied: A
   }
 }
 
-/** Finds the delays that were in progress at `atMs`, and that started at or after `sinceMs` and before the record numbered `record`. */
+/**
+ * Finds the delays that were in progress at `atMs`, and that started at or after `sinceMs` and before the record
+ * numbered `record`.
+ */
 function findDelays(state: State, sinceMs: number, atMs: number, record: number): Deadlines {
   const isInProgress = (startMs: number, dueMs: number): boolean =>
     startMs >= sinceMs && startMs <= atMs && dueMs > atMs;
@@ -121,7 +126,9 @@ export function* delayedTimers(state: State): Iterable<readonly [timerIndex: num
   }
 }
 
-/** Whether this is a cron timer that was scheduled by the distrusted clock. It can't run until we know the time of day. */
+/**
+ * Whether this is a cron timer that was scheduled by the distrusted clock. It can't run until we know the time of day.
+ */
 export function awaitsTrustedClock(state: State, timerIndex: number): boolean {
   return (
     state.untrustedClock?.timers.has(timerIndex) === true &&
@@ -162,8 +169,8 @@ export function trackProvisional(
 
   const { timerIndex } = outcome;
   const { anchorMs, lastScheduledAtMs } = state.timers;
-  // An imported timer brings its own anchor, and a recurring timer continues after its last occurrence, so neither depends on this clock.
-  // Nor does an interval that counts from `starts`.
+  // An imported timer brings its own anchor, and a recurring timer continues after its last occurrence, so neither
+  // depends on this clock. Nor does an interval that counts from `starts`.
   const { schedule, startsMs = 0 } = state.definitionOf(timerIndex);
   const lastMs = schedule.kind === "after" ? 0 : lastScheduledAtMs.get(timerIndex);
   const fromMs = Math.max(anchorMs.get(timerIndex), lastMs, schedule.kind === "every" ? startsMs : 0);

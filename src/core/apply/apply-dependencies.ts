@@ -1,9 +1,10 @@
 /**
  * The part of `apply` that blocks and releases jobs that have dependencies. See `DependentPhase` for the terms.
  *
- * The record that finishes a job also releases its dependents, and the record that retries it also blocks the failed ones again, so no
- * crash can come in between. A death adds a history row and an event, and one failure can cause any number of them, so each has a record of
- * its own. The state lists the ones that are owed in `DependencyTable.failing`, and whichever process leads writes them in batches.
+ * The record that finishes a job also releases its dependents, and the record that retries it also blocks the failed
+ * ones again, so no crash can come in between. A death adds a history row and an event, and one failure can cause any
+ * number of them, so each has a record of its own. The state lists the ones that are owed in `DependencyTable.failing`,
+ * and whichever process leads writes them in batches.
  *
  * Nothing here may depend on the order of a job's dependents, which differs after loading a snapshot.
  */
@@ -59,7 +60,10 @@ export function checkDependencies(state: State, records: readonly LogRecord[]): 
   return checkCycles(state, [...requested.keys()].filter(isReused), requested);
 }
 
-/** Returns a rejection if retrying a job would make it wait for itself, because IDs have been reused since it was withdrawn. */
+/**
+ * Returns a rejection if retrying a job would make it wait for itself, because IDs have been reused since it was
+ * withdrawn.
+ */
 export function checkRetryCycle(state: State, timerIndex: number): Rejection | undefined {
   const dependent = state.dependencies.get(timerIndex);
   if (dependent?.phase !== "withdrawn") return undefined;
@@ -68,7 +72,10 @@ export function checkRetryCycle(state: State, timerIndex: number): Rejection | u
   return isAwaited(state, id) ? checkCycles(state, [id], new Map([[id, awaitedIdsOf(dependent)]])) : undefined;
 }
 
-/** A depth-first search from `startIds`, in which `requested` overrides the state. It's iterative because chains can be long. */
+/**
+ * A depth-first search from `startIds`, in which `requested` overrides the state. It's iterative because chains can be
+ * long.
+ */
 function checkCycles(
   state: State,
   startIds: readonly string[],
@@ -158,7 +165,10 @@ function toStored({ id, status, row }: Dependency) {
   return [id, status, row] as const;
 }
 
-/** Call after a record has changed a timer. If that finished or restarted a job, this updates its own phase and its dependents. */
+/**
+ * Call after a record has changed a timer. If that finished or restarted a job, this updates its own phase and its
+ * dependents.
+ */
 export function updateDependencies(change: TimerChange, { 0: kind }: LogRecord): void {
   const { state, timerIndex } = change;
   const isRetry = kind === Kind.RUN_REOPENED || kind === Kind.RUN_TRIGGERED;
@@ -243,12 +253,18 @@ function reportMoved({ timerIndex, applied }: TimerChange): void {
   applied.movedDependents.push(timerIndex);
 }
 
-/** Whether `RUN_DEPENDENCY_FAILED` applies to a job once a dependency has failed. A follow-up waits for the active run to finish. */
+/**
+ * Whether `RUN_DEPENDENCY_FAILED` applies to a job once a dependency has failed. A follow-up waits for the active run
+ * to finish.
+ */
 export function canFail({ timers }: State, { phase, on, timerIndex }: Dependent): boolean {
   return phase === "blocked" && on === "completed" && timers.runningRuns.get(timerIndex) === 0;
 }
 
-/** Returns the error for a dependent that has a failed dependency. The message names the root cause, so a whole chain shares it. */
+/**
+ * Returns the error for a dependent that has a failed dependency. The message names the root cause, so a whole chain
+ * shares it.
+ */
 export function dependencyErrorOf({ timers, dependencies }: State, dependent: Dependent): LoggedError {
   const hasFailed = ({ status }: Dependency): boolean => isFinishedStatus(status) && status !== Status.COMPLETED;
   const { id, status } = dependent.dependencies.find(hasFailed) as Dependency;

@@ -44,7 +44,8 @@ export function removeTimer(state: State, id: string, applied: Applied): Rejecti
 
   const mayHaveDied = tombstone !== undefined || state.timers.deadCount.get(timerIndex as number) > 0;
   if (timerIndex !== undefined) {
-    // If an earlier record in this entry touched the timer, it must still exist when that record's outcome is processed.
+    // If an earlier record in this entry touched the timer, it must still exist when that record's outcome is
+    // processed.
     if (!state.evictable.has(timerIndex) || applied.timerIndexes.includes(timerIndex)) {
       return rejected("KRON_CONFLICT", "the timer has changed");
     }

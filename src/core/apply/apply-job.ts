@@ -1,14 +1,14 @@
 /**
  * The part of `apply` that manages a job's pending run. See docs/guide/lifecycle.md for the rules.
  *
- * A job has at most one active run and one pending run, and its state derives from them. A million jobs may be waiting, so a pending run
- * takes one of two forms:
+ * A job has at most one active run and one pending run, and its state derives from them. A million jobs may be waiting,
+ * so a pending run takes one of two forms:
  *
  * - Until it starts, it's only a due time in the job's `nextAtMs` column.
  * - Once it has started, or has needed a run ID, it's a `Run` that's waiting or retrying.
  *
- * Records say what the caller asked for, and the functions here decide what that means in the job's current state. A request that races
- * with the start or end of an attempt therefore has the same effect on every node.
+ * Records say what the caller asked for, and the functions here decide what that means in the job's current state. A
+ * request that races with the start or end of an attempt therefore has the same effect on every node.
  */
 
 import { isFinishedStatus, Status } from "../model/outcome.ts";
@@ -49,8 +49,8 @@ function pendingRunOf({ runs }: State, timerIndex: number): Run | undefined {
 }
 
 /**
- * Requests a run at `dueMs`. A pending run that hasn't started is reused, and rescheduled unless `keepsDueTime` is set. Otherwise the job
- * gets a new pending run. Returns the runs that it supersedes.
+ * Requests a run at `dueMs`. A pending run that hasn't started is reused, and rescheduled unless `keepsDueTime` is set.
+ * Otherwise the job gets a new pending run. Returns the runs that it supersedes.
  */
 export function requestRun(job: TimerChange, dueMs: number, keepsDueTime: boolean): readonly Run[] {
   if (unstartedDueMs(job.state, job.timerIndex) === undefined) return addPendingRun(job, dueMs, keepsDueTime);
@@ -58,7 +58,10 @@ export function requestRun(job: TimerChange, dueMs: number, keepsDueTime: boolea
   return [];
 }
 
-/** Creates a pending run that supersedes the timer's existing runs, and returns those. Call it before replacing the payload. */
+/**
+ * Creates a pending run that supersedes the timer's existing runs, and returns those. Call it before replacing the
+ * payload.
+ */
 export function addPendingRun(job: TimerChange, dueMs: number, isCoalesced = false): readonly Run[] {
   const { state, atMs, timerIndex, applied } = job;
   setDueTime(job, dueMs);
@@ -73,8 +76,9 @@ export function addPendingRun(job: TimerChange, dueMs: number, isCoalesced = fal
 }
 
 /**
- * Call when a run is released. A request with `unique: "waiting"` may have superseded it because it looked like it was running, when it
- * was only prefetched. If so, the run takes that request's place, as if it had been waiting all along: new payload, same place in line.
+ * Call when a run is released. A request with `unique: "waiting"` may have superseded it because it looked like it was
+ * running, when it was only prefetched. If so, the run takes that request's place, as if it had been waiting all along:
+ * new payload, same place in line.
  */
 export function absorbCoalescedRun({ timers, runs }: State, run: Run): void {
   const { timerIndex, cancellation } = run;
@@ -96,7 +100,9 @@ export function movePendingRun(job: TimerChange, dueMs: number): void {
   else moveRun(job, run, dueMs);
 }
 
-/** Makes the pending run, if there is one, due no earlier than `dueMs`. Jobs that are postponed together stay in order. */
+/**
+ * Makes the pending run, if there is one, due no earlier than `dueMs`. Jobs that are postponed together stay in order.
+ */
 export function postponePendingRun(job: TimerChange, dueMs: number): void {
   const { state, timerIndex } = job;
   const { timers } = state;
@@ -127,8 +133,8 @@ function moveRun({ state, timerIndex, applied }: TimerChange, run: Run, dueMs: n
 }
 
 /**
- * A run's idempotency key normally comes from its due time, so that it's the same in every copy of the data. If an earlier run with this ID
- * may have used that time, the key comes from this record's number instead.
+ * A run's idempotency key normally comes from its due time, so that it's the same in every copy of the data. If an
+ * earlier run with this ID may have used that time, the key comes from this record's number instead.
  */
 function setDueTime({ state, atMs, timerIndex }: TimerChange, requestedMs: number): void {
   const { timers, tombstones } = state;
@@ -140,15 +146,18 @@ function setDueTime({ state, atMs, timerIndex }: TimerChange, requestedMs: numbe
   timers.setKeyedByRank(timerIndex, state.format > 1 && dueMs <= Math.max(lastMs, tombstones.usedThroughMs));
 }
 
-/** Call before dropping or lowering a timer's `lastScheduledAtMs`, so that no later job reuses one of its idempotency keys. */
+/**
+ * Call before dropping or lowering a timer's `lastScheduledAtMs`, so that no later job reuses one of its idempotency
+ * keys.
+ */
 export function retireDueTimes({ format, timers, tombstones }: State, timerIndex: number): void {
   if (format > 1)
     tombstones.usedThroughMs = Math.max(tombstones.usedThroughMs, timers.lastScheduledAtMs.get(timerIndex));
 }
 
 /**
- * Returns `requestedMs`, bumped to just after `lastMs` if necessary. A run's idempotency key comes from its due time, so no two runs may
- * share one. After a clock step back, the job doesn't wait for the clock.
+ * Returns `requestedMs`, bumped to just after `lastMs` if necessary. A run's idempotency key comes from its due time,
+ * so no two runs may share one. After a clock step back, the job doesn't wait for the clock.
  */
 export function unusedDueMs(requestedMs: number, lastMs: number, nowMs: number): number {
   return requestedMs === lastMs || (requestedMs < lastMs && lastMs <= nowMs) ? lastMs + 1 : requestedMs;
@@ -178,8 +187,8 @@ export function cancelJob(job: TimerChange, abort: boolean): readonly Run[] {
   const dueMs = timers.nextAtMs.get(timerIndex);
   if (dueMs !== 0) {
     cancelUnstartedRun(job, "timer-cancelled");
-    // Only a past due time is marked as used, since a future one would hide the last time that really was. A run that's cancelled
-    // before it's due therefore gets a fresh idempotency key if it's retried.
+    // Only a past due time is marked as used, since a future one would hide the last time that really was. A run that's
+    // cancelled before it's due therefore gets a fresh idempotency key if it's retried.
     const usedMs = dueMs <= atMs ? dueMs : 0;
     setReopenable(state, timerIndex, usedMs, timers.pendingKeyRun(timerIndex));
     timers.lastScheduledAtMs.set(timerIndex, Math.max(usedMs, timers.lastScheduledAtMs.get(timerIndex)));
@@ -204,7 +213,10 @@ export function cancelUnstartedRun({ state, atMs, timerIndex }: TimerChange, rea
   });
 }
 
-/** Pins the timer's current payload and dependencies to its unfinished runs, because the next ones belong to different work. */
+/**
+ * Pins the timer's current payload and dependencies to its unfinished runs, because the next ones belong to different
+ * work.
+ */
 export function pinPayload(state: State, timerIndex: number): void {
   let payload: EncodedValue | undefined;
   for (const run of state.runs.ofTimer(timerIndex)) {

@@ -1,10 +1,16 @@
-/** The part of `apply` that tracks which cluster nodes the leader has lost contact with, and sends notifications about them. */
+/**
+ * The part of `apply` that tracks which cluster nodes the leader has lost contact with, and sends notifications about
+ * them.
+ */
 
 import { Kind, type NodeChanged } from "../model/record.ts";
 import { type Accepted, type Rejection, rejected } from "./applied.ts";
 import { type ApplyContext, closeIncidents, markRecovering, report } from "./apply-notifications.ts";
 
-/** Applies one node record. A record that changes nothing is rejected, so each loss is reported once, whichever leaders notice it. */
+/**
+ * Applies one node record. A record that changes nothing is rejected, so each loss is reported once, whichever leaders
+ * notice it.
+ */
 export function applyNode(context: ApplyContext, [kind, node]: NodeChanged): Accepted | Rejection {
   const { state, atMs } = context;
   const { lostNodes } = state;

@@ -1,15 +1,17 @@
 /**
  * Turns the problems that `apply-alerts.ts` detects into notification jobs, and reports their recovery.
  *
- * A *subject* is what gets a line in a message: a timer, all of a tenant's jobs for one task, a health issue, or a cluster node.
- * A *group* is a series of notifications about up to `maxSubjects` subjects that share a rule, an event, and a cause.
- * Its first notification waits for the rule's `batchWindow`, and later ones are `repeat` apart. Until the limit on groups is reached, a new
- * subject starts another group rather than waiting for a repeat.
+ * A *subject* is what gets a line in a message: a timer, all of a tenant's jobs for one task, a health issue, or a
+ * cluster node. A *group* is a series of notifications about up to `maxSubjects` subjects that share a rule, an event,
+ * and a cause. Its first notification waits for the rule's `batchWindow`, and later ones are `repeat` apart. Until the
+ * limit on groups is reached, a new subject starts another group rather than waiting for a repeat.
  *
  * Invariants:
  * - Rules don't share groups or incidents, so one rule can't delay another.
- * - A group has at most one live job, and the number of groups is capped, so neither an alert storm nor a broken channel piles up jobs.
- * - Nothing is added to a notification after its first attempt, so receivers can deduplicate retries by idempotency key.
+ * - A group has at most one live job, and the number of groups is capped, so neither an alert storm nor a broken
+ *   channel piles up jobs.
+ * - Nothing is added to a notification after its first attempt, so receivers can deduplicate retries by idempotency
+ *   key.
  * - "Recovered" waits for any pending notification of the problem, and is withdrawn if the problem returns first.
  */
 
@@ -32,7 +34,9 @@ import { errorPattern } from "./error-pattern.ts";
 
 /** The upper limit for a rule's `batchWindow` and `repeat`. */
 export const maxRuleIntervalMs = 86_400_000;
-/** A task has recovered once no attempt has failed for this long after a success, and an issue once it has stayed clear. */
+/**
+ * A task has recovered once no attempt has failed for this long after a success, and an issue once it has stayed clear.
+ */
 const recoveryMs = 60_000;
 /** The longest interval between checks for whether a problem has been delivered, so that its recovery can follow. */
 const maxDeliveryCheckMs = 300_000;
@@ -149,7 +153,10 @@ function timerSubjectOf({ tenant, timerId, isNode, issue }: NotifiedTimer): stri
 
 // Recovery.
 
-/** Starts the countdown to "recovered" for the subject of `alert`, whose attempt with fencing token `token` has succeeded. */
+/**
+ * Starts the countdown to "recovered" for the subject of `alert`, whose attempt with fencing token `token` has
+ * succeeded.
+ */
 export function markRecovering(
   context: ApplyContext,
   alert: Pick<AlertEvent, "timer" | "isOneOff">,
@@ -215,7 +222,10 @@ export function reportRecoveries(context: ApplyContext): void {
   }
 }
 
-/** For each rule and subject with undelivered notifications, returns the time of their earliest event. Keyed like incidents. */
+/**
+ * For each rule and subject with undelivered notifications, returns the time of their earliest event. Keyed like
+ * incidents.
+ */
 function undeliveredSubjects(state: State): Map<string, number> {
   const earliestMs = new Map<string, number>();
   for (const group of state.alerts.groups.values()) {
@@ -233,7 +243,10 @@ function undeliveredSubjects(state: State): Map<string, number> {
   return earliestMs;
 }
 
-/** A late or slow job is listed under its task, so it waits for the task's notifications that are old enough to include it. */
+/**
+ * A late or slow job is listed under its task, so it waits for the task's notifications that are old enough to include
+ * it.
+ */
 function isUndelivered(
   undelivered: ReadonlyMap<string, number>,
   key: string,
@@ -248,9 +261,10 @@ function isUndelivered(
 }
 
 /**
- * Removes a subject that's failing again from any "recovered" notification that hasn't been delivered. `apply` can't cancel a job without a
- * record, so one that would be left empty carries `problem` instead. Returns true if that's enough to report the problem. After an attempt
- * it isn't, because the receiver may already have seen the job's idempotency key.
+ * Removes a subject that's failing again from any "recovered" notification that hasn't been delivered. `apply` can't
+ * cancel a job without a record, so one that would be left empty carries `problem` instead. Returns true if that's
+ * enough to report the problem. After an attempt it isn't, because the receiver may already have seen the job's
+ * idempotency key.
  */
 function withdrawRecovery(
   context: ApplyContext,
@@ -292,8 +306,9 @@ function withoutRecovery(facts: NotificationFacts, subject: string): Notificatio
 // Grouping.
 
 /**
- * Adds the event to a notification, creating one if necessary, and returns when that's due. If `isAfterRecovery`, a subject that fails
- * within `repeat` of its last report has relapsed. It's treated as new, because the channel's last word on it was "recovered".
+ * Adds the event to a notification, creating one if necessary, and returns when that's due. If `isAfterRecovery`, a
+ * subject that fails within `repeat` of its last report has relapsed. It's treated as new, because the channel's last
+ * word on it was "recovered".
  */
 function addToNotification(
   context: ApplyContext,
@@ -343,7 +358,9 @@ function addToNotification(
   return { dueMs: unsent.dueMs, isRelapse };
 }
 
-/** Prefers the group that already has the subject, then one that's about to be sent, then a new one, then any with room. */
+/**
+ * Prefers the group that already has the subject, then one that's about to be sent, then a new one, then any with room.
+ */
 function chooseGroup(
   context: ApplyContext,
   prefix: string,
@@ -456,7 +473,8 @@ function merge(facts: NotificationFacts, added: NotificationFacts): Notification
 // Notification jobs.
 
 /**
- * Call when a delivery attempt finishes. Once the job is finished, any events that arrived in the meantime become the next notification.
+ * Call when a delivery attempt finishes. Once the job is finished, any events that arrived in the meantime become the
+ * next notification.
  */
 export function onDeliveryAttempt(
   context: ApplyContext,
@@ -477,7 +495,8 @@ export function onDeliveryAttempt(
     const dueMs = Math.max(last.dueMs, startedAtMs);
     if (unsent === undefined || phase !== "finished") alerts.groups.set(key, { ...group, dueMs });
     else if (cancellation !== undefined && !alerts.rules.some(([, , ruleKey]) => ruleKey === last.ruleKey)) {
-      // A copied data directory cancels the notifications it inherits. Drop the unsent events too, or they'd go to the original's channel.
+      // A copied data directory cancels the notifications it inherits. Drop the unsent events too, or they'd go to the
+      // original's channel.
       alerts.groups.delete(key);
     } else {
       const next = { ...last, dueMs: Math.max(unsent.dueMs, dueMs + last.repeatMs) };
@@ -520,7 +539,10 @@ function setFacts({ state, atMs, applied }: ApplyContext, timerIndex: number, fa
   applyTimer(state, atMs, timerEdited({ timer: timers.reference(timerIndex), definition, payload: facts }), applied);
 }
 
-/** Creates a one-time timer as if by a `TIMER_CREATED` record. Does nothing if the ID is taken or the timer table is full. */
+/**
+ * Creates a one-time timer as if by a `TIMER_CREATED` record. Does nothing if the ID is taken or the timer table is
+ * full.
+ */
 export function createJob(
   { state, atMs, applied }: ApplyContext,
   id: string,

@@ -1,7 +1,8 @@
 /**
  * The part of `apply` that creates, starts, retries, and finishes runs.
  *
- * Hot paths destructure records as `{ 1: id }`, because `[, id]` goes through an iterator and takes V8 much longer to compile.
+ * Hot paths destructure records as `{ 1: id }`, because `[, id]` goes through an iterator and takes V8 much longer to
+ * compile.
  */
 
 import { assert, unreachable } from "../../primitives/assert.ts";
@@ -223,7 +224,9 @@ function reopen(
   return run;
 }
 
-/** Turns a blocked job's due time into a run. A future time isn't marked as used, for the same reason as in `cancelJob`. */
+/**
+ * Turns a blocked job's due time into a run. A future time isn't marked as used, for the same reason as in `cancelJob`.
+ */
 function takeBlockedRun(job: TimerChange): Run {
   const { state, atMs, timerIndex } = job;
   const dueMs = state.timers.nextAtMs.get(timerIndex);
@@ -271,7 +274,10 @@ function failDependent(state: State, atMs: number, [, timer]: RunDependencyFaile
 
 const timerCancelled = rejected("KRON_TIMER_STATE", "the timer is cancelled");
 
-/** A job has one run at a time. Unless its policy is `allow`, a recurring timer has at most one running attempt and one waiting run. */
+/**
+ * A job has one run at a time. Unless its policy is `allow`, a recurring timer has at most one running attempt and one
+ * waiting run.
+ */
 function checkOverlap(state: State, timerIndex: number, start: RunStart, worker: number): Rejection | undefined {
   const { timers } = state;
   const definition = state.definitionOf(timerIndex);
@@ -290,7 +296,8 @@ function checkOverlap(state: State, timerIndex: number, start: RunStart, worker:
 }
 
 /**
- * Checks that an attempt may start. Workers can only run tasks, attached apps can also run callbacks, and the timer may limit concurrency.
+ * Checks that an attempt may start. Workers can only run tasks, attached apps can also run callbacks, and the timer may
+ * limit concurrency.
  */
 function checkCanStart(
   state: State,
@@ -417,7 +424,10 @@ export function startAttempt(state: State, atMs: number, run: Run, start: Attemp
   return run;
 }
 
-/** Records which process is running the new attempt. Also stores a first attempt's start delay if its due time isn't `scheduledAtMs`. */
+/**
+ * Records which process is running the new attempt. Also stores a first attempt's start delay if its due time isn't
+ * `scheduledAtMs`.
+ */
 function recordStart(state: State, run: Run, movedToMs: number): void {
   run.process = run.worker === 0 ? state.process : (state.workers.get(run.worker)?.process ?? "");
   if (run.attempt > 1 || run.metadata?.snoozeCount !== undefined) return;

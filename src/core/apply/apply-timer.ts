@@ -1,4 +1,6 @@
-/** The part of `apply` that handles timers: their definitions, their status, and occurrences that are missed or skipped. */
+/**
+ * The part of `apply` that handles timers: their definitions, their status, and occurrences that are missed or skipped.
+ */
 
 import { unreachable } from "../../primitives/assert.ts";
 import { isStorableId } from "../model/ids.ts";
@@ -126,8 +128,8 @@ export function applyTimer(
 }
 
 /**
- * Returns the first rejection that applying a batch of `enqueue` records in order would produce. Their IDs must be distinct. Changes
- * nothing.
+ * Returns the first rejection that applying a batch of `enqueue` records in order would produce. Their IDs must be
+ * distinct. Changes nothing.
  */
 export function checkEnqueues(state: State, atMs: number, records: readonly LogRecord[]): Rejection | undefined {
   let { remainingCapacity } = state.timers;
@@ -148,7 +150,10 @@ export function checkEnqueues(state: State, atMs: number, records: readonly LogR
   return checkDependencies(state, records);
 }
 
-/** Returns the new timer's definition, or a rejection. `existing` is the index of the timer that already has this ID, if any. */
+/**
+ * Returns the new timer's definition, or a rejection. `existing` is the index of the timer that already has this ID, if
+ * any.
+ */
 function checkCreation(
   state: State,
   record: TimerCreated,
@@ -198,7 +203,10 @@ function create(state: State, atMs: number, record: TimerCreated, applied: Appli
   return { kind: "timer", timerIndex };
 }
 
-/** A re-created timer keeps its history and counters. Its due times are reset, except for the latest if that's at or before `cutoffMs`. */
+/**
+ * A re-created timer keeps its history and counters. Its due times are reset, except for the latest if that's at or
+ * before `cutoffMs`.
+ */
 function reuseId(state: State, timerIndex: number, cutoffMs: number): void {
   const { timers } = state;
   pinPayload(state, timerIndex);
@@ -232,7 +240,10 @@ function startSchedule(state: State, atMs: number, timerIndex: number, nextAtMs:
   ensureNextDueTime(state, timerIndex, atMs);
 }
 
-/** Returns the anchor to store. A coalesced request that leaves the due time alone mustn't make its own `at` the job's current one. */
+/**
+ * Returns the anchor to store. A coalesced request that leaves the due time alone mustn't make its own `at` the job's
+ * current one.
+ */
 function anchorAfter({ state, timerIndex }: TimerChange, record: TimerUpdated, { schedule }: TimerDefinition): number {
   const { 3: anchorMs } = record;
   if (intentOf(record) !== JobIntent.COALESCE || schedule.kind !== "at" || !state.isJob(timerIndex)) return anchorMs;
@@ -440,8 +451,8 @@ function rewind(state: State, atMs: number, timerIndex: number, record: TimerClo
 }
 
 /**
- * Records the span of occurrences that ran early. Only one is stored: a repeat of the same clock error extends it, and any other replaces
- * it.
+ * Records the span of occurrences that ran early. Only one is stored: a repeat of the same clock error extends it, and
+ * any other replaces it.
  */
 function recordAheadSpan({ timers }: State, timerIndex: number, nextAtMs: number, fromMs: number, toMs: number): void {
   const recordedMs = timers.aheadFromMs.get(timerIndex);
@@ -457,7 +468,10 @@ function isDue(state: State, atMs: number, timerIndex: number): boolean {
   return nextAtMs !== 0 && nextAtMs <= atMs;
 }
 
-/** Records missed or skipped occurrences. The range must start at the timer's next due time, so nothing is counted twice. */
+/**
+ * Records missed or skipped occurrences. The range must start at the timer's next due time, so nothing is counted
+ * twice.
+ */
 function skipOccurrences(
   state: State,
   atMs: number,
@@ -496,7 +510,9 @@ function skipOccurrences(
   return { kind: "timer", timerIndex };
 }
 
-/** A single instant holds exactly one occurrence. A longer range holds at least two, and at most one per millisecond. */
+/**
+ * A single instant holds exactly one occurrence. A longer range holds at least two, and at most one per millisecond.
+ */
 function isPossibleCount(firstAtMs: number, lastAtMs: number, count: number): boolean {
   if (firstAtMs === lastAtMs) return count === 1;
   return count >= 2 && count <= lastAtMs - firstAtMs + 1;

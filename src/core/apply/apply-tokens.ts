@@ -1,4 +1,7 @@
-/** The part of `apply` that changes access tokens. It replaces `state.tokens` rather than mutating it, so readers can cache by identity. */
+/**
+ * The part of `apply` that changes access tokens. It replaces `state.tokens` rather than mutating it, so readers can
+ * cache by identity.
+ */
 
 import { Kind, type RecordOf, type TokenCreated } from "../model/record.ts";
 import type { State } from "../state/state.ts";

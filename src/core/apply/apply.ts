@@ -1,8 +1,9 @@
 /**
  * `apply` is the only function that changes the state.
  *
- * It's total and deterministic. It never consults a clock, a cron expression, a time zone, or a random source, because the record already
- * contains every decision. A stale record (a second claim, an old token, a duplicate) is rejected with a typed outcome and changes nothing.
+ * It's total and deterministic. It never consults a clock, a cron expression, a time zone, or a random source, because
+ * the record already contains every decision. A stale record (a second claim, an old token, a duplicate) is rejected
+ * with a typed outcome and changes nothing.
  */
 
 import { assert, unreachable } from "../../primitives/assert.ts";
@@ -60,8 +61,8 @@ export type AfterRecord = (record: LogRecord, outcome: Outcome, applied: Applied
 /**
  * Applies the entry at `index` and returns its effects, including each record's outcome.
  *
- * Throws `KRON_JOURNAL_CORRUPT` or `KRON_DATA_VERSION`, before changing anything, if a definition or format is unreadable. `checkEntry`
- * normally catches that earlier.
+ * Throws `KRON_JOURNAL_CORRUPT` or `KRON_DATA_VERSION`, before changing anything, if a definition or format is
+ * unreadable. `checkEntry` normally catches that earlier.
  */
 export function apply(state: State, index: number, term: number, entry: Entry, after?: AfterRecord): Applied {
   const applied: Applied = { outcomes: [], timerIndexes: [], runs: [], runsToStop: [], evictable: [] };
@@ -105,7 +106,10 @@ function isNumbered(record: LogRecord): boolean {
   return format === 1;
 }
 
-/** Applies a call's records, or rejects them all if it has finished or fails `checkEnqueues`. Returns the position of its last record. */
+/**
+ * Applies a call's records, or rejects them all if it has finished or fails `checkEnqueues`. Returns the position of
+ * its last record.
+ */
 function applyCall(state: State, entry: Entry, at: number, applied: Applied, after?: AfterRecord): number {
   const { 1: client, 2: sequence, 3: oldestPending, 4: count, 5: stage, 6: value } = entry[at] as CallRecorded;
   const atMs = entry[0];
@@ -133,8 +137,8 @@ function applyCall(state: State, entry: Entry, at: number, applied: Applied, aft
 const duplicateCall = rejected("KRON_OUTCOME_UNKNOWN", "the call has already been applied");
 
 /**
- * Applies a request's records, or rejects them all if it's a duplicate or fails `checkEnqueues`. Returns the position of its last record.
- * A request that changed nothing isn't recorded, so it can be retried.
+ * Applies a request's records, or rejects them all if it's a duplicate or fails `checkEnqueues`. Returns the position
+ * of its last record. A request that changed nothing isn't recorded, so it can be retried.
  */
 function applyRequest(state: State, entry: Entry, at: number, applied: Applied, after?: AfterRecord): number {
   const [, id, count] = entry[at] as RequestRecorded;
@@ -156,7 +160,8 @@ function applyRequest(state: State, entry: Entry, at: number, applied: Applied, 
     // A run that's created and claimed in the same request is listed only once.
     if (runs.at(-2) === outcome.id) runs.pop();
     else runs.push(outcome.id);
-    // Advancing a retry doesn't start an attempt, and the run's last token may equal its ID, so use this record's number instead.
+    // Advancing a retry doesn't start an attempt, and the run's last token may equal its ID, so use this record's
+    // number instead.
     runs.push(record[0] === Kind.RUN_RETRY_ADVANCED ? state.recordCount : outcome.token);
   }
 
@@ -169,7 +174,10 @@ function checkDuplicate(state: State, requestId: string): Rejection | undefined 
   return originalRuns && { ...duplicateRequest, originalRuns };
 }
 
-/** A worker's claim may come with records that are only side effects. Those don't count as the request having been applied. */
+/**
+ * A worker's claim may come with records that are only side effects. Those don't count as the request having been
+ * applied.
+ */
 function isRequestedChange(record: LogRecord): boolean {
   if (record[0] === Kind.RUN_MISSED) return isMissedByChange(record);
   return record[0] !== Kind.TIMER_OPTIONS_INHERITED && kindName(record[0]).startsWith("TIMER_");
@@ -299,7 +307,8 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       const [, format] = record;
       if (format <= state.format) return accepted;
 
-      // A snapshot's pages all have the same format. A checkpoint in progress captures them in the old one, and the next rewrites them.
+      // A snapshot's pages all have the same format. A checkpoint in progress captures them in the old one, and the
+      // next rewrites them.
       state.changes.touchAll(state.timers.indexCount, state.runs.values());
       if (state.format === 1) upgradeFromFormat1(state, atMs);
       state.format = format;
@@ -469,7 +478,9 @@ function register(state: State, atMs: number, record: WorkerRegistered): Accepte
   return worker === undefined ? rejected("KRON_WORKERS_FULL", "the worker limit has been reached") : accepted;
 }
 
-/** Starts an attempt for a worker, or for the runtime itself (worker 0). This record's number becomes the fencing token. */
+/**
+ * Starts an attempt for a worker, or for the runtime itself (worker 0). This record's number becomes the fencing token.
+ */
 function claim(state: State, atMs: number, record: RunClaimed): Run | Rejection {
   const [, id, attempt, number, rateWindowMs = 0, waitedFor, queueKey, groupWindowMs = 0] = record;
   const worker = state.workers.get(number);
@@ -504,7 +515,10 @@ function requestCancellation(state: State, atMs: number, record: RunCancelReques
   return { kind: "timer", timerIndex: run.timerIndex, cancelledRuns };
 }
 
-/** Stores log lines and progress on the run. This doesn't affect scheduling, so the run isn't reported to the engine as changed. */
+/**
+ * Stores log lines and progress on the run. This doesn't affect scheduling, so the run isn't reported to the engine as
+ * changed.
+ */
 function appendRunLog(state: State, record: RunLogged): Accepted | Rejection {
   const [, id, lines, droppedCount, progress = null] = record;
   const run = state.runs.get(id);

@@ -17,7 +17,10 @@ export function setDefinition(state: State, timerIndex: number, definition: Time
   if (definition.expectMs === undefined) timers.expectedMs.set(timerIndex, 0);
 }
 
-/** Stores the timer's limits on its running attempts if they're about to change, so that the next leader enforces the same ones. */
+/**
+ * Stores the timer's limits on its running attempts if they're about to change, so that the next leader enforces the
+ * same ones.
+ */
 function pinLimits(state: State, timerIndex: number, next: TimerDefinition): void {
   const { timeoutMs, graceMs } = state.definitionOf(timerIndex);
   if (timeoutMs === next.timeoutMs && graceMs === next.graceMs) return;

@@ -1,4 +1,6 @@
-/** How log format 1 grouped notifications, which replaying it must reproduce. Later formats use `error-fingerprint.ts`. */
+/**
+ * How log format 1 grouped notifications, which replaying it must reproduce. Later formats use `error-fingerprint.ts`.
+ */
 
 const maxChars = 200;
 
@@ -6,13 +8,20 @@ const maxChars = 200;
 const variableParts =
   /(\b(?:status|code|got|http)[ :=]{1,3}\d{1,3}\b)|"[^"]*"|(?<!\w)'[^']*'|[\w.+-]+@[\w.-]+|[\w.:-]*\d(?:[\w.:-]*\w)?/gi;
 
-/** The message for a failed command (see `runners/command.ts`). Existing logs may still contain the second, older wording. */
+/**
+ * The message for a failed command (see `runners/command.ts`). Existing logs may still contain the second, older
+ * wording.
+ */
 const commandFailure = /^(?:Command ".* failed with |Expected exit code 0 of )/;
 
-/** Returns a message's first line, with `…` in place of whatever varies between jobs: numbers, IDs, quoted strings, and emails. */
+/**
+ * Returns a message's first line, with `…` in place of whatever varies between jobs: numbers, IDs, quoted strings, and
+ * emails.
+ */
 export function errorPattern(message: string): string {
   const [line] = truncateWithEllipsis(message, maxChars).split("\n") as [string];
-  // A command's error quotes the program and its last output. Those identify the cause, so unquote them to preserve them.
+  // A command's error quotes the program and its last output. Those identify the cause, so unquote them to preserve
+  // them.
   const text = commandFailure.test(line) ? line.replace(/\\(")|"/g, "$1") : line;
   return text.replace(variableParts, (_, preserved: string | undefined) => preserved ?? "…");
 }

@@ -39,7 +39,8 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   if (!run.isManual) timers.busyUntilMs.set(timerIndex, atMs);
   timers.lastTookUs.set(timerIndex, durationUs);
 
-  // A job's run only has its own payload if it was superseded. In that case, `retry` should reopen the newer run instead.
+  // A job's run only has its own payload if it was superseded. In that case, `retry` should reopen the newer run
+  // instead.
   const isSuperseded = run.payload !== null && state.isJob(timerIndex);
   if (!state.isJob(timerIndex) && outcome !== "DEAD") setReopenable(state, timerIndex, 0, 0);
   else if (outcome !== "SUCCEEDED" && !isSuperseded)
@@ -69,14 +70,18 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
   else advanceTimer(state, atMs, run, end.nextAtMs);
   markEvictableIfDone(state, timerIndex, applied);
 
-  // A superseded run's history row lacks the job's current payload, so an edit made since the job was last scheduled might not be in any
-  // row. Backdating the finish to that point makes the job count as edited after it finished, which keeps it in memory.
+  // A superseded run's history row lacks the job's current payload, so an edit made since the job was last scheduled
+  // might not be in any row. Backdating the finish to that point makes the job count as edited after it finished, which
+  // keeps it in memory.
   const rank = timers.rank.get(timerIndex);
   if (isSuperseded && rank !== 0 && timers.revision.get(timerIndex) > rank) state.evictable.backdate(timerIndex, rank);
   return run;
 }
 
-/** Stores the identity and cursor that `RUN_REOPENED` gives to the timer's next retry. A `scheduledAtMs` of 0 means a fresh one. */
+/**
+ * Stores the identity and cursor that `RUN_REOPENED` gives to the timer's next retry. A `scheduledAtMs` of 0 means a
+ * fresh one.
+ */
 export function setReopenable(
   { timers }: State,
   timerIndex: number,
@@ -89,7 +94,9 @@ export function setReopenable(
   timers.setReopenCursor(timerIndex, cursor);
 }
 
-/** A job with no active or pending run left takes its state from the outcome of the last one. That also clears a pause. */
+/**
+ * A job with no active or pending run left takes its state from the outcome of the last one. That also clears a pause.
+ */
 export function finishJobIfDone({ timers }: State, timerIndex: number, outcome: RunOutcome): void {
   const isDone = timers.nextAtMs.get(timerIndex) === 0 && timers.liveRuns.get(timerIndex) === 0;
   if (isDone) timers.status.set(timerIndex, statusAfter(outcome));
@@ -114,8 +121,8 @@ function advanceTimer(state: State, atMs: number, run: Run, nextAtMs: number): v
 }
 
 /**
- * Makes sure that these runs start no more attempts. A pending run finishes now. An active one finishes along with its attempt, as
- * `SUCCEEDED` or `CANCELLED`. Returns the runs that this changed.
+ * Makes sure that these runs start no more attempts. A pending run finishes now. An active one finishes along with its
+ * attempt, as `SUCCEEDED` or `CANCELLED`. Returns the runs that this changed.
  */
 export function cancelRuns(
   state: State,
@@ -177,8 +184,8 @@ export function endAttempt(state: State, run: Run): void {
 }
 
 /**
- * Schedules an `every` timer one interval from now if it has no due time and no live run that would set one. Normally the record supplies
- * the due time, but an update or failure may have intervened since it was proposed.
+ * Schedules an `every` timer one interval from now if it has no due time and no live run that would set one. Normally
+ * the record supplies the due time, but an update or failure may have intervened since it was proposed.
  */
 export function ensureNextDueTime(state: State, timerIndex: number, atMs: number): void {
   const { timers } = state;

@@ -1,6 +1,7 @@
 /**
- * A task that leaves a queue takes along whatever was holding its jobs back: the pauses, the operator's limits, and the starts that count
- * toward a rate. That's part of applying the new declarations, so it can't race with an operator's change or be cut short by a crash.
+ * A task that leaves a queue takes along whatever was holding its jobs back: the pauses, the operator's limits, and the
+ * starts that count toward a rate. That's part of applying the new declarations, so it can't race with an operator's
+ * change or be cut short by a crash.
  */
 
 import { type Tenant, tenantOf } from "../model/ids.ts";

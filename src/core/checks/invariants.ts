@@ -1,6 +1,6 @@
 /**
- * Invariants that hold for the state after any log. Tests check them after every entry, and `kron doctor` checks them for a data directory.
- * Takes time linear in the size of the state.
+ * Invariants that hold for the state after any log. Tests check them after every entry, and `kron doctor` checks them
+ * for a data directory. Takes time linear in the size of the state.
  */
 
 import { findDependency } from "../apply/apply-dependencies.ts";

@@ -1,8 +1,9 @@
 /**
- * Verifies that every occurrence of every timer got exactly one outcome. It works from the records alone and recomputes due times from the
- * schedule, whereas `apply` trusts the ones in the records.
+ * Verifies that every occurrence of every timer got exactly one outcome. It works from the records alone and recomputes
+ * due times from the schedule, whereas `apply` trusts the ones in the records.
  *
- * Time zone data changes over time, so a small deviation from today's rules in a non-UTC zone is reported as a note rather than a problem.
+ * Time zone data changes over time, so a small deviation from today's rules in a non-UTC zone is reported as a note
+ * rather than a problem.
  */
 
 import { isKronError } from "../../primitives/errors.ts";
@@ -32,7 +33,9 @@ import { isReboot } from "../state/definition-table.ts";
 import type { State } from "../state/state.ts";
 import { formatInstant } from "../time/instant.ts";
 
-/** Returns a timer's recurrence. Throws `KRON_ZONE_INVALID` or `KRON_CRON_INVALID` if this machine can't evaluate it. */
+/**
+ * Returns a timer's recurrence. Throws `KRON_ZONE_INVALID` or `KRON_CRON_INVALID` if this machine can't evaluate it.
+ */
 export type RecurrenceOf = (id: string, definition: TimerDefinition, anchorMs: number) => Recurrence;
 
 /** An upper bound on a time zone's offset change. */
@@ -66,7 +69,9 @@ export class TimerVerifier {
   readonly #rowCount = floatColumn();
   /** By timer index: how many runs count toward its `times`. */
   readonly #runCount = floatColumn();
-  /** Indexes of timers whose time zone is unknown here, or has different rules than on the machine that wrote the log. */
+  /**
+   * Indexes of timers whose time zone is unknown here, or has different rules than on the machine that wrote the log.
+   */
   readonly #zoneMismatches = new Set<number>();
 
   /** Starts from `state`, which is either empty or loaded from a snapshot. */

@@ -1,6 +1,6 @@
 /**
- * Verifies a log for `kron doctor` by replaying it and checking that every occurrence and attempt is accounted for. It reads each entry
- * once, uses bounded memory, and can start from a snapshot.
+ * Verifies a log for `kron doctor` by replaying it and checking that every occurrence and attempt is accounted for. It
+ * reads each entry once, uses bounded memory, and can start from a snapshot.
  */
 
 import type { Outcome } from "../apply/applied.ts";
@@ -117,8 +117,8 @@ interface RunCounts {
 }
 
 /**
- * Verifies, from the records alone, that a run's attempts never overlap or exceed their limit, that a cancelled run or paused job
- * starts none, that fencing tokens increase, and that no run is lost.
+ * Verifies, from the records alone, that a run's attempts never overlap or exceed their limit, that a cancelled run or
+ * paused job starts none, that fencing tokens increase, and that no run is lost.
  */
 export class RunVerifier {
   readonly tally: RunCounts = {

@@ -85,8 +85,8 @@ export function assessHealth(allFacts: HealthFacts, tracked: TrackedIssues, tena
 }
 
 /**
- * Updates the tracked issues from every tenant's facts. An issue clears only when a complete check no longer finds it, so it stays open while
- * it's suppressed, pending, or hidden by its root cause.
+ * Updates the tracked issues from every tenant's facts. An issue clears only when a complete check no longer finds it,
+ * so it stays open while it's suppressed, pending, or hidden by its root cause.
  */
 export function updateTrackedIssues(facts: HealthFacts, tracked: TrackedIssues): TrackedIssues {
   const { nowMs } = facts;
@@ -120,7 +120,10 @@ export function updateTrackedIssues(facts: HealthFacts, tracked: TrackedIssues):
   };
 }
 
-/** A restart hides an outage for a few minutes, by ending hung attempts and restarting grace periods. Only a success proves that it's over. */
+/**
+ * A restart hides an outage for a few minutes, by ending hung attempts and restarting grace periods. Only a success
+ * proves that it's over.
+ */
 function awaitsSuccess(issue: IssueReport, { nowMs, runtime, workloads = [] }: HealthFacts): boolean {
   const isInherited = issue.severity === "critical" && issue.sinceMs < runtime.sinceMs;
   if (!isInherited || nowMs - runtime.sinceMs >= takeoverMs) return false;
@@ -159,7 +162,10 @@ export function healthWithoutLeader(nowMs: number): Health {
   );
 }
 
-/** Returns one issue for each tenant that has any, so that an operator's default view can't look healthy while a tenant's jobs are dead. */
+/**
+ * Returns one issue for each tenant that has any, so that an operator's default view can't look healthy while a
+ * tenant's jobs are dead.
+ */
 function summarizeTenants(facts: HealthFacts, tracked: TrackedIssues): KeyedFinding[] {
   const summaries = new Map<string, KeyedFinding & { count: number }>();
   for (const { tenant, check, severity, sinceMs } of evaluate(facts, tracked).issues) {
@@ -210,7 +216,10 @@ function evaluate(facts: HealthFacts, tracked: TrackedIssues): Evaluation {
 
 const outageChecks = healthCheckNames.filter((name) => !["backlog-age", "pauses", "runtime"].includes(name));
 
-/** Returns one finding per key, dated from when its issue began, and with its task's or timer's `severity` option applied. */
+/**
+ * Returns one finding per key, dated from when its issue began, and with its task's or timer's `severity` option
+ * applied.
+ */
 function mergeByKey(findings: readonly KeyedFinding[], input: RuleInput, isSettled: boolean): KeyedFinding[] {
   const severities = new Map(input.workloads.map((workload) => [outageKeyOf(workload), workload.severity]));
   const byKey = new Map<string, KeyedFinding[]>();
@@ -288,7 +297,10 @@ function rootCauses(findings: readonly KeyedFinding[], { runtime, workloads = []
   });
 }
 
-/** Keeps a fault that hits thousands of timers from burying everything else. The oldest keep their rows, so the list stays stable. */
+/**
+ * Keeps a fault that hits thousands of timers from burying everything else. The oldest keep their rows, so the list
+ * stays stable.
+ */
 function collapseTimerIssues(findings: readonly KeyedFinding[], facts: HealthFacts): KeyedFinding[] {
   const listed: KeyedFinding[] = [];
   const listedCounts = new Map<string, number>();

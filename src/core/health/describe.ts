@@ -1,4 +1,7 @@
-/** Human-readable text for health checks and issues. The CLI, the terminal UI, and the dashboard share it, so that they agree. */
+/**
+ * Human-readable text for health checks and issues. The CLI, the terminal UI, and the dashboard share it, so that they
+ * agree.
+ */
 
 import { unreachable } from "../../primitives/assert.ts";
 import { formatBytes, formatCount, pluralize } from "../../text/format.ts";

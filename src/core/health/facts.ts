@@ -30,8 +30,8 @@ export interface HealthFacts {
 /** The state of Kron itself. */
 export interface RuntimeFacts {
   /**
-   * `leading` means that the facts come from the engine that's scheduling. With `no-leader`, they come from a node that may be out of date.
-   * With `unknown`, Kron is shutting down, or they're stored data and Kron may be running.
+   * `leading` means that the facts come from the engine that's scheduling. With `no-leader`, they come from a node that
+   * may be out of date. With `unknown`, Kron is shutting down, or they're stored data and Kron may be running.
    */
   readonly role: "leading" | "no-leader" | "stopped" | "unknown";
   /** When the leader took over, or when Kron stopped. */
@@ -80,8 +80,8 @@ export interface TenantFacts {
 }
 
 /**
- * One tenant's jobs for a task or, if `timerId` is set, a timer that looks unhealthy. A recurring timer with a task is part of the task's
- * workload while it's waiting or retrying, as it is in the queue's counts.
+ * One tenant's jobs for a task or, if `timerId` is set, a timer that looks unhealthy. A recurring timer with a task is
+ * part of the task's workload while it's waiting or retrying, as it is in the queue's counts.
  */
 export interface Workload extends IssueSubject {
   /** Whether a queue's pause or `pauseAll` covers it. */
@@ -92,7 +92,10 @@ export interface Workload extends IssueSubject {
   lastActiveMs: number;
   lastSuccessMs: number;
   lastDeathMs: number;
-  /** Its `severity` option. If a task's jobs disagree, the one that reports the most wins, and null stands for the default. */
+  /**
+   * Its `severity` option. If a task's jobs disagree, the one that reports the most wins, and null stands for the
+   * default.
+   */
   severity?: HealthSeverity | null;
   /** `isPending` means that the work that the streak is about hasn't finished. `error` is its latest one. */
   streak?: Streak & { readonly isPending: boolean; readonly error?: string | undefined };
@@ -199,8 +202,8 @@ export interface RecentRun {
 }
 
 /**
- * Narrows the facts to one tenant, or to the timers without a tenant (null). A tenant sees the pauses that affect it and whether Kron is
- * working, but nothing else about the server.
+ * Narrows the facts to one tenant, or to the timers without a tenant (null). A tenant sees the pauses that affect it
+ * and whether Kron is working, but nothing else about the server.
  */
 export function factsOfTenant(facts: HealthFacts, tenant: Tenant): HealthFacts {
   const isOwn = (item: { readonly tenant: Tenant }): boolean => item.tenant === tenant;
@@ -225,7 +228,10 @@ export type Finding = IssueSubject &
     readonly severity: HealthSeverity;
     readonly sinceMs: number;
     readonly filter?: IssueFilter | undefined;
-    /** Set if the condition is expected, like a backlog during a pause. It isn't an issue, but it doesn't resolve one either. */
+    /**
+     * Set if the condition is expected, like a backlog during a pause. It isn't an issue, but it doesn't resolve one
+     * either.
+     */
     readonly isSuppressed?: boolean;
   };
 

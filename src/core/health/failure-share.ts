@@ -18,8 +18,8 @@ export interface FailureShare {
 }
 
 /**
- * Returns the share of failures in `results`, which are sorted newest first. The window ends with the newest job rather than now, so that
- * a batch's few bad jobs are always weighed against its good ones, however long they keep retrying.
+ * Returns the share of failures in `results`, which are sorted newest first. The window ends with the newest job rather
+ * than now, so that a batch's few bad jobs are always weighed against its good ones, however long they keep retrying.
  */
 export function failureShareOf(results: readonly JobResult[], nowMs: number, windowMs: number): FailureShare {
   const { minSample, maxSample, maxWindowMs } = thresholds;

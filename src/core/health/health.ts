@@ -42,14 +42,18 @@ export interface Health {
 /** One check's result. */
 export interface HealthCheck {
   readonly name: HealthCheckName;
-  /** `pending` means that the check couldn't be measured, because Kron is stopped, has no leader, or is still reading its history. */
+  /**
+   * `pending` means that the check couldn't be measured, because Kron is stopped, has no leader, or is still reading
+   * its history.
+   */
   readonly status: "passed" | "failed" | "pending";
   /**
    * What was measured, or undefined if the check is pending:
    *
    * - `progress`: how many tasks and timers have due work that isn't getting done.
    * - `dead-jobs`, `hung-runs`, `pauses`: how many there are. Every pause counts, even one that isn't an issue.
-   * - `failure-rate`, `retry-storms`: the worst task's share of recent jobs that are dead, or that are dead or retrying, from 0 to 1.
+   * - `failure-rate`, `retry-storms`: the worst task's share of recent jobs that are dead, or that are dead or
+   *   retrying, from 0 to 1.
    * - `backlog-age`: how long the oldest waiting job has been due, in milliseconds.
    * - `task-coverage`: how many tasks and timers are due but have no process.
    * - `missed-runs`: how many tasks and timers are late or have missed runs.
@@ -80,8 +84,8 @@ export interface IssueSubject {
 }
 
 /**
- * What went wrong. For an issue about jobs, `count` is how many are involved, and `error` is their most common error message. For
- * `failure-rate`, only the latest deaths count.
+ * What went wrong. For an issue about jobs, `count` is how many are involved, and `error` is their most common error
+ * message. For `failure-rate`, only the latest deaths count.
  */
 export type IssueDetails =
   /** Due work isn't getting done, and no other kind says why. `reason` lists the limits that it's waiting for. */
@@ -107,7 +111,9 @@ export type IssueDetails =
       readonly sampleCount: number;
       readonly error?: string;
     }
-  /** `rate` is the share of recent jobs that are retrying or dead. `group` is set if all the retrying jobs are in it. */
+  /**
+   * `rate` is the share of recent jobs that are retrying or dead. `group` is set if all the retrying jobs are in it.
+   */
   | {
       readonly kind: "retry-storm";
       readonly count: number;
@@ -121,18 +127,27 @@ export type IssueDetails =
       readonly count: number;
       readonly jobId: string;
       readonly runId: string;
-      /** What it overran: `expect.within`, `timeout`, or the longest recent success. `none` means that no recent run succeeded. */
+      /**
+       * What it overran: `expect.within`, `timeout`, or the longest recent success. `none` means that no recent run
+       * succeeded.
+       */
       readonly limit: "expect" | "timeout" | "longest" | "none";
       readonly limitMs: number;
       readonly process?: string;
     }
-  /** The oldest waiting job came due at `sinceMs`, and `reason` says why it hasn't started. `drainsInMs` is set if the backlog is shrinking. */
+  /**
+   * The oldest waiting job came due at `sinceMs`, and `reason` says why it hasn't started. `drainsInMs` is set if the
+   * backlog is shrinking.
+   */
   | { readonly kind: "backlog"; readonly count: number; readonly reason?: string; readonly drainsInMs?: number }
   /** A queue is paused or, without `queue`, everything is. */
   | { readonly kind: "paused"; readonly count: number; readonly reason?: string; readonly by?: string }
   /** `count` of a queue's groups are paused with no end time. `names` lists the first few. */
   | { readonly kind: "groups-paused"; readonly count: number; readonly names: readonly string[] }
-  /** No process can run the task or timer. `names` lists the unresponsive processes that have the task. `hint` suggests a similar name. */
+  /**
+   * No process can run the task or timer. `names` lists the unresponsive processes that have the task. `hint` suggests
+   * a similar name.
+   */
   | { readonly kind: "no-process"; readonly count: number; readonly names: readonly string[]; readonly hint?: string }
   /** A timer hasn't succeeded within `limitMs` of its due time or, without `expect`, hasn't started. */
   | { readonly kind: "late"; readonly limitMs?: number }
@@ -140,11 +155,17 @@ export type IssueDetails =
   | { readonly kind: "missed"; readonly count: number; readonly reason: "late" | "orphaned" }
   /** Summarizes `count` more timers that fail the same check. */
   | { readonly kind: "more-timers"; readonly count: number }
-  /** Summarizes one tenant's issues in a view that leaves tenants out. Its check and severity are those of the most urgent one. */
+  /**
+   * Summarizes one tenant's issues in a view that leaves tenants out. Its check and severity are those of the most
+   * urgent one.
+   */
   | { readonly kind: "tenant-issues"; readonly count: number }
   | { readonly kind: "stopped" | "no-leader" | "disk-full" | "clock-behind" }
   | { readonly kind: "disk-low"; readonly freeBytes: number }
-  /** Unfinished jobs use over half of what Kron allows them. The issue is critical from 95%, and at the limit, new jobs are rejected. */
+  /**
+   * Unfinished jobs use over half of what Kron allows them. The issue is critical from 95%, and at the limit, new jobs
+   * are rejected.
+   */
   | ({ readonly kind: "backlog-limit" } & BacklogUsage)
   | { readonly kind: "node-down" | "process-unresponsive"; readonly names: readonly string[] }
   /** Rows in the outbox table were rejected, the newest with `error`. */
@@ -165,7 +186,10 @@ export type IssueDetails =
  */
 export type StallCause = "failing" | "snoozing" | "hanging" | "slots" | "deadlock" | "waiting";
 
-/** What limits the backlog: the `maxBacklog` option (`payloads`), Node's heap, the machine's or container's memory, or the disk. */
+/**
+ * What limits the backlog: the `maxBacklog` option (`payloads`), Node's heap, the machine's or container's memory, or
+ * the disk.
+ */
 export type BacklogResource = "payloads" | "heap" | "memory" | "disk";
 
 /** How much of a resource the unfinished jobs and timers need, and how much they may have. */

@@ -4,7 +4,10 @@ import { decodeTenant, encodeTenant } from "../model/ids.ts";
 import { type IssueChanged, Kind } from "../model/record.ts";
 import type { HealthCheckName, HealthIssue, HealthSeverity, IssueFilter, IssueSubject } from "./health.ts";
 
-/** A health issue, as of when it opened, changed severity, or cleared. `kron.health()` has its current details, under the same `key`. */
+/**
+ * A health issue, as of when it opened, changed severity, or cleared. `kron.health()` has its current details, under
+ * the same `key`.
+ */
 export interface IssueReport extends IssueSubject {
   /** Identifies the issue for as long as it's open. */
   readonly key: string;
@@ -15,13 +18,19 @@ export interface IssueReport extends IssueSubject {
   readonly sinceMs: number;
   /** The state of the jobs that the issue is about, if any. */
   readonly jobState?: IssueFilter["state"];
-  /** A human-readable description of the problem and its cause, or of the recovery. The wording may change between versions. */
+  /**
+   * A human-readable description of the problem and its cause, or of the recovery. The wording may change between
+   * versions.
+   */
   readonly message: string;
   /** What to do about it. Absent once the issue has cleared. */
   readonly nextStep?: string;
 }
 
-/** Returns the kind of record that takes an issue from one severity to another, if they differ. Undefined means that it isn't open. */
+/**
+ * Returns the kind of record that takes an issue from one severity to another, if they differ. Undefined means that it
+ * isn't open.
+ */
 export function issueChangeOf(
   from: HealthSeverity | undefined,
   to: HealthSeverity | undefined,

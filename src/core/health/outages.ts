@@ -1,4 +1,7 @@
-/** Merges what the checks have found about one task or timer into one issue, so that an outage is reported once, whatever its symptoms. */
+/**
+ * Merges what the checks have found about one task or timer into one issue, so that an outage is reported once,
+ * whatever its symptoms.
+ */
 
 import type { Finding } from "./facts.ts";
 import type { StallCause } from "./health.ts";
@@ -15,7 +18,10 @@ export const outageKinds: readonly Finding["kind"][] = [
   "late",
 ];
 
-/** These have keys of their own, unless the `severity` option makes them critical. They're then an outage's first or last symptom. */
+/**
+ * These have keys of their own, unless the `severity` option makes them critical. They're then an outage's first or
+ * last symptom.
+ */
 const lossKinds: readonly Finding["kind"][] = ["dead-jobs", "missed"];
 const bySpecificity = [...outageKinds, ...lossKinds];
 
@@ -30,7 +36,10 @@ const explanations: Readonly<Partial<Record<StallCause, readonly Finding["kind"]
   hanging: ["hung"],
 };
 
-/** Returns the most specific of the findings that account for the worst severity. `findings` share a key, and can't be empty. */
+/**
+ * Returns the most specific of the findings that account for the worst severity. `findings` share a key, and can't be
+ * empty.
+ */
 export function mergeFindings<Item extends Finding>(findings: readonly Item[]): Item {
   const severity = findings.some((finding) => finding.severity === "critical") ? "critical" : "warning";
   const worst: readonly Finding[] = findings.filter((finding) => finding.severity === severity);

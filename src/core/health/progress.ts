@@ -1,8 +1,9 @@
 /**
  * The first question about each task and timer: is its due work getting done?
  *
- * Due work that isn't succeeding can only be in three places: it's being attempted in vain, it's running without end, or it isn't starting.
- * Each has a test here that doesn't depend on the cause, so an outage that no other check recognizes is still reported.
+ * Due work that isn't succeeding can only be in three places: it's being attempted in vain, it's running without end,
+ * or it isn't starting. Each has a test here that doesn't depend on the cause, so an outage that no other check
+ * recognizes is still reported.
  */
 
 import { dayMs } from "../time/units.ts";
@@ -72,7 +73,10 @@ function judgeTaskStreak(
   return snoozeCount >= minRuns * runCount && lastAtMs - sinceMs >= longMs ? "critical" : "warning";
 }
 
-/** Returns the longest that a task's recent jobs have taken to succeed by way of a snooze. With no success yet, it gets some time. */
+/**
+ * Returns the longest that a task's recent jobs have taken to succeed by way of a snooze. With no success yet, it gets
+ * some time.
+ */
 function usualSnoozeMs(recent: RecentRuns | undefined): number {
   if (recent?.longestMs === undefined) return overdueMs;
 

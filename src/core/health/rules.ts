@@ -1,10 +1,11 @@
 /**
  * The health checks, as pure functions from facts to findings. `assess.ts` turns the findings into a response.
  *
- * `progress` decides whether work has stopped. The others name the cause, and find the lesser problems of work that's still getting done.
+ * `progress` decides whether work has stopped. The others name the cause, and find the lesser problems of work that's
+ * still getting done.
  *
- * The rate and backlog rules clear an issue at a lower threshold than they raise it, so that a value near the limit doesn't flap. That's
- * why rules need to know which issues are already open.
+ * The rate and backlog rules clear an issue at a lower threshold than they raise it, so that a value near the limit
+ * doesn't flap. That's why rules need to know which issues are already open.
  */
 
 import type { Tenant } from "../model/ids.ts";
@@ -270,7 +271,10 @@ function backlogLimitMs({ waiting }: Workload): number {
   return waiting?.expectMs ?? thresholds.backlogAgeMs;
 }
 
-/** Evaluates each task separately, so that one without a process doesn't hide the others' backlog, but reports one issue per queue. */
+/**
+ * Evaluates each task separately, so that one without a process doesn't hide the others' backlog, but reports one issue
+ * per queue.
+ */
 function checkBacklogAge({ workloads, nowMs, runtime, openIssue }: RuleInput): RuleResult {
   const result = { findings: [] as Finding[], value: 0, isComplete: runtime.role === "leading" };
   const queues = new Map<string, Workload[]>();
@@ -325,7 +329,10 @@ function checkBacklogAge({ workloads, nowMs, runtime, openIssue }: RuleInput): R
   return result;
 }
 
-/** Returns how much shorter a task's backlog is than at the start of the trend window: the jobs that have started, minus the new ones. */
+/**
+ * Returns how much shorter a task's backlog is than at the start of the trend window: the jobs that have started, minus
+ * the new ones.
+ */
 function backlogDecrease({ waiting, recent }: Workload, nowMs: number): number {
   const { backlogTrendMs, maxSample } = thresholds;
   const fromMs = nowMs - backlogTrendMs;

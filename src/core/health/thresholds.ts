@@ -6,7 +6,10 @@ export const thresholds = {
   minSample: 20,
   maxSample: 2_000,
   maxWindowMs: 7 * dayMs,
-  /** Work is stalled once `minRuns` runs in a row have gone `failingMs` without a success, or nothing has moved for `idleMs`. */
+  /**
+   * Work is stalled once `minRuns` runs in a row have gone `failingMs` without a success, or nothing has moved for
+   * `idleMs`.
+   */
   stall: { minRuns: 3, failingMs: 2 * minuteMs, idleMs: 3 * minuteMs, overdueMs: 15 * minuteMs, longMs: hourMs },
   /** A crash loop is `minCrashes` within `windowMs`, and is over once an attempt has survived for `survivalMs`. */
   crashLoop: { minCrashes: 3, windowMs: 30 * minuteMs, survivalMs: 15 * minuteMs },
@@ -19,12 +22,18 @@ export const thresholds = {
     criticalDeaths: 10,
   },
   retryStorm: { windowMs: 10 * minuteMs, minJobs: 10, raiseAt: 0.25, clearBelow: 0.1, criticalAt: 0.5 },
-  /** A rate forgets the failures before a series of successes that lasts `quietMs`, and is less likely than `maxChance` to be luck. */
+  /**
+   * A rate forgets the failures before a series of successes that lasts `quietMs`, and is less likely than `maxChance`
+   * to be luck.
+   */
   recovery: { quietMs: minuteMs, maxChance: 0.0001 },
   /** A timer's dead run is only a warning if the timer gets another chance this soon. */
   nextChanceMs: hourMs,
   stuckRetryMs: hourMs,
-  /** Without `expect` or `timeout`, an attempt is hung at twice the longest successful run, and at least this much beyond it. */
+  /**
+   * Without `expect` or `timeout`, an attempt is hung at twice the longest successful run, and at least this much
+   * beyond it.
+   */
   hungMarginMs: minuteMs,
   hungWithoutSuccessMs: hourMs,
   /** Kron stops an attempt at its timeout plus grace period, and needs a moment to record that. */

@@ -4,7 +4,10 @@ import { KronError, type KronErrorCode } from "../../primitives/errors.ts";
 import type { AttemptOutcome } from "./outcome.ts";
 import type { CancelReason } from "./record.ts";
 
-/** Why an attempt was aborted. `lost` means that its process was cut off from the engine, or that the engine gave up on it. */
+/**
+ * Why an attempt was aborted. `lost` means that its process was cut off from the engine, or that the engine gave up on
+ * it.
+ */
 export type AbortReason = "timeout" | CancelReason | "shutdown" | "lost";
 
 interface AbortRule {

@@ -2,7 +2,10 @@
 
 /** The part of a handler's context that says what's running. `retry.when` gets it too. */
 export interface AttemptInfo<Payload = unknown> {
-  /** The job's ID. If a recurring timer started the run, it's the timer's ID, so use `idempotencyKey` to tell occurrences apart. */
+  /**
+   * The job's ID. If a recurring timer started the run, it's the timer's ID, so use `idempotencyKey` to tell
+   * occurrences apart.
+   */
   readonly jobId: string;
   /** The ID that was passed to `schedule`. For a job, it equals `jobId`. */
   readonly timerId: string;
@@ -27,7 +30,9 @@ export interface AttemptInfo<Payload = unknown> {
   readonly group: string | undefined;
   /** This attempt's own copy of the payload, or the schema's output if the task has a schema. */
   readonly payload: Payload;
-  /** Unique to this occurrence, and the same on every attempt, even after a crash. Use it to deduplicate side effects. */
+  /**
+   * Unique to this occurrence, and the same on every attempt, even after a crash. Use it to deduplicate side effects.
+   */
   readonly idempotencyKey: string;
 }
 

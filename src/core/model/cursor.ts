@@ -7,7 +7,10 @@ import { type EncodedValue, encodeValue } from "../values/encoded-value.ts";
 /** The size limit for an encoded cursor. */
 export const maxCursorBytes = 64 * 1024;
 
-/** The errors from a save that reach a remote handler. After any other, such as a failover, its process sends the cursor again. */
+/**
+ * The errors from a save that reach a remote handler. After any other, such as a failover, its process sends the cursor
+ * again.
+ */
 export const cursorRejectionCodes: readonly KronErrorCode[] = [
   "KRON_LEASE_LOST",
   "KRON_PAYLOAD_INVALID",
@@ -16,7 +19,9 @@ export const cursorRejectionCodes: readonly KronErrorCode[] = [
   "KRON_BACKLOG_FULL",
 ];
 
-/** Encodes a cursor. Throws `KRON_PAYLOAD_INVALID`, even for undefined, which would silently make the run start over. */
+/**
+ * Encodes a cursor. Throws `KRON_PAYLOAD_INVALID`, even for undefined, which would silently make the run start over.
+ */
 export function encodeCursor(cursor: unknown): EncodedValue {
   const encoded = encodeValue(cursor, "cursor", maxCursorBytes);
   if (encoded !== undefined) return encoded;

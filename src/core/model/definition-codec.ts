@@ -36,17 +36,24 @@ const notificationIndex = 3;
 const isScheduledIndex = 7;
 const maxOptionalFields = 1 + Math.max(isScheduledIndex, ...optionalPolicies.map(({ logIndex }) => logIndex));
 
-/** Returns a string that's equal for two definitions if and only if they're equal. Used for interning, and never persisted. */
+/**
+ * Returns a string that's equal for two definitions if and only if they're equal. Used for interning, and never
+ * persisted.
+ */
 export function definitionKey(definition: TimerDefinition): string {
   const { schedule, target, overlap, retry, misfire, timeoutMs, graceMs, jitterMs, concurrency } = definition;
   const inheritedKey = definition.inheritedOptions === undefined ? "" : ` ${definition.inheritedOptions}`;
   const timing = `${timeoutMs},${graceMs},${jitterMs} ${definition.jitterMode},${concurrency}${inheritedKey}`;
   const optional = encodeOptionalFields(definition);
-  // User-supplied strings come last, JSON-encoded if there are several, so that they can't be mistaken for other fields.
+  // User-supplied strings come last, JSON-encoded if there are several, so that they can't be mistaken for other
+  // fields.
   return `${target.kind},${overlap},${retryKey(retry)},${misfireKey(misfire)},${timing},${historyKey(definition.history)},${optional === undefined ? "" : JSON.stringify(optional)}${targetKey(target)}${scheduleKey(schedule)}`;
 }
 
-/** Strips the options inherited from the task, since those can change whenever a process restarts, and `isScheduled`, which isn't one. */
+/**
+ * Strips the options inherited from the task, since those can change whenever a process restarts, and `isScheduled`,
+ * which isn't one.
+ */
 export function ownDefinition(definition: TimerDefinition): TimerDefinition {
   const { target } = definition;
   if (target.kind !== "task") return definition;
@@ -113,12 +120,13 @@ function scheduleKey(schedule: ScheduleSpec): string {
 }
 
 /**
- * Encodes a definition for the log as `[schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered (0 or 1), [misfire
- * mode, withinMs, max], timeoutMs, graceMs, [jitterMs, jitterMode], concurrency, [count, ageMs], maxInterruptions, inherited options,
- * optional fields]`.
+ * Encodes a definition for the log as `[schedule, target, overlap, maxAttempts, backoff, baseMs, maxDelayMs, jittered
+ * (0 or 1), [misfire mode, withinMs, max], timeoutMs, graceMs, [jitterMs, jitterMode], concurrency, [count, ageMs],
+ * maxInterruptions, inherited options, optional fields]`.
  *
- * The history pair, its elements, `maxInterruptions`, and the inherited options are null if unset. The schedule is `[0, expression,
- * timezone, dst, dayMatch]`, `[1, everyMs]`, `[2, afterMs]`, or `[3]`. See also `encodeTarget` and `encodeOptionalFields`.
+ * The history pair, its elements, `maxInterruptions`, and the inherited options are null if unset. The schedule is
+ * `[0, expression, timezone, dst, dayMatch]`, `[1, everyMs]`, `[2, afterMs]`, or `[3]`. See also `encodeTarget` and
+ * `encodeOptionalFields`.
  */
 export function encodeDefinition(definition: TimerDefinition): unknown {
   const { schedule, target, overlap, retry, misfire, history } = definition;
@@ -145,8 +153,8 @@ export function encodeDefinition(definition: TimerDefinition): unknown {
 }
 
 /**
- * Lists the optional fields by `logIndex`, with null for unset ones, or returns undefined if none is set. Trailing nulls after
- * `notification` are omitted, so a definition that doesn't use a new option keeps its encoding.
+ * Lists the optional fields by `logIndex`, with null for unset ones, or returns undefined if none is set. Trailing
+ * nulls after `notification` are omitted, so a definition that doesn't use a new option keeps its encoding.
  */
 function encodeOptionalFields(definition: TimerDefinition): unknown[] | undefined {
   const { notification } = definition;
@@ -185,8 +193,8 @@ function decodeOptionalFields(value: unknown, format: number): Partial<TimerDefi
 }
 
 /**
- * The inverse of `encodeDefinition`. Throws `KRON_JOURNAL_CORRUPT` if the value is malformed, or `KRON_DATA_VERSION` if it's pre-release
- * data or has an option that `format` doesn't.
+ * The inverse of `encodeDefinition`. Throws `KRON_JOURNAL_CORRUPT` if the value is malformed, or `KRON_DATA_VERSION` if
+ * it's pre-release data or has an option that `format` doesn't.
  */
 export function decodeDefinition(value: unknown, format = maxFormat): TimerDefinition {
   rejectPrerelease(value);

@@ -1,7 +1,9 @@
 /**
- * The parts of a `TimerDefinition`. Thousands of timers may share one definition, so it excludes the ID, the payload, and the due time of `at`.
+ * The parts of a `TimerDefinition`. Thousands of timers may share one definition, so it excludes the ID, the payload,
+ * and the due time of `at`.
  *
- * `definition-codec.ts` encodes it for the log. Enum values are stored by their position in the lists below, so those are append-only.
+ * `definition-codec.ts` encodes it for the log. Enum values are stored by their position in the lists below, so those
+ * are append-only.
  */
 
 import { unreachable } from "../../primitives/assert.ts";
@@ -53,7 +55,10 @@ export type OverlapPolicy = "delay" | "skip" | "allow" | "queue" | "replace";
 
 /** What to do with occurrences that passed while nothing could run them. */
 export interface MisfirePolicy {
-  /** `once` starts a single run for all of them, and `all` runs each one. `skip` only runs the latest, if it's at most a minute late. */
+  /**
+   * `once` starts a single run for all of them, and `all` runs each one. `skip` only runs the latest, if it's at most a
+   * minute late.
+   */
   readonly mode: "skip" | "once" | "all";
   /** Occurrences older than this many milliseconds are missed. `skip` uses `lateGraceMs` instead. */
   readonly withinMs: number;
@@ -64,7 +69,10 @@ export interface MisfirePolicy {
 /** Whether a timer's jitter is the same for every occurrence (`stable`) or varies (`random`). */
 export type JitterMode = "stable" | "random";
 
-/** The fields that have a position in every encoded definition. The options table declares the rest, such as `expectMs` and `onDead`. */
+/**
+ * The fields that have a position in every encoded definition. The options table declares the rest, such as `expectMs`
+ * and `onDead`.
+ */
 export interface FixedFields {
   readonly schedule: ScheduleSpec;
   readonly target: TargetSpec;
@@ -111,8 +119,8 @@ export const defaultMisfire: MisfirePolicy = Object.freeze({ mode: "once", withi
 /** A one-time timer has no later occurrence to fall back on, so it runs no matter how late it is. */
 export const oneShotMisfire: MisfirePolicy = Object.freeze({ ...defaultMisfire, withinMs: maxDurationMs });
 
-// Targets are what runs execute. Callbacks and tasks live in a process, which must register them each time it starts. Other targets are
-// fully described by the definition, so any runtime can execute them.
+// Targets are what runs execute. Callbacks and tasks live in a process, which must register them each time it starts.
+// Other targets are fully described by the definition, so any runtime can execute them.
 
 /** What a timer's runs execute. */
 export type TargetSpec = CallbackTarget | ModuleTarget | CommandTarget | HttpTarget | TaskTarget;
@@ -165,7 +173,10 @@ export interface HttpTarget {
   readonly url: string;
   /** Header names in lowercase, in the order given. */
   readonly headers: readonly (readonly [name: string, value: string])[];
-  /** A string is sent as is, and anything else as JSON. If undefined, the payload is sent, provided that the method allows a body. */
+  /**
+   * A string is sent as is, and anything else as JSON. If undefined, the payload is sent, provided that the method
+   * allows a body.
+   */
   readonly body: unknown;
   /** Inclusive ranges of status codes that count as success. */
   readonly success: readonly (readonly [from: number, to: number])[];

@@ -6,8 +6,8 @@ import type { ErrorInfo } from "../views/views.ts";
 export interface DependencyResult<Result = unknown> {
   readonly id: string;
   /**
-   * Only `completed` releases a job, unless it has `on: "finished"`. A dependency that was removed before it ran is `cancelled`. One can
-   * only be `unfinished` if you forced the job to run with `trigger`.
+   * Only `completed` releases a job, unless it has `on: "finished"`. A dependency that was removed before it ran is
+   * `cancelled`. One can only be `unfinished` if you forced the job to run with `trigger`.
    */
   readonly state: "completed" | "dead" | "cancelled" | "missed" | "unfinished";
   /** Its handler's return value, if it completed. */

@@ -1,8 +1,8 @@
 /**
  * Decides which errors are the same, for health, alerts, dashboards, and filters.
  *
- * A message's *summary* is what it says, on one line. Its *pattern* is that text with `…` in place of whatever varies between jobs. An
- * error's *fingerprint* is a hash of its name, code, and pattern.
+ * A message's *summary* is what it says, on one line. Its *pattern* is that text with `…` in place of whatever varies
+ * between jobs. An error's *fingerprint* is a hash of its name, code, and pattern.
  *
  * `apply` groups notifications by fingerprint, so any change requires a new log format (`format.ts`).
  */
@@ -11,7 +11,10 @@ import { stableHash } from "../../primitives/hash.ts";
 import { truncateWithEllipsis } from "../apply/error-pattern.ts";
 import type { LoggedError } from "./logged-error.ts";
 
-/** How much of a pattern counts, for both a message and its cause. The end of a longer one depends on where it was truncated. */
+/**
+ * How much of a pattern counts, for both a message and its cause. The end of a longer one depends on where it was
+ * truncated.
+ */
 const maxComparedChars = 500;
 
 /** Returns 12 hex digits, which are equal for errors that differ only in values such as IDs, numbers, and addresses. */
@@ -33,7 +36,10 @@ export function fingerprintTerm(fingerprint: string): string {
   return `fingerprint:${fingerprint}`;
 }
 
-/** Returns what a message says, on one line of up to `maxChars`. A long message is shortened to leave room for its cause. */
+/**
+ * Returns what a message says, on one line of up to `maxChars`. A long message is shortened to leave room for its
+ * cause.
+ */
 export function summarizeMessage(message: string, maxChars = 300): string {
   const [text, cause] = splitCause(message);
   if (cause === undefined) return truncateWithEllipsis(text, maxChars);
@@ -74,7 +80,9 @@ function condense(message: string): string {
     .trim();
 }
 
-/** Returns text like `email: Required; items[0].amount: Too small`. An issue that repeats for many items is listed once. */
+/**
+ * Returns text like `email: Required; items[0].amount: Too small`. An issue that repeats for many items is listed once.
+ */
 function formatIssues(list: string): string {
   const byPattern = new Map<string, string>();
   for (const issue of list.split("\n  },")) {
@@ -96,7 +104,9 @@ function formatIssues(list: string): string {
 
 const anyOf = (...patterns: RegExp[]): string => patterns.map(({ source }) => source).join("|");
 
-/** These look like values, but they tell causes apart: status and exit codes, and AWS actions such as `s3:GetObject`. */
+/**
+ * These look like values, but they tell causes apart: status and exit codes, and AWS actions such as `s3:GetObject`.
+ */
 const codes = anyOf(
   /"?\b(?:status|(?:status_?)?code|got|http)"?[ :=]{1,3}\d{1,3}\b/,
   /(?:^|\b(?:returned|responded|with|failed:|error:?) )[45]\d\d(?![\w.-]| ms)/,
@@ -113,7 +123,10 @@ const values = anyOf(
 const url = /\b(https?:\/\/[^ /?"']+[/?])[^ "')]*/;
 const tokens = new RegExp(`(${codes})|(${quotations})|${url.source}|${values}`, "gi");
 
-/** A quotation is usually a job's data. After these words, it's a name from the code or schema, or a JSON response's explanation. */
+/**
+ * A quotation is usually a job's data. After these words, it's a name from the code or schema, or a JSON response's
+ * explanation.
+ */
 const beforeName = new RegExp(
   anyOf(
     /\b(?:constraint|relation|table|column|field|argument|property|reading|setting|module|package|for key) $/,
@@ -123,7 +136,10 @@ const beforeName = new RegExp(
 );
 const afterName = /^ (?:is required|must )/;
 const contextChars = 16;
-/** A failed command's message quotes the program and its last output (see `runners/command.ts`). The second wording is older. */
+/**
+ * A failed command's message quotes the program and its last output (see `runners/command.ts`). The second wording is
+ * older.
+ */
 const commandFailure = /^(?:Command ".* failed with |Expected exit code 0 of )/;
 
 /** Returns a summary's pattern. */

@@ -1,10 +1,11 @@
 /**
- * A live run's failed attempts, packed without loss. While a service is down, every job fails again and again with nearly the same error,
- * so only the differences are stored.
+ * A live run's failed attempts, packed without loss. While a service is down, every job fails again and again with
+ * nearly the same error, so only the differences are stored.
  *
- * `text` has one line of JSON per attempt, newest first. The first line is a `Row`, and each later one is its difference from the row
- * above. A stack is an attachment, with the error's message cut out, so that attempts and runs share it even if each message has its own
- * request ID. Snapshots store both as they are, so any change requires a new format (`format.ts`).
+ * `text` has one line of JSON per attempt, newest first. The first line is a `Row`, and each later one is its
+ * difference from the row above. A stack is an attachment, with the error's message cut out, so that attempts and runs
+ * share it even if each message has its own request ID. Snapshots store both as they are, so any change requires a new
+ * format (`format.ts`).
  */
 
 import { type LoggedDetails, type LoggedError, maxDetailsBytes } from "./logged-error.ts";
@@ -135,7 +136,10 @@ type Row = readonly [
   termination: AttemptRecord["termination"],
 ];
 
-/** A logged message can end with text that its stack doesn't have, such as its cause, so we only search for its beginning. */
+/**
+ * A logged message can end with text that its stack doesn't have, such as its cause, so we only search for its
+ * beginning.
+ */
 const searchChars = 8;
 
 /** Extends `attachments` with any that the row needs. */

@@ -2,8 +2,8 @@
  * The log format: a single version number that covers the layout and meaning of all records and snapshots. See
  * docs/internals/journal-format.md.
  *
- * A log starts at format 1, and a `FORMAT_RAISED` record upgrades it. A snapshot has the format of the state it contains. Kron writes only
- * what `state.format` allows, and rejects any format above `maxFormat`.
+ * A log starts at format 1, and a `FORMAT_RAISED` record upgrades it. A snapshot has the format of the state it
+ * contains. Kron writes only what `state.format` allows, and rejects any format above `maxFormat`.
  */
 
 import { KronError } from "../../primitives/errors.ts";
@@ -11,7 +11,9 @@ import { KronError } from "../../primitives/errors.ts";
 /** The newest format this version can read. CONTRIBUTING.md explains when and how to raise it. */
 export const maxFormat = 2;
 
-/** The oldest format this version writes records in. An older log is raised by the first entry that's appended to it. */
+/**
+ * The oldest format this version writes records in. An older log is raised by the first entry that's appended to it.
+ */
 export const minWritableFormat = 2;
 
 /** Creates the error for data written by a newer version. `what` describes the data. */
@@ -41,7 +43,10 @@ export function requireFormat(format: number, where: string): void {
   if (format > maxFormat) throw newerVersionError(`format ${format} in ${where}`);
 }
 
-/** Throws `KRON_DATA_VERSION` for a definition or snapshot metadata from before the first release, recognizable by a leading number. */
+/**
+ * Throws `KRON_DATA_VERSION` for a definition or snapshot metadata from before the first release, recognizable by a
+ * leading number.
+ */
 export function rejectPrerelease(fields: unknown): void {
   if (!Array.isArray(fields) || typeof fields[0] !== "number") return;
   throw new KronError("KRON_DATA_VERSION", "This data was written by a pre-release version of Kron and can't be read", {

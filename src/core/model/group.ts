@@ -31,7 +31,10 @@ export interface GroupAddress {
   readonly isNotification: boolean;
 }
 
-/** Returns what a group's attempts count under. Equal names in two tenants are different groups, and notifications are a group of their own. */
+/**
+ * Returns what a group's attempts count under. Equal names in two tenants are different groups, and notifications are a
+ * group of their own.
+ */
 export function groupKeyOf({ tenant, group = "", isNotification }: GroupAddress): string {
   if (isNotification) return `${tenant ?? ""}\0\0`;
   return tenant === null ? group : `${tenant}\0${group}`;

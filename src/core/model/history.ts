@@ -1,6 +1,6 @@
 /**
- * Run history. `apply` gives each finished occurrence a sequence number, passes it to a sink, and never reads it again. `src/history/`
- * stores the rows, and all reads go through `HistorySource`.
+ * Run history. `apply` gives each finished occurrence a sequence number, passes it to a sink, and never reads it again.
+ * `src/history/` stores the rows, and all reads go through `HistorySource`.
  */
 
 import type { EncodedValue } from "../values/encoded-value.ts";
@@ -11,7 +11,10 @@ import type { RunOutcome, Termination } from "./outcome.ts";
 import type { RunMetadata } from "./run-details.ts";
 import type { TimerDefinition } from "./timer-definition.ts";
 
-/** Optional row data. It's stored as a map, so adding a field needs no other change. Omit fields rather than setting them to undefined. */
+/**
+ * Optional row data. It's stored as a map, so adding a field needs no other change. Omit fields rather than setting
+ * them to undefined.
+ */
 export interface HistoryDetail extends RunMetadata {
   readonly failures?: readonly AttemptRecord[];
   readonly encodedResult?: EncodedValue;
@@ -58,8 +61,8 @@ export interface HistorySink {
 }
 
 /**
- * A stored row, with its timer's details as of when the row was added. Some properties are getters, so spreading won't copy them.
- * `payload`, `detail`, and `definition` are much more expensive to read than the rest.
+ * A stored row, with its timer's details as of when the row was added. Some properties are getters, so spreading won't
+ * copy them. `payload`, `detail`, and `definition` are much more expensive to read than the rest.
  */
 export interface FinishedRun extends HistoryRow {
   /** The row's sequence number, starting at 1. It's the same on every node. */
@@ -70,7 +73,9 @@ export interface FinishedRun extends HistoryRow {
   readonly tags: readonly string[];
   readonly group?: string | undefined;
   readonly isOneShot: boolean;
-  /** Undefined if there's none. A recurring timer's large payload (see `payload-table.ts`) is only stored for dead runs. */
+  /**
+   * Undefined if there's none. A recurring timer's large payload (see `payload-table.ts`) is only stored for dead runs.
+   */
   readonly payload: EncodedValue | undefined;
   /** Whether the payload belongs to this run rather than to its timer. */
   readonly hasOwnPayload: boolean;
@@ -101,11 +106,13 @@ export interface HistoryFilter {
   readonly below?: number | undefined;
   /** An exclusive lower bound on the sequence number. */
   readonly above?: number | undefined;
-  /** Also matches rows that are past their `history.age` but still stored, such as the results that a dependent needs. */
+  /**
+   * Also matches rows that are past their `history.age` but still stored, such as the results that a dependent needs.
+   */
   readonly includesExpired?: boolean | undefined;
   /**
-   * A prefilter that can skip a whole block without decoding it. It's called with the block's IDs, tasks, tags, and processes in UTF-8,
-   * then with its payloads and details in msgpack. The block is skipped if both calls return false.
+   * A prefilter that can skip a whole block without decoding it. It's called with the block's IDs, tasks, tags, and
+   * processes in UTF-8, then with its payloads and details in msgpack. The block is skipped if both calls return false.
    */
   readonly mayContain?: ((bytes: Uint8Array) => boolean) | undefined;
 }
@@ -113,7 +120,10 @@ export interface HistoryFilter {
 /** A batch of rows, newest first. May be empty. */
 export interface HistoryBatch {
   readonly rows: readonly FinishedRun[];
-  /** Every row from this sequence number up has been scanned. Pass it as `HistoryFilter.below` to resume after this batch. */
+  /**
+   * Every row from this sequence number up has been scanned. Pass it as `HistoryFilter.below` to resume after this
+   * batch.
+   */
   readonly below: number;
   /** Roughly when the oldest scanned row finished, or undefined if that isn't known yet. */
   readonly reachedMs: number | undefined;
@@ -121,7 +131,10 @@ export interface HistoryBatch {
 
 /** Explains why a query may not have found every finished run. Both properties are absent if nothing is missing. */
 export interface HistoryGaps {
-  /** Runs that finished up to this time may have been pruned by the `history` limits. Present only if the query reaches back that far. */
+  /**
+   * Runs that finished up to this time may have been pruned by the `history` limits. Present only if the query reaches
+   * back that far.
+   */
   readonly prunedUntilMs?: number;
   /** Some history is damaged or missing. `kron doctor` has the details. */
   readonly isDamaged?: true;
@@ -141,7 +154,8 @@ export interface HistorySource {
   readonly count: number;
   readonly retention: Retention;
   /**
-   * The sequence numbers through which all non-dead job rows, and all dead rows, have been pruned. Both are 0 until the first checkpoint.
+   * The sequence numbers through which all non-dead job rows, and all dead rows, have been pruned. Both are 0 until the
+   * first checkpoint.
    */
   readonly droppedThrough: { readonly jobs: number; readonly dead: number };
   /** The trusted time as of which retention was last enforced, or 0 if it hasn't been yet. */
@@ -149,15 +163,18 @@ export interface HistorySource {
   /** Whether rows are known to be damaged or missing. Missing files only show up here once `gaps` has resolved. */
   readonly isDamaged: boolean;
   /**
-   * Set while rows are being added faster than they can be stored, and resolves once the history has caught up. Work that adds many rows
-   * should wait for it. It never rejects, and it's undefined while writes are failing.
+   * Set while rows are being added faster than they can be stored, and resolves once the history has caught up. Work
+   * that adds many rows should wait for it. It never rejects, and it's undefined while writes are failing.
    */
   readonly catchingUp: Promise<void> | undefined;
-  /** Reports what a query may have missed. Call it after `read`, which is what finds damaged blocks. Rejects as `read` does. */
+  /**
+   * Reports what a query may have missed. Call it after `read`, which is what finds damaged blocks. Rejects as `read`
+   * does.
+   */
   gaps(scope?: HistoryScope): Promise<HistoryGaps>;
   /**
-   * Yields the matching rows that exist at the time of the call, newest first, skipping damaged ones. Works in time slices so that it
-   * doesn't delay runs. Rejects on a disk or database error.
+   * Yields the matching rows that exist at the time of the call, newest first, skipping damaged ones. Works in time
+   * slices so that it doesn't delay runs. Rejects on a disk or database error.
    */
   read(filter: HistoryFilter): AsyncIterable<HistoryBatch>;
 }

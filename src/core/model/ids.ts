@@ -1,6 +1,6 @@
 /**
- * Timer and worker IDs. A tenant is a namespace within a server, and names are unique per tenant. An ID in the log combines the two, as in
- * `acme␟report`. The separator is visible in terminals and files, and isn't allowed in names.
+ * Timer and worker IDs. A tenant is a namespace within a server, and names are unique per tenant. An ID in the log
+ * combines the two, as in `acme␟report`. The separator is visible in terminals and files, and isn't allowed in names.
  */
 
 import { utf8Length } from "../../primitives/bytes.ts";
@@ -20,8 +20,9 @@ const printableAscii = /^[!-~]+$/;
 export const tenantSeparator = "\u241f";
 
 /**
- * Validates a timer ID and returns it as is, without Unicode normalization. It must be 1 to 1,024 bytes of UTF-8, with no control
- * characters, line separators, bidirectional controls, `tenantSeparator`, or leading or trailing whitespace. Throws `KRON_ID_INVALID`.
+ * Validates a timer ID and returns it as is, without Unicode normalization. It must be 1 to 1,024 bytes of UTF-8, with
+ * no control characters, line separators, bidirectional controls, `tenantSeparator`, or leading or trailing whitespace.
+ * Throws `KRON_ID_INVALID`.
  */
 export function parseTimerId(id: unknown): string {
   return parseId(id, "a timer ID", maxTimerIdBytes);
@@ -55,7 +56,10 @@ function parseId(id: unknown, label: string, maxBytes: number): string {
   return id;
 }
 
-/** Notifications and `onDead` jobs get predictable IDs with this prefix. If users could take them first, those jobs would be lost. */
+/**
+ * Notifications and `onDead` jobs get predictable IDs with this prefix. If users could take them first, those jobs
+ * would be lost.
+ */
 export const reservedPrefix = "kron:";
 
 /** Like `parseTimerId`, for a timer or job that a user creates. */
@@ -81,7 +85,9 @@ export function isStorableId(id: string, maxBytes = maxTimerIdBytes): boolean {
 /** A tenant's name, or null for the default namespace. */
 export type Tenant = string | null;
 
-/** Whose data a query or an executor covers: one tenant's, the default namespace's (null), or everyone's (undefined). */
+/**
+ * Whose data a query or an executor covers: one tenant's, the default namespace's (null), or everyone's (undefined).
+ */
 export type TenantScope = Tenant | undefined;
 
 /** Stands for a null `Tenant` in records, and in operation inputs, where null would count as an omitted parameter. */
@@ -119,7 +125,8 @@ export interface TenantName {
 }
 
 /**
- * Returns the ID under which `name` is stored in the log. Throws `KRON_ID_INVALID` if it's invalid, or too long once the tenant is added.
+ * Returns the ID under which `name` is stored in the log. Throws `KRON_ID_INVALID` if it's invalid, or too long once
+ * the tenant is added.
  */
 export function scopedId(tenant: Tenant, name: unknown): string {
   const validName = parseTimerId(name);
@@ -173,7 +180,8 @@ export function tenantOf(id: string): Tenant {
 }
 
 /**
- * Scopes a name from a request to `tenant`. Returns undefined if it contains the separator, so that a request can't reach another tenant.
+ * Scopes a name from a request to `tenant`. Returns undefined if it contains the separator, so that a request can't
+ * reach another tenant.
  */
 export function lookupId(tenant: Tenant, name: string): string | undefined {
   if (name.includes(tenantSeparator)) return undefined;

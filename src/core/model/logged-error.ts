@@ -26,7 +26,10 @@ const maxStackChars = 16_384;
 const maxDetailsProperties = 64;
 const maxInnerErrors = 8;
 
-/** The property through which an error controls retries. Unlike `name` and `details`, a subclass can't override it by accident. */
+/**
+ * The property through which an error controls retries. Unlike `name` and `details`, a subclass can't override it by
+ * accident.
+ */
 export const retryInstruction = Symbol.for("kron.retryInstruction");
 
 /** Captures the name, message, stack, code, and `details` of any thrown value. Never throws. */

@@ -1,4 +1,6 @@
-/** What a notification tells its reader to do next: the dashboard page to open, and the commands to retry what failed. */
+/**
+ * What a notification tells its reader to do next: the dashboard page to open, and the commands to retry what failed.
+ */
 
 import { shellQuote } from "../../text/shell.ts";
 import type { IssueReport } from "../health/issue-report.ts";
@@ -6,7 +8,9 @@ import { fingerprintTerm } from "./error-fingerprint.ts";
 import { lookupId, type Tenant } from "./ids.ts";
 import type { NotificationFacts, NotifiedTimer } from "./notification.ts";
 
-/** Returns the dashboard route, such as `#/job/mail:1`, of the most specific page that covers the whole notification. */
+/**
+ * Returns the dashboard route, such as `#/job/mail:1`, of the most specific page that covers the whole notification.
+ */
 export function dashboardRoute(facts: NotificationFacts, queueOf: (task: string, tenant: Tenant) => string): string {
   const { event, count, timers } = facts;
   const [timer] = timers;
@@ -58,8 +62,8 @@ function encode(text: string): string {
 }
 
 /**
- * Returns the shell commands that retry the dead runs of `timers`. A notification only has the ID of each task's first job, so for several
- * jobs, the command selects the task's dead jobs that have the same error.
+ * Returns the shell commands that retry the dead runs of `timers`. A notification only has the ID of each task's first
+ * job, so for several jobs, the command selects the task's dead jobs that have the same error.
  */
 export function retryCommands(facts: NotificationFacts): string[] {
   const { timers } = facts;

@@ -1,8 +1,9 @@
 /**
- * Notification types. `apply-notifications.ts` creates the notifications, and `render-notification.ts` writes their text.
+ * Notification types. `apply-notifications.ts` creates the notifications, and `render-notification.ts` writes their
+ * text.
  *
- * A notification is a job whose payload holds the facts. The text is rendered when an attempt starts, so the wording can change without a
- * new log format.
+ * A notification is a job whose payload holds the facts. The text is rendered when an attempt starts, so the wording
+ * can change without a new log format.
  */
 
 import type { IssueReport } from "../health/issue-report.ts";
@@ -36,12 +37,14 @@ export const notifyEvents: readonly NotifyEvent[] = [
   "recovered",
 ];
 
-/** The events of a rule without `on`. It leaves out the ones about single runs, so that an outage isn't reported twice. */
+/**
+ * The events of a rule without `on`. It leaves out the ones about single runs, so that an outage isn't reported twice.
+ */
 export const defaultNotifyEvents: readonly NotifyEvent[] = ["critical", "node-lost", "quorum-lost", "recovered"];
 
 /**
- * Where rules were declared: in `new Kron()`, or in the configuration of a runtime, supervisor, or server. Each source replaces only its
- * own rules.
+ * Where rules were declared: in `new Kron()`, or in the configuration of a runtime, supervisor, or server. Each source
+ * replaces only its own rules.
  */
 export type RuleSource = "application" | "configuration";
 
@@ -55,7 +58,10 @@ export interface NotifiedTimer {
   readonly task?: string;
   /** Set for `dead` and `slow`. */
   readonly runId?: string;
-  /** The due time for `dead`, `missed`, and `late`, the attempt's start for `slow`, and otherwise the start of the problem. */
+  /**
+   * The due time for `dead`, `missed`, and `late`, the attempt's start for `slow`, and otherwise the start of the
+   * problem.
+   */
   readonly sinceMs: number;
   /** The time zone of the timer's cron schedule, unless it's UTC. `text` shows the timer's times in this zone. */
   readonly timezone?: string;
@@ -100,7 +106,10 @@ export interface Notification {
   readonly error?: ErrorInfo;
   /** Identifies `error`. Search for `fingerprint:<value>` to find the jobs and runs that failed the same way. */
   readonly fingerprint?: string;
-  /** Set if there were too many distinct errors to report separately, so the other runs may have failed for different reasons. */
+  /**
+   * Set if there were too many distinct errors to report separately, so the other runs may have failed for different
+   * reasons.
+   */
   readonly hasOtherErrors?: true;
   /** For `missed`, either `"late"` or `"orphaned"`. */
   readonly reason?: MissReason;

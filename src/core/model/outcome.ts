@@ -5,8 +5,8 @@ export type RunOutcome = "SUCCEEDED" | "DEAD" | "CANCELLED" | "MISSED" | "SKIPPE
 export type AttemptOutcome = "SUCCEEDED" | "FAILED" | "TIMED_OUT" | "LOST" | "CANCELLED";
 
 /**
- * How an aborted attempt was forcibly stopped. `abandoned` means that it couldn't be stopped, as with most callbacks, so Kron stopped
- * waiting for it.
+ * How an aborted attempt was forcibly stopped. `abandoned` means that it couldn't be stopped, as with most callbacks,
+ * so Kron stopped waiting for it.
  */
 export type Termination = "thread-terminated" | "process-terminated" | "process-killed" | "abandoned";
 
@@ -59,7 +59,9 @@ export const Status = {
   DISMISSED: 7,
 } as const;
 
-/** Whether a timer with this status has finished, and so won't run again unless it's triggered, retried, or rescheduled. */
+/**
+ * Whether a timer with this status has finished, and so won't run again unless it's triggered, retried, or rescheduled.
+ */
 export function isFinishedStatus(status: number): boolean {
   return status >= Status.COMPLETED;
 }

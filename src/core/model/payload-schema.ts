@@ -50,8 +50,8 @@ export function parseSchemaOption(schema: unknown): StandardSchema {
 }
 
 /**
- * Validates a payload for `task` and returns the schema's output, or a promise if the schema is async. Throws or rejects with
- * `KRON_PAYLOAD_INVALID`.
+ * Validates a payload for `task` and returns the schema's output, or a promise if the schema is async. Throws or
+ * rejects with `KRON_PAYLOAD_INVALID`.
  */
 export function parsePayload(schema: StandardSchema, payload: unknown, task: string): unknown {
   const result = schema["~standard"].validate(payload);

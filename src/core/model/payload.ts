@@ -1,4 +1,6 @@
-/** Payloads and results. See `encoded-value.ts` for how they're stored, and `plain-data.ts` for what they can contain. */
+/**
+ * Payloads and results. See `encoded-value.ts` for how they're stored, and `plain-data.ts` for what they can contain.
+ */
 
 import { KronError } from "../../primitives/errors.ts";
 import { decodeValue, type EncodedValue, encodeValue } from "../values/encoded-value.ts";
@@ -14,15 +16,22 @@ export function encodePayload(payload: unknown, label = "payload"): EncodedValue
   return encodeValue(payload, label, maxPayloadBytes);
 }
 
-/** Validates a payload and returns it as plain data that the caller can no longer change. Throws `KRON_PAYLOAD_INVALID`. */
+/**
+ * Validates a payload and returns it as plain data that the caller can no longer change. Throws `KRON_PAYLOAD_INVALID`.
+ */
 export function copyPayload(payload: unknown): unknown {
   return decodeValue(encodePayload(payload));
 }
 
-/** Marks a run that has no payload, even though its timer has since been given one. No value is encoded as zero bytes. */
+/**
+ * Marks a run that has no payload, even though its timer has since been given one. No value is encoded as zero bytes.
+ */
 export const noPayload = new Uint8Array(0) as EncodedValue;
 
-/** What a handler returned. `result` is undefined if it returned nothing, or if `note` explains why the value can't be stored. */
+/**
+ * What a handler returned. `result` is undefined if it returned nothing, or if `note` explains why the value can't be
+ * stored.
+ */
 export interface StoredResult {
   readonly result: EncodedValue | undefined;
   readonly note?: string | undefined;

@@ -1,6 +1,6 @@
 /**
- * The field names and types of each record kind. Entries from disk or from other nodes are validated against these before `apply` sees
- * them.
+ * The field names and types of each record kind. Entries from disk or from other nodes are validated against these
+ * before `apply` sees them.
  */
 
 import { describe } from "../../primitives/describe.ts";
@@ -280,7 +280,10 @@ const format2Specs: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> } 
   ],
 };
 
-/** A kind's fields and their validators. The validators are resolved up front, because looking one up costs more than running it. */
+/**
+ * A kind's fields and their validators. The validators are resolved up front, because looking one up costs more than
+ * running it.
+ */
 interface Shape {
   readonly fields: readonly Field[];
   readonly validators: readonly FieldRule["isValid"][];
@@ -303,7 +306,10 @@ function parseShapes(table: Readonly<Record<string, readonly string[]>>): Shapes
   return shapes;
 }
 
-/** The record shapes for each format, starting at format 1. A released table never changes: a new format gets a modified copy. */
+/**
+ * The record shapes for each format, starting at format 1. A released table never changes: a new format gets a modified
+ * copy.
+ */
 const shapesByFormat: readonly Shapes[] = [format1Specs, format2Specs].map(parseShapes);
 
 function shapesOf(format: number): Shapes {
@@ -319,7 +325,8 @@ export function recordFields(kind: number, format = maxFormat): readonly Field[]
 /**
  * Validates decoded data as an entry. `where` describes its origin for error messages.
  *
- * Throws `KRON_JOURNAL_CORRUPT` for an invalid field, or `KRON_DATA_VERSION` for a kind, field, or option that `format` doesn't have.
+ * Throws `KRON_JOURNAL_CORRUPT` for an invalid field, or `KRON_DATA_VERSION` for a kind, field, or option that `format`
+ * doesn't have.
  */
 export function checkEntry(data: unknown, where: string, format = maxFormat): Entry {
   if (!Array.isArray(data) || !isTime(data[0])) throw corrupt(where, "expected [atMs, record, …]");

@@ -1,14 +1,14 @@
 /**
  * Log records, which describe every possible change to the state.
  *
- * A record is `[kind, ...fields]`. An entry is `[atMs, ...records]`: an atomic group, stamped with the leader's wall-clock time. Kind
- * numbers are never reused, and fields are only ever appended, with a new format (`format.ts`). Records refer to timers by reference (see
- * `timer-table.ts`) and to runs by ID. A time of 0 means "none".
+ * A record is `[kind, ...fields]`. An entry is `[atMs, ...records]`: an atomic group, stamped with the leader's
+ * wall-clock time. Kind numbers are never reused, and fields are only ever appended, with a new format (`format.ts`).
+ * Records refer to timers by reference (see `timer-table.ts`) and to runs by ID. A time of 0 means "none".
  *
  * A payload or result is an `EncodedValue`, or null for none. Format 1 differs, so read it with `fromStoredField`.
  *
- * One record can represent two events, which halves the bytes per run: `RUN_DUE` can also start attempt 1, and a failure also says whether
- * the run is retrying or dead.
+ * One record can represent two events, which halves the bytes per run: `RUN_DUE` can also start attempt 1, and a
+ * failure also says whether the run is retrying or dead.
  *
  * `record-builders.ts` builds records from named fields. CONTRIBUTING.md lists the steps for adding a kind.
  */
@@ -24,8 +24,8 @@ import type { StoredLine } from "./run-details.ts";
 import type { TaskTags } from "./tags.ts";
 
 /**
- * A notification rule. `definition` is the encoded definition for its jobs, and contains secrets. An empty `match` matches every timer, and
- * an empty `name` means that the rule is unnamed.
+ * A notification rule. `definition` is the encoded definition for its jobs, and contains secrets. An empty `match`
+ * matches every timer, and an empty `name` means that the rule is unnamed.
  */
 export type NotifyRule = readonly [
   definition: unknown,
@@ -137,7 +137,8 @@ export const outcomeReasons: Readonly<Record<string, string>> = {
 } satisfies Record<MissReason | CancelReason | "overlap", string>;
 
 /**
- * A timer reference that means "the previous record's timer". It's needed because a new timer has no reference until its record is applied.
+ * A timer reference that means "the previous record's timer". It's needed because a new timer has no reference until
+ * its record is applied.
  */
 export const previousTimer = -1;
 
@@ -147,7 +148,10 @@ export const previousRun = 0;
 /** As a `TimerUpdated`'s `nextAtMs`, keeps the timer's due time and status. */
 export const keepDueTime = -1;
 
-/** A request ID that isn't deduplicated. It only makes the records atomic: if any timer can't be created, they're all rejected. */
+/**
+ * A request ID that isn't deduplicated. It only makes the records atomic: if any timer can't be created, they're all
+ * rejected.
+ */
 export const atomicBatch = "";
 
 /** An upper bound on how many record numbers a crash or repair can lose. */
@@ -159,11 +163,12 @@ export const maxSkippedRecordNumber = 2 ** 52;
 /**
  * A runtime became the log's leader. `runtimeId` identifies its process, and `process` comes from `formatProcess`.
  *
- * The next `skipped` record numbers go unused, because lost entries may already have issued them as run IDs and tokens. `unsynced` is 1
- * if this runtime acts on entries before they're synced, so that its successor has to skip numbers after a crash.
+ * The next `skipped` record numbers go unused, because lost entries may already have issued them as run IDs and tokens.
+ * `unsynced` is 1 if this runtime acts on entries before they're synced, so that its successor has to skip numbers
+ * after a crash.
  *
- * If the previous leader didn't stop cleanly and its `runtimeId` is an app ID, its process may still be alive, so its attempts are
- * transferred to the worker with that ID.
+ * If the previous leader didn't stop cleanly and its `runtimeId` is an app ID, its process may still be alive, so its
+ * attempts are transferred to the worker with that ID.
  */
 export type RuntimeStarted = readonly [
   kind: typeof Kind.RUNTIME_STARTED,
@@ -177,12 +182,16 @@ export type RuntimeStopped = readonly [kind: typeof Kind.RUNTIME_STOPPED];
 /** The wall clock jumped by `deltaMs` relative to the monotonic clock, because it was adjusted or the machine slept. */
 export type ClockStepped = readonly [kind: typeof Kind.CLOCK_STEPPED, deltaMs: number];
 /**
- * The clock is earlier than `untilMs`, which is known to have passed. `shiftMs` is the running total of its steps; see `apply-clock.ts`.
+ * The clock is earlier than `untilMs`, which is known to have passed. `shiftMs` is the running total of its steps; see
+ * `apply-clock.ts`.
  */
 export type ClockDistrusted = readonly [kind: typeof Kind.CLOCK_DISTRUSTED, shiftMs: number, untilMs: number];
 /** The clock is trusted again, and provisional deadlines are final. */
 export type ClockTrusted = readonly [kind: typeof Kind.CLOCK_TRUSTED, shiftMs: number];
-/** A trusted clock was set forward from `fromMs` to `toMs`. Delays that started between `sinceMs` and `fromMs` move with it. */
+/**
+ * A trusted clock was set forward from `fromMs` to `toMs`. Delays that started between `sinceMs` and `fromMs` move with
+ * it.
+ */
 export type ClockCorrected = readonly [
   kind: typeof Kind.CLOCK_CORRECTED,
   sinceMs: number,
@@ -192,14 +201,18 @@ export type ClockCorrected = readonly [
 /** Later entries and snapshots may use this format. The layout of this record must never change. See `format.ts`. */
 export type FormatRaised = readonly [kind: typeof Kind.FORMAT_RAISED, format: number];
 /**
- * Stops attempts from starting for a tenant, or for everyone if `tenant` is empty. Replaces the end time and reason of an existing pause.
+ * Stops attempts from starting for a tenant, or for everyone if `tenant` is empty. Replaces the end time and reason of
+ * an existing pause.
  */
 export type AllPaused = readonly [kind: typeof Kind.ALL_PAUSED, tenant: string, untilMs: number, reason: string];
-/** Ends a pause, but only if its end time is still `untilMs`, since another record may have moved it. 0 matches any end time. */
+/**
+ * Ends a pause, but only if its end time is still `untilMs`, since another record may have moved it. 0 matches any end
+ * time.
+ */
 export type AllResumed = readonly [kind: typeof Kind.ALL_RESUMED, tenant: string, untilMs: number];
 /**
- * Creates a timer. `definition` is encoded, or is a definition number if the state already has it. `traceparent` applies to the next run.
- * An empty `group` means none.
+ * Creates a timer. `definition` is encoded, or is a definition number if the state already has it. `traceparent`
+ * applies to the next run. An empty `group` means none.
  */
 export type TimerCreated = readonly [
   kind: typeof Kind.TIMER_CREATED,
@@ -239,9 +252,15 @@ export type TimerUpdated = readonly [
   group?: string,
   traceparent?: string,
 ];
-/** Stops a job from starting attempts, or a recurring timer from creating runs, until it's resumed. `timer` may be `previousTimer`. */
+/**
+ * Stops a job from starting attempts, or a recurring timer from creating runs, until it's resumed. `timer` may be
+ * `previousTimer`.
+ */
 export type TimerPaused = readonly [kind: typeof Kind.TIMER_PAUSED, timer: number];
-/** Resumes the timer. Occurrences that passed during the pause either have an outcome already or fall under the misfire policy. */
+/**
+ * Resumes the timer. Occurrences that passed during the pause either have an outcome already or fall under the misfire
+ * policy.
+ */
 export type TimerResumed = readonly [kind: typeof Kind.TIMER_RESUMED, timer: number];
 /** What a `TimerCancelled` does about running attempts. */
 export const CancelMode = {
@@ -255,8 +274,8 @@ export type CancelMode = (typeof CancelMode)[keyof typeof CancelMode];
 /** Cancels the timer's unfinished runs, as `RunCancelRequested` would, and ends a recurring timer's schedule. */
 export type TimerCancelled = readonly [kind: typeof Kind.TIMER_CANCELLED, timer: number, mode?: CancelMode];
 /**
- * Replaces the dependencies of a job's pending run. It comes at the end of the atomic batch that requested the run. The IDs include the
- * tenant, and `acceptsFailures` is 1 for `on: "finished"`.
+ * Replaces the dependencies of a job's pending run. It comes at the end of the atomic batch that requested the run. The
+ * IDs include the tenant, and `acceptsFailures` is 1 for `on: "finished"`.
  */
 export type TimerBlocked = readonly [
   kind: typeof Kind.TIMER_BLOCKED,
@@ -276,7 +295,10 @@ export type TimerRemoved = readonly [kind: typeof Kind.TIMER_REMOVED, id: string
 export type TimerDeclared = readonly [kind: typeof Kind.TIMER_DECLARED, timer: number, time: number];
 /** Counts the runs that an imported timer has already had toward its `times`. `timer` may be `previousTimer`. */
 export type TimerRunsImported = readonly [kind: typeof Kind.TIMER_RUNS_IMPORTED, timer: number, count: number];
-/** Brings the options that the timer inherits from its task up to date, unless its definition is no longer number `before`. */
+/**
+ * Brings the options that the timer inherits from its task up to date, unless its definition is no longer number
+ * `before`.
+ */
 export type TimerOptionsInherited = readonly [
   kind: typeof Kind.TIMER_OPTIONS_INHERITED,
   timer: number,
@@ -284,9 +306,9 @@ export type TimerOptionsInherited = readonly [
   before: number,
 ];
 /**
- * The wall clock was ahead and has been corrected, so the timer resumes at the earlier `nextAtMs`. Occurrences from `aheadFromMs` through
- * the latest one have already run. That field is 0 for schedules without fixed instants. `nextAtMs` may only move later if the timer
- * `hasStaleDueTime`.
+ * The wall clock was ahead and has been corrected, so the timer resumes at the earlier `nextAtMs`. Occurrences from
+ * `aheadFromMs` through the latest one have already run. That field is 0 for schedules without fixed instants.
+ * `nextAtMs` may only move later if the timer `hasStaleDueTime`.
  */
 export type TimerClockCorrected = readonly [
   kind: typeof Kind.TIMER_CLOCK_CORRECTED,
@@ -298,8 +320,8 @@ export type TimerClockCorrected = readonly [
 /** Evicts finished timers from the state. A one-time timer with history leaves a tombstone. See `tombstones.ts`. */
 export type TimersEvicted = readonly [kind: typeof Kind.TIMERS_EVICTED, timers: readonly number[]];
 /**
- * Restores an evicted one-time timer in its finished state. The fields come from its history rows, which `apply` can't read. `lastRow` must
- * match its tombstone.
+ * Restores an evicted one-time timer in its finished state. The fields come from its history rows, which `apply` can't
+ * read. `lastRow` must match its tombstone.
  */
 export type TimerRestored = readonly [
   kind: typeof Kind.TIMER_RESTORED,
@@ -324,7 +346,10 @@ export type TimerRestored = readonly [
   dependencies?: StoredDependent | null,
   reopenCursor?: unknown,
 ];
-/** The history has pruned job rows through `jobsThrough` and dead rows through `deadThrough`, so their IDs can be reused. */
+/**
+ * The history has pruned job rows through `jobsThrough` and dead rows through `deadThrough`, so their IDs can be
+ * reused.
+ */
 export type IdsDropped = readonly [kind: typeof Kind.IDS_DROPPED, jobsThrough: number, deadThrough: number];
 /** Whether the first attempt starts as soon as the run is created. See `RunDue`. */
 export const RunStart = {
@@ -355,10 +380,11 @@ export type RunDue = readonly [
   waitedFor?: number,
 ];
 /**
- * A manually triggered run, which doesn't consume an occurrence. A null `payload` means the timer's. `worker` is as in `RunDue`, and `by`
- * says who triggered it.
+ * A manually triggered run, which doesn't consume an occurrence. A null `payload` means the timer's. `worker` is as in
+ * `RunDue`, and `by` says who triggered it.
  *
- * A job must have no live run. If it's pending, its pending run becomes the run, and if it has finished, `payload` replaces its own.
+ * A job must have no live run. If it's pending, its pending run becomes the run, and if it has finished, `payload`
+ * replaces its own.
  */
 export type RunTriggered = readonly [
   kind: typeof Kind.RUN_TRIGGERED,
@@ -370,13 +396,13 @@ export type RunTriggered = readonly [
   traceparent?: string,
 ];
 /**
- * Retries a timer's last run, which has finished without succeeding, as a new run with the same idempotency key and scheduled time.
- * `payload` and `by` are as in `RunTriggered`, except that a job ignores `payload`.
+ * Retries a timer's last run, which has finished without succeeding, as a new run with the same idempotency key and
+ * scheduled time. `payload` and `by` are as in `RunTriggered`, except that a job ignores `payload`.
  */
 export type RunReopened = readonly [kind: typeof Kind.RUN_REOPENED, timer: number, payload: unknown, by?: string];
 /**
- * Starts an attempt of a waiting or retrying run. `prefetched` is 1 for a prefetched attempt, which executes once a slot is free (see
- * `prefetch.ts`). Counting those, a timer may have up to twice its `concurrency` running.
+ * Starts an attempt of a waiting or retrying run. `prefetched` is 1 for a prefetched attempt, which executes once a
+ * slot is free (see `prefetch.ts`). Counting those, a timer may have up to twice its `concurrency` running.
  */
 export type RunStarted = readonly [
   kind: typeof Kind.RUN_STARTED,
@@ -398,9 +424,9 @@ export type RunSucceeded = readonly [
   resultOmittedReason: string | null,
 ];
 /**
- * An attempt failed, timed out, was lost, or let its lease expire. A `retryAtMs` of 0 means the run is dead. `termination` says how the
- * attempt was forcibly stopped. If `interrupted` is 1, it doesn't count toward `maxAttempts` (see `retry.ts`). If `wasStopped` is 1
- * too, a graceful shutdown interrupted it.
+ * An attempt failed, timed out, was lost, or let its lease expire. A `retryAtMs` of 0 means the run is dead.
+ * `termination` says how the attempt was forcibly stopped. If `interrupted` is 1, it doesn't count toward `maxAttempts`
+ * (see `retry.ts`). If `wasStopped` is 1 too, a graceful shutdown interrupted it.
  */
 export type RunFailed = readonly [
   kind: typeof Kind.RUN_FAILED | typeof Kind.RUN_TIMED_OUT | typeof Kind.RUN_LOST | typeof Kind.RUN_LEASE_EXPIRED,
@@ -417,8 +443,8 @@ export type RunFailed = readonly [
 /** The handler asked to be called again at `untilMs`. The attempt doesn't count. */
 export type RunSnoozed = readonly [kind: typeof Kind.RUN_SNOOZED, run: number, token: number, untilMs: number];
 /**
- * The run starts no more attempts. Unless it's running, it finishes now. If `abort` is 1, its running attempt is also aborted, by this
- * leader or the next.
+ * The run starts no more attempts. Unless it's running, it finishes now. If `abort` is 1, its running attempt is also
+ * aborted, by this leader or the next.
  */
 export type RunCancelRequested = readonly [
   kind: typeof Kind.RUN_CANCEL_REQUESTED,
@@ -426,7 +452,10 @@ export type RunCancelRequested = readonly [
   reason: CancelReason,
   abort: 0 | 1,
 ];
-/** An aborted attempt has stopped, which finishes its run. `nextAtMs` is as in `RunSucceeded`, and `termination` is as in `RunFailed`. */
+/**
+ * An aborted attempt has stopped, which finishes its run. `nextAtMs` is as in `RunSucceeded`, and `termination` is as
+ * in `RunFailed`.
+ */
 export type RunCancelled = readonly [
   kind: typeof Kind.RUN_CANCELLED,
   run: number,
@@ -434,7 +463,10 @@ export type RunCancelled = readonly [
   nextAtMs: number,
   termination?: Termination,
 ];
-/** `count` occurrences from `firstAtMs` through `lastAtMs` were missed, and the next is at `nextAtMs`. `timer` may be `previousTimer`. */
+/**
+ * `count` occurrences from `firstAtMs` through `lastAtMs` were missed, and the next is at `nextAtMs`. `timer` may be
+ * `previousTimer`.
+ */
 export type RunMissed = readonly [
   kind: typeof Kind.RUN_MISSED,
   timer: number,
@@ -455,9 +487,9 @@ export type RunSkippedOverlap = readonly [
 ];
 
 /**
- * A worker starts an attempt under a lease. This record's number is the fencing token. `worker` 0 is the runtime itself, and `run` may be
- * `previousRun`. `rateWindowMs` is how long the start counts toward the rate of the queue with `queueKey`, or 0 if it
- * doesn't. `groupWindowMs` is the same for its `groupRate`.
+ * A worker starts an attempt under a lease. This record's number is the fencing token. `worker` 0 is the runtime
+ * itself, and `run` may be `previousRun`. `rateWindowMs` is how long the start counts toward the rate of the queue with
+ * `queueKey`, or 0 if it doesn't. `groupWindowMs` is the same for its `groupRate`.
  */
 export type RunClaimed = readonly [
   kind: typeof Kind.RUN_CLAIMED,
@@ -469,11 +501,17 @@ export type RunClaimed = readonly [
   queueKey?: string,
   groupWindowMs?: number,
 ];
-/** A worker or the runtime returns an attempt that it never executed. It doesn't count, and the run goes back to waiting or retrying. */
+/**
+ * A worker or the runtime returns an attempt that it never executed. It doesn't count, and the run goes back to waiting
+ * or retrying.
+ */
 export type RunReleased = readonly [kind: typeof Kind.RUN_RELEASED, run: number, token: number];
 /** Advances a retrying run's next attempt to `retryAtMs`, or to now. */
 export type RunRetryAdvanced = readonly [kind: typeof Kind.RUN_RETRY_ADVANCED, run: number, retryAtMs?: number];
-/** A running attempt saved its cursor. A worker numbers each attempt's saves with `sequence`, so that a delayed request can't undo a later one. */
+/**
+ * A running attempt saved its cursor. A worker numbers each attempt's saves with `sequence`, so that a delayed request
+ * can't undo a later one.
+ */
 export type RunCursorSaved = readonly [
   kind: typeof Kind.RUN_CURSOR_SAVED,
   run: number,
@@ -490,8 +528,8 @@ export type RunLogged = readonly [
   progress?: unknown,
 ];
 /**
- * A worker registered or changed its tasks. `id` includes the tenant (see `ids.ts`). Other records refer to the worker by the number of the
- * record that first registered it. `queues` and `tags` apply to its tasks.
+ * A worker registered or changed its tasks. `id` includes the tenant (see `ids.ts`). Other records refer to the worker
+ * by the number of the record that first registered it. `queues` and `tags` apply to its tasks.
  */
 export type WorkerRegistered = readonly [
   kind: typeof Kind.WORKER_REGISTERED,
@@ -507,13 +545,14 @@ export type WorkerHeartbeat = readonly [kind: typeof Kind.WORKER_HEARTBEAT, work
 /** A worker's lease expired without a heartbeat, or an attached app is gone. */
 export type WorkerLost = readonly [kind: typeof Kind.WORKER_LOST, worker: number];
 /**
- * The next `count` records belong to request `id`. If it's a duplicate, they're rejected with the original result, which makes it safe to
- * retry a request whose response was lost. Since format 2, only workers' claims and reports use it. See also `atomicBatch`.
+ * The next `count` records belong to request `id`. If it's a duplicate, they're rejected with the original result,
+ * which makes it safe to retry a request whose response was lost. Since format 2, only workers' claims and reports use
+ * it. See also `atomicBatch`.
  */
 export type RequestRecorded = readonly [kind: typeof Kind.REQUEST_RECORDED, id: string, count: number];
 /**
- * The next `count` records belong to a client's call, and are rejected if it has already finished. Otherwise the state retains `value`,
- * which is JSON. See `session-table.ts`.
+ * The next `count` records belong to a client's call, and are rejected if it has already finished. Otherwise the state
+ * retains `value`, which is JSON. See `session-table.ts`.
  */
 export type CallRecorded = readonly [
   kind: typeof Kind.CALL_RECORDED,
@@ -524,13 +563,19 @@ export type CallRecorded = readonly [
   stage: CallStage,
   value: string,
 ];
-/** Replaces the logged copy of a tenant's queue declarations, or of the shared ones if `tenant` is empty. See `moveTasks`. */
+/**
+ * Replaces the logged copy of a tenant's queue declarations, or of the shared ones if `tenant` is empty. See
+ * `moveTasks`.
+ */
 export type QueuesDeclared = readonly [
   kind: typeof Kind.QUEUES_DECLARED,
   tenant: string,
   queues: readonly QueueDeclaration[],
 ];
-/** Pauses a queue or one of its groups, or replaces the details of that pause. `queue` is a `queueKey`, and `by` may be empty. */
+/**
+ * Pauses a queue or one of its groups, or replaces the details of that pause. `queue` is a `queueKey`, and `by` may be
+ * empty.
+ */
 export type QueuePaused = readonly [
   kind: typeof Kind.QUEUE_PAUSED,
   queue: string,
@@ -548,7 +593,10 @@ export type QueueUpdated = readonly [
   by: string,
   ...limits: QueueLimits,
 ];
-/** An attempt that was claimed at `claimedAtMs` has only just started, so it counts from now: toward `groupKey`'s rate, or else its queue's. */
+/**
+ * An attempt that was claimed at `claimedAtMs` has only just started, so it counts from now: toward `groupKey`'s rate,
+ * or else its queue's.
+ */
 export type RateStartDelayed = readonly [
   kind: typeof Kind.RATE_START_DELAYED,
   queueKey: string,
@@ -558,15 +606,18 @@ export type RateStartDelayed = readonly [
 ];
 /** Replaces the notification rules declared by `source`. */
 export type RulesDeclared = readonly [kind: typeof Kind.RULES_DECLARED, source: string, rules: readonly NotifyRule[]];
-/** These timers may now be late, these runs may be slow, and recoveries may be due. `apply` rechecks each one. See `apply-alerts.ts`. */
+/**
+ * These timers may now be late, these runs may be slow, and recoveries may be due. `apply` rechecks each one. See
+ * `apply-alerts.ts`.
+ */
 export type DeadlinesPassed = readonly [
   kind: typeof Kind.DEADLINES_PASSED,
   timers: readonly number[],
   runs: readonly number[],
 ];
 /**
- * Creates an access token. An unexpired token with the same name is a conflict, unless `keepOldMs` is set, in which case the old token
- * expires within that time.
+ * Creates an access token. An unexpired token with the same name is a conflict, unless `keepOldMs` is set, in which
+ * case the old token expires within that time.
  */
 export type TokenCreated = readonly [kind: typeof Kind.TOKEN_CREATED, token: LoggedToken, keepOldMs?: number];
 /** Removes every access token with this name. */
@@ -576,14 +627,17 @@ export type TokensImported = readonly [kind: typeof Kind.TOKENS_IMPORTED, tokens
 /** Sets or removes the marks that say which config declared a timer. See `SyncMarks`. */
 export type SyncMarked = readonly [kind: typeof Kind.SYNC_MARKED, marks: readonly LoggedMark[]];
 /**
- * The leader has lost contact with a cluster node, or a lost node has come back or been removed from the cluster. `node` is its name rather
- * than its Raft ID, which changes when it rejoins with a blank disk.
+ * The leader has lost contact with a cluster node, or a lost node has come back or been removed from the cluster.
+ * `node` is its name rather than its Raft ID, which changes when it rejoins with a blank disk.
  */
 export type NodeChanged = readonly [
   kind: typeof Kind.NODE_LOST | typeof Kind.NODE_RECOVERED | typeof Kind.NODE_REMOVED,
   node: string,
 ];
-/** The leader's health checks found that an issue has opened, changed severity, or cleared. See `IssueReport`. Unset fields are "". */
+/**
+ * The leader's health checks found that an issue has opened, changed severity, or cleared. See `IssueReport`. Unset
+ * fields are "".
+ */
 export type IssueChanged = readonly [
   kind:
     | typeof Kind.ISSUE_OPENED

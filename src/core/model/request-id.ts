@@ -1,5 +1,6 @@
 /**
- * Request IDs, which make a change safe to resend over any transport. Kron's own clients number their calls within a session:
+ * Request IDs, which make a change safe to resend over any transport. Kron's own clients number their calls within a
+ * session:
  *
  *     kron_<client>_<sequence>_<oldest pending sequence>[_<milliseconds since it was first sent>]
  *
@@ -39,7 +40,10 @@ export class ClientSession {
     this.#clock = clock;
   }
 
-  /** Makes one call, which `send` may resend until its promise settles. The next call then acknowledges it. `send` must not throw. */
+  /**
+   * Makes one call, which `send` may resend until its promise settles. The next call then acknowledges it. `send` must
+   * not throw.
+   */
   call<Result>(send: (requestId: RequestIdSource) => Promise<Result>): Promise<Result> {
     const { requestId, acknowledge } = this.begin();
     const result = send(requestId);
@@ -72,8 +76,8 @@ export interface ParsedRequestId extends CallId {
 const sessionPattern = /^kron_([0-9a-f]{20})_([1-9]\d{0,14})_(\d{1,15})(?:_(\d{1,15}))?$/;
 
 /**
- * Parses a request ID. One that the caller chose only has to be unique within `scope`. A caller that's confined to a `tenant` can only name
- * that tenant's sessions. Throws `KRON_OPTION_INVALID`.
+ * Parses a request ID. One that the caller chose only has to be unique within `scope`. A caller that's confined to a
+ * `tenant` can only name that tenant's sessions. Throws `KRON_OPTION_INVALID`.
  */
 export function parseRequestId(requestId: unknown, scope: readonly unknown[], tenant: Tenant = null): ParsedRequestId {
   validateRequestId(requestId);

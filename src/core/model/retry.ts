@@ -1,6 +1,7 @@
 /**
- * Retry policies. A failed attempt (an error or a timeout) counts toward `maxAttempts`. An interrupted attempt, cut short by a crash,
- * counts toward `maxInterruptions` instead. A graceful shutdown counts toward neither. Jitter is seeded from the log, so all nodes agree on it.
+ * Retry policies. A failed attempt (an error or a timeout) counts toward `maxAttempts`. An interrupted attempt, cut
+ * short by a crash, counts toward `maxInterruptions` instead. A graceful shutdown counts toward neither. Jitter is
+ * seeded from the log, so all nodes agree on it.
  */
 
 import { unreachable } from "../../primitives/assert.ts";
@@ -34,13 +35,19 @@ export const defaultRetry: RetryPolicy = Object.freeze({
 
 /** How many crashes a run survives unless its policy says otherwise. */
 export const defaultMaxInterruptions = 10;
-/** This many interruptions are retried immediately. Beyond that we back off, since the run itself may be crashing its process. */
+/**
+ * This many interruptions are retried immediately. Beyond that we back off, since the run itself may be crashing its
+ * process.
+ */
 const immediateInterruptionRetries = 2;
 
 /** A single attempt, at most once. The delay settings are unused. */
 export const noRetry: RetryPolicy = Object.freeze({ ...defaultRetry, maxAttempts: 1 });
 
-/** Each retry option's bit in `TimerDefinition.inheritedOptions`. They're inherited separately, and the bits can never change. */
+/**
+ * Each retry option's bit in `TimerDefinition.inheritedOptions`. They're inherited separately, and the bits can never
+ * change.
+ */
 export const retryInheritBits = {
   maxAttempts: 1,
   maxInterruptions: 64,
@@ -54,8 +61,8 @@ export const retryInheritBits = {
 export const allRetryInheritBits: number = Object.values(retryInheritBits).reduce((sum, bit) => sum + bit, 0);
 
 /**
- * Combines a timer's policy with its task's, taking the options in `inheritedOptions` from `task`. If `base` would exceed `maxDelay`, the
- * one that the timer set wins.
+ * Combines a timer's policy with its task's, taking the options in `inheritedOptions` from `task`. If `base` would
+ * exceed `maxDelay`, the one that the timer set wins.
  */
 export function inheritRetry(own: RetryPolicy, task: RetryPolicy, inheritedOptions = 0): RetryPolicy {
   if ((inheritedOptions & allRetryInheritBits) === allRetryInheritBits) return task;
@@ -91,8 +98,8 @@ export function delayMs(policy: RetryPolicy, attempt: number, seed: number): num
 }
 
 /**
- * Returns how many interruptions a run survives. One attempt with no limit means at most once: that's how `retry: false` is stored, and how
- * version 0.1 stored `maxAttempts: 1`.
+ * Returns how many interruptions a run survives. One attempt with no limit means at most once: that's how
+ * `retry: false` is stored, and how version 0.1 stored `maxAttempts: 1`.
  */
 export function maxInterruptionsOf({ maxAttempts, maxInterruptions }: RetryPolicy): number {
   return maxInterruptions ?? (maxAttempts > 1 ? defaultMaxInterruptions : 0);
@@ -135,7 +142,8 @@ function mix(value: number): number {
   return bits ^ (bits >>> 15);
 }
 
-// Errors that let a handler control retries. They're identified by their logged form, so they work across processes and workers.
+// Errors that let a handler control retries. They're identified by their logged form, so they work across processes and
+// workers.
 
 const nonRetriableName = "NonRetriableError";
 const secondMs = 1_000;
@@ -152,14 +160,17 @@ export class NonRetriableError extends Error {
 }
 Object.defineProperty(NonRetriableError.prototype, retryInstruction, { value: { noRetry: true } });
 
-/** Throw this, or a subclass, from a handler to wait `delay` before the next attempt, overriding the policy's backoff. */
+/**
+ * Throw this, or a subclass, from a handler to wait `delay` before the next attempt, overriding the policy's backoff.
+ */
 export class RetryAfterError extends Error {
   override name = "RetryAfterError";
 
   /**
-   * `delay` is a duration, a `Date`, or the value of a `Retry-After` header. So `"120"` means 120 seconds, while the number 120 means
-   * milliseconds. If it's null or undefined, as for a missing header, the policy's backoff applies. A negative number or a past date means
-   * no delay. Throws `KRON_DURATION_INVALID`, or `KRON_OPTION_INVALID` for an invalid date.
+   * `delay` is a duration, a `Date`, or the value of a `Retry-After` header. So `"120"` means 120 seconds, while the
+   * number 120 means milliseconds. If it's null or undefined, as for a missing header, the policy's backoff applies. A
+   * negative number or a past date means no delay. Throws `KRON_DURATION_INVALID`, or `KRON_OPTION_INVALID` for an
+   * invalid date.
    */
   constructor(
     message: string,
@@ -172,8 +183,9 @@ export class RetryAfterError extends Error {
 }
 
 /**
- * Throw this from a handler to run again after `delay`, with the same idempotency key. A snooze isn't a failure: it doesn't use up an
- * attempt, lengthen the backoff, or raise an alert. Check `context.snoozeCount` to give up eventually.
+ * Throw this from a handler to run again after `delay`, with the same idempotency key. A snooze isn't a failure: it
+ * doesn't use up an attempt, lengthen the backoff, or raise an alert. Check `context.snoozeCount` to give up
+ * eventually.
  *
  * @example
  * ```ts
@@ -183,14 +195,20 @@ export class RetryAfterError extends Error {
 export class SnoozeError extends Error {
   override name = "SnoozeError";
 
-  /** A string without a unit means seconds, as in a `Retry-After` header. Throws `KRON_DURATION_INVALID` if `delay` isn't a valid duration. */
+  /**
+   * A string without a unit means seconds, as in a `Retry-After` header. Throws `KRON_DURATION_INVALID` if `delay`
+   * isn't a valid duration.
+   */
   constructor(delay: DurationInput) {
     super("The handler snoozed");
     Object.defineProperty(this, retryInstruction, { value: { snoozeMs: parseHandlerDelay(delay, "delay") } });
   }
 }
 
-/** Converts the `delay` of a `RetryAfterError` to the error details that `retryDelayMs` reads. Throws as its constructor does. */
+/**
+ * Converts the `delay` of a `RetryAfterError` to the error details that `retryDelayMs` reads. Throws as its constructor
+ * does.
+ */
 export function parseRetryDelay(delay: unknown, label: string): Readonly<Record<string, number>> {
   if (delay === undefined || delay === null) return {};
   if (typeof delay === "object" && "getTime" in delay)
@@ -202,7 +220,10 @@ export function parseRetryDelay(delay: unknown, label: string): Readonly<Record<
     : { retryAtMs: parseInstant(date, label) };
 }
 
-/** Handlers take delays from headers, which count in seconds, or subtract the current time from one that may have just passed. */
+/**
+ * Handlers take delays from headers, which count in seconds, or subtract the current time from one that may have just
+ * passed.
+ */
 function parseHandlerDelay(delay: unknown, label: string): number {
   if (typeof delay === "number") return parseDuration(Math.max(0, delay), label);
 
@@ -216,7 +237,10 @@ export function snoozeMsOf({ 4: details }: LoggedError): number | undefined {
   return typeof snoozeMs === "number" && Number.isSafeInteger(snoozeMs) && snoozeMs >= 0 ? snoozeMs : undefined;
 }
 
-/** Whether a task's schema rejected the payload. If the handler itself passes an invalid payload to Kron, the error has another name. */
+/**
+ * Whether a task's schema rejected the payload. If the handler itself passes an invalid payload to Kron, the error has
+ * another name.
+ */
 export function isSchemaMismatch({ 0: name, 3: code }: LoggedError): boolean {
   return name === nonRetriableName && code === "KRON_PAYLOAD_INVALID";
 }
@@ -227,8 +251,8 @@ export function isNonRetriable({ 0: name, 4: details }: LoggedError): boolean {
 }
 
 /**
- * Returns the delay before retrying after an error. A `RetryAfterError` overrides `policyMs`, and a response's `Retry-After` header, in
- * seconds, can only lengthen it.
+ * Returns the delay before retrying after an error. A `RetryAfterError` overrides `policyMs`, and a response's
+ * `Retry-After` header, in seconds, can only lengthen it.
  */
 export function retryDelayMs({ 4: details }: LoggedError, policyMs: number, nowMs: number): number {
   const { retryAfterMs, retryAtMs, retryAfter } = details ?? {};

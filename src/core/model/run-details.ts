@@ -1,4 +1,7 @@
-/** A run's metadata beyond its times and errors: its process, what delayed it, who triggered it, its log lines, and its progress. */
+/**
+ * A run's metadata beyond its times and errors: its process, what delayed it, who triggered it, its log lines, and its
+ * progress.
+ */
 
 import { truncateText } from "../../primitives/describe.ts";
 import { isNonNegativeInteger } from "../options/option-parser.ts";
@@ -10,12 +13,15 @@ import type { StoredDependent } from "./dependent.ts";
 import { wellFormed } from "./logged-error.ts";
 
 /**
- * What a late run waited for: a free `slot`, a `process` with its handler, its queue's `limit`, its timer's previous `run`, the `runtime`
- * to start, or the end of a `pause`.
+ * What a late run waited for: a free `slot`, a `process` with its handler, its queue's `limit`, its timer's previous
+ * `run`, the `runtime` to start, or the end of a `pause`.
  */
 export type WaitReason = "slot" | "process" | "limit" | "run" | "runtime" | "pause";
 
-/** The reasons for a delayed start, worded to follow "waited for". The log stores their 1-based position, so only append to this list. */
+/**
+ * The reasons for a delayed start, worded to follow "waited for". The log stores their 1-based position, so only append
+ * to this list.
+ */
 export const waitReasons: Readonly<Record<WaitReason, string>> = {
   slot: "a free slot",
   process: "a process with its handler",
@@ -42,9 +48,14 @@ export const maxNameChars = 100;
 
 /** A process that executes runs. */
 export interface ProcessName {
-  /** `KRON_PROCESS_NAME`, falling back to the PM2 app name, a custom `process.title`, or the package and script name. */
+  /**
+   * `KRON_PROCESS_NAME`, falling back to the PM2 app name, a custom `process.title`, or the package and script name.
+   */
   readonly name: string;
-  /** `KRON_HOST_NAME`, falling back to the hostname. If that's a container ID, the platform's service name is used when available. */
+  /**
+   * `KRON_HOST_NAME`, falling back to the hostname. If that's a container ID, the platform's service name is used when
+   * available.
+   */
   readonly host: string;
   readonly pid: number;
 }
@@ -103,13 +114,18 @@ export interface RunMetadata {
   readonly startedBy?: string;
   /** The W3C Trace Context of the span that enqueued the run. */
   readonly traceparent?: string;
-  /** The first attempt's start delay. Only stored if it can't be derived from the run's other times, as with jitter or after a failure. */
+  /**
+   * The first attempt's start delay. Only stored if it can't be derived from the run's other times, as with jitter or
+   * after a failure.
+   */
   readonly lateMs?: number;
   /** How many times the handler has snoozed. */
   readonly snoozeCount?: number;
   /** How many of its interruptions don't count: graceful shutdowns, and any from before its cursor last changed. */
   readonly excusedCount?: number;
-  /** See `keyRunOf`. Set on a reopened run, which inherits it, and on a job whose due time an earlier run may have used. */
+  /**
+   * See `keyRunOf`. Set on a reopened run, which inherits it, and on a job whose due time an earlier run may have used.
+   */
   readonly keyRun?: number;
   /** The job's dependencies. A run only has a copy once it's superseded or in the history. */
   readonly dependencies?: StoredDependent;
@@ -140,7 +156,10 @@ const maxLineChars = 1_000;
 /** A line's fields are nested deep inside a response, and responses have a depth limit. */
 const maxFieldsDepth = 8;
 
-/** Appends `more` to `log`. Keeps the first 10 lines, plus as many of the latest as fit within 100 lines and 32,000 characters. */
+/**
+ * Appends `more` to `log`. Keeps the first 10 lines, plus as many of the latest as fit within 100 lines and 32,000
+ * characters.
+ */
 export function appendLog(log: StoredLog | undefined, more: StoredLog): StoredLog {
   const lines = [...(log?.lines ?? []), ...more.lines];
   let chars = charsOf(lines);
@@ -160,7 +179,8 @@ export function charsOf(lines: readonly StoredLine[]): number {
 }
 
 /**
- * Converts a line that a handler logged to its stored form, truncated and redacted. `message` and `fields` may be anything. Never throws.
+ * Converts a line that a handler logged to its stored form, truncated and redacted. `message` and `fields` may be
+ * anything. Never throws.
  */
 export function toStoredLine({
   atMs,
@@ -183,8 +203,8 @@ export function toStoredLine({
 export const maxProgressBytes = 4 * 1024;
 
 /**
- * Converts the arguments of `context.progress` to their stored form: `{ fraction, note }`, or a copy of the handler's own object. Returns
- * undefined if the value can't be stored.
+ * Converts the arguments of `context.progress` to their stored form: `{ fraction, note }`, or a copy of the handler's
+ * own object. Returns undefined if the value can't be stored.
  */
 export function toStoredProgress(value: unknown, note?: unknown): object | undefined {
   const noted = note === undefined ? undefined : { note: wellFormed(String(note).slice(0, maxLineChars)) };

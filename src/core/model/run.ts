@@ -9,8 +9,8 @@ import type { RetryPolicy } from "./retry.ts";
 import type { AttemptLimits, RunMetadata } from "./run-details.ts";
 
 /**
- * A run is `waiting` for its first attempt, `running` an attempt, `retrying` (waiting until `retryAtMs`), or `finished`. A run that was
- * snoozed or moved is stored as `retrying` too; see `isBackingOff`.
+ * A run is `waiting` for its first attempt, `running` an attempt, `retrying` (waiting until `retryAtMs`), or
+ * `finished`. A run that was snoozed or moved is stored as `retrying` too; see `isBackingOff`.
  */
 export type RunState = "waiting" | "running" | "retrying" | "finished";
 
@@ -19,14 +19,18 @@ export interface Cancellation {
   readonly reason: CancelReason;
   /** Whether the running attempt is to be aborted, rather than left to finish. */
   readonly abort: boolean;
-  /** The number of the record that superseded the run, if it came from `unique: "waiting"`. See `absorbCoalescedRun`. */
+  /**
+   * The number of the record that superseded the run, if it came from `unique: "waiting"`. See `absorbCoalescedRun`.
+   */
   readonly coalescedBy?: number;
 }
 
 /** An unfinished run. Only `apply` modifies it. */
 export interface Run {
   readonly kind: "run";
-  /** The sequence number of the record that created the run, so IDs are unique and increasing for the life of the log. */
+  /**
+   * The sequence number of the record that created the run, so IDs are unique and increasing for the life of the log.
+   */
   readonly id: number;
   /** The timer's index and reference. */
   readonly timerIndex: number;
@@ -37,7 +41,10 @@ export interface Run {
   /** When the run was created in the log. */
   readonly dueAtMs: number;
   readonly missedCount: number;
-  /** The run's own payload, from a manual trigger or pinned when a newer run superseded it. Null means the timer's. See `payloadOfRun`. */
+  /**
+   * The run's own payload, from a manual trigger or pinned when a newer run superseded it. Null means the timer's. See
+   * `payloadOfRun`.
+   */
   payload: EncodedValue | null;
   state: RunState;
   /** The current or latest attempt number, or 0 before the first. */
@@ -62,7 +69,10 @@ export interface Run {
   /** Whether its latest attempt ended in a snooze. */
   isSnoozed: boolean;
   cancellation: Cancellation | undefined;
-  /** The record that finished the run. An entry's consumers need it, because they only see the run as it is after the whole entry. */
+  /**
+   * The record that finished the run. An entry's consumers need it, because they only see the run as it is after the
+   * whole entry.
+   */
   finishedBy?: LogRecord;
 }
 
@@ -137,7 +147,10 @@ export function parseRunId(text: string): number | undefined {
   return Number.isSafeInteger(id) && formatRunId(id) === text ? id : undefined;
 }
 
-/** Returns the number of the record that a run's idempotency key is derived from, or 0 if the key comes from its scheduled time. */
+/**
+ * Returns the number of the record that a run's idempotency key is derived from, or 0 if the key comes from its
+ * scheduled time.
+ */
 export function keyRunOf({ id, isManual, metadata }: Pick<Run, "id" | "isManual" | "metadata">): number {
   return metadata?.keyRun ?? (isManual ? id : 0);
 }

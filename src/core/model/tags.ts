@@ -1,8 +1,8 @@
 /**
  * Tags are labels for finding timers, jobs, and their runs.
  *
- * A tag such as `customer:4711` is specific to one timer, so a timer's tags are stored alongside its payload. A task's tags go in the
- * definition that its jobs share.
+ * A tag such as `customer:4711` is specific to one timer, so a timer's tags are stored alongside its payload. A task's
+ * tags go in the definition that its jobs share.
  */
 
 import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
@@ -23,7 +23,10 @@ export type TaskTags = readonly [task: string, ...tags: string[]];
 const tagPattern = /^[^\s,"\p{Cs}]+$/u;
 const hint = 'For example, tags: ["mail", "customer:4711"]';
 
-/** Validates a list of tags and removes duplicates. `label` is the option's name in errors. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Validates a list of tags and removes duplicates. `label` is the option's name in errors. Throws
+ * `KRON_OPTION_INVALID`.
+ */
 export function parseTags(value: unknown, label = "tags"): readonly string[] {
   if (value === undefined) return noTags;
   if (!Array.isArray(value))

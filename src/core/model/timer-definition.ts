@@ -1,4 +1,6 @@
-/** A complete definition: the fixed fields of `definition.ts`, plus the optional ones that the options table declares. */
+/**
+ * A complete definition: the fixed fields of `definition.ts`, plus the optional ones that the options table declares.
+ */
 
 import { type OptionalFields, policyOptions } from "../options/option-table.ts";
 import { type FixedFields, isOneTimeSchedule, type NotificationFormat } from "./definition.ts";
@@ -17,8 +19,8 @@ export function isEnqueued({ schedule, target, isScheduled, notification }: Time
 }
 
 /**
- * Whether attempts bypass the concurrency limit. Notifications must go out even when every slot is busy, and a hung webhook mustn't block
- * timers.
+ * Whether attempts bypass the concurrency limit. Notifications must go out even when every slot is busy, and a hung
+ * webhook mustn't block timers.
  */
 export function bypassesConcurrencyLimit({ notification, target }: TimerDefinition): boolean {
   return notification !== undefined && target.kind !== "task";

@@ -1,4 +1,6 @@
-/** Converts a definition back to `schedule` options with every default spelled out, for other tools and future versions. */
+/**
+ * Converts a definition back to `schedule` options with every default spelled out, for other tools and future versions.
+ */
 
 import { unreachable } from "../../primitives/assert.ts";
 import type { TargetSpec } from "../model/definition.ts";
@@ -11,8 +13,8 @@ import type { TargetOptions } from "./target-options.ts";
 import type { ScheduleOptions } from "./timer-options.ts";
 
 /**
- * Returns options that `parseScheduleOptions` turns into an equal definition. Inherited options are omitted, and durations are formatted as
- * strings. `anchorMs` supplies the value of `at`.
+ * Returns options that `parseScheduleOptions` turns into an equal definition. Inherited options are omitted, and
+ * durations are formatted as strings. `anchorMs` supplies the value of `at`.
  */
 export function scheduleOptionsOf(definition: TimerDefinition, anchorMs: number): ScheduleOptions {
   const options: Record<string, unknown> = {
@@ -43,8 +45,8 @@ interface PerTimerOptions {
 }
 
 /**
- * Returns a function that builds a timer's frozen options, including its payload, tags, and group. Create one per response: it caches by
- * definition, so that timers with the same definition share objects.
+ * Returns a function that builds a timer's frozen options, including its payload, tags, and group. Create one per
+ * response: it caches by definition, so that timers with the same definition share objects.
  */
 export function createOptionsFormatter(): (
   definition: TimerDefinition,

@@ -8,7 +8,9 @@ import { isPlainObject, optionError, parseChoice, validateOptions } from "./opti
 /** A job's ID, or an object that has it, such as the result of `enqueue`. */
 export type JobReference = string | { readonly id: string };
 
-/** What a job needs from its dependencies: that they've all `completed`, or that they've all `finished`, in any state. */
+/**
+ * What a job needs from its dependencies: that they've all `completed`, or that they've all `finished`, in any state.
+ */
 export type DependencyCondition = "completed" | "finished";
 
 /** The jobs to wait for. `on` defaults to `"completed"`. */

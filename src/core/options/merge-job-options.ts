@@ -14,7 +14,9 @@ export interface JobSettings {
   readonly omitsMisfire?: boolean | undefined;
 }
 
-/** Returns `later`, with the options that it omits taken from `earlier`. Options that both omit still follow the task. */
+/**
+ * Returns `later`, with the options that it omits taken from `earlier`. Options that both omit still follow the task.
+ */
 export function mergeJobOptions(earlier: JobSettings, later: JobSettings): JobSettings {
   const { misfire } = (later.omitsMisfire === true ? earlier : later).definition;
   return {

@@ -29,11 +29,17 @@ export interface NotifyOptions {
   readonly match?: readonly string[] | undefined;
   /** The prefix for each message, such as your app's name. Defaults to `"Kron"`. */
   readonly name?: string | undefined;
-  /** Where you open Kron's dashboard, such as `"https://example.com/kron"`. Each message then links to the relevant page. */
+  /**
+   * Where you open Kron's dashboard, such as `"https://example.com/kron"`. Each message then links to the relevant
+   * page.
+   */
   readonly dashboardUrl?: string | undefined;
   /** How long to wait for more events with the same cause before sending, up to a day. Defaults to 10 seconds. */
   readonly batchWindow?: DurationInput | undefined;
-  /** The minimum interval between notifications about the same timer or task and cause, up to a day. Defaults to 15 minutes. */
+  /**
+   * The minimum interval between notifications about the same timer or task and cause, up to a day. Defaults to 15
+   * minutes.
+   */
   readonly repeat?: DurationInput | undefined;
 }
 

@@ -1,8 +1,9 @@
 /**
  * Parsers for user-supplied options. Each returns a validated value, or throws an error that names the option.
  *
- * Options follow the same conventions in the API, in config files, and on the command line (`test/option-names.integration.test.ts`).
- * Durations go through `parseDuration` and sizes through `parseSize`, so names don't carry units. Limits start with `max`.
+ * Options follow the same conventions in the API, in config files, and on the command line
+ * (`test/option-names.integration.test.ts`). Durations go through `parseDuration` and sizes through `parseSize`, so
+ * names don't carry units. Limits start with `max`.
  */
 
 import { describe, quote } from "../../primitives/describe.ts";
@@ -16,7 +17,10 @@ export type RawOptions = Readonly<Record<string, unknown>>;
 /** A size: a string such as `"512KB"` or `"1.5GB"` (powers of 1,024), or an integer number of bytes. */
 export type SizeInput = string | number;
 
-/** Maps an option to the name that the user knows it by, for error messages. For example, `retry.base` may be `--retry-base`. */
+/**
+ * Maps an option to the name that the user knows it by, for error messages. For example, `retry.base` may be
+ * `--retry-base`.
+ */
 export type OptionLabeler = (option: string) => string;
 
 /** Uses option names as they appear in code and config files. */
@@ -25,7 +29,10 @@ export const identityLabel: OptionLabeler = (option) => option;
 /** The number of bytes in a MiB. */
 export const bytesPerMiB = 1024 * 1024;
 
-/** The default drain timeout. Together with the default `grace`, it fits within Kubernetes's 30-second termination grace period. */
+/**
+ * The default drain timeout. Together with the default `grace`, it fits within Kubernetes's 30-second termination grace
+ * period.
+ */
 export const defaultDrainMs = 10_000;
 
 /** Maps our option names to the names people try instead, mostly from other schedulers. All lowercase. */
@@ -58,8 +65,8 @@ const commonMistakes: Readonly<Record<string, readonly string[]>> = {
 /**
  * Validates that `value` is a plain object with no keys besides `names`.
  *
- * Errors refer to the object as `label`, and to its properties as `prefix` plus their name. Throws `KRON_OPTION_INVALID`, with a suggestion
- * for an unknown key.
+ * Errors refer to the object as `label`, and to its properties as `prefix` plus their name. Throws
+ * `KRON_OPTION_INVALID`, with a suggestion for an unknown key.
  */
 export function validateOptions(value: unknown, label: string, prefix: string, names: ReadonlySet<string>): RawOptions {
   if (!isPlainObject(value)) throw optionError(label, `Expected ${label} to be a plain object, got ${describe(value)}`);
@@ -70,7 +77,10 @@ export function validateOptions(value: unknown, label: string, prefix: string, n
   return value;
 }
 
-/** Throws `KRON_OPTION_INVALID` if a JavaScript caller passed options to a method that looks like it might take some, but doesn't. */
+/**
+ * Throws `KRON_OPTION_INVALID` if a JavaScript caller passed options to a method that looks like it might take some,
+ * but doesn't.
+ */
 export function rejectOptions(argument: unknown): void {
   if (isPlainObject(argument)) validateOptions(argument, "the options", "", new Set());
 }
@@ -116,7 +126,10 @@ export function parseInteger(value: unknown, label: string, min: number, max = N
   throw optionError(label, `Expected ${label} to be an integer${range}, got ${describe(value)}`);
 }
 
-/** Converts a flag or environment variable to a number for `parseInteger`. Non-numeric strings pass through, to be rejected there. */
+/**
+ * Converts a flag or environment variable to a number for `parseInteger`. Non-numeric strings pass through, to be
+ * rejected there.
+ */
 export function toNumberIfNumeric(text: string | undefined): unknown {
   return text !== undefined && /^\d{1,16}$/.test(text) ? Number(text) : text;
 }
@@ -183,7 +196,9 @@ export function parseNonEmptyString(value: unknown, label: string, maxLength = 4
   return text;
 }
 
-/** Validates a data directory's path, rejecting values that would create a directory when the user meant something else. */
+/**
+ * Validates a data directory's path, rejecting values that would create a directory when the user meant something else.
+ */
 export function parseDataDir(value: unknown, label: string): string {
   const path = parseNonEmptyString(value, label);
   const invalid = (got: string, hint: string): KronError =>

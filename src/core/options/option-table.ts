@@ -1,9 +1,10 @@
 /**
  * The options table: one row for each option of a timer or job.
  *
- * Everything that needs a list of options derives it from here: validation, inheritance from tasks, the definition and its encoding, views
- * and exports, the HTTP schemas, and the flags of `kron timer add`, `kron timer update` and `kron enqueue`. To add an option, declare it in
- * `timer-options.ts` and add a row to `policyOptions`. CONTRIBUTING.md has the recipe, and `option-types.ts` explains the columns.
+ * Everything that needs a list of options derives it from here: validation, inheritance from tasks, the definition and
+ * its encoding, views and exports, the HTTP schemas, and the flags of `kron timer add`, `kron timer update` and
+ * `kron enqueue`. To add an option, declare it in `timer-options.ts` and add a row to `policyOptions`. CONTRIBUTING.md
+ * has the recipe, and `option-types.ts` explains the columns.
  */
 
 import { dayMatches, dstPolicies, type FixedFields, overlapPolicies } from "../model/definition.ts";
@@ -193,8 +194,8 @@ export const inheritedPolicies = policies.filter(
 );
 
 /**
- * The options that tasks have gained since format 1. Unlike the others, their bits are only set while there's a value to inherit, so that
- * older definitions still equal new ones.
+ * The options that tasks have gained since format 1. Unlike the others, their bits are only set while there's a value
+ * to inherit, so that older definitions still equal new ones.
  */
 export const lazilyInheritedNames = ["history", "severity"] as const;
 

@@ -35,8 +35,9 @@ export type OptionSpecs = Readonly<Record<string, OptionSpec>>;
 /** A row of `policyOptions`: a timer option other than those that choose its schedule and target. */
 export type PolicySpec = OptionSpec & {
   /**
-   * Set if tasks and jobs accept the option too, and a timer without it inherits its task's value. This is the option's bit in
-   * `TimerDefinition.inheritedOptions`: a power of two that can never change. `retry` has one bit for each of its properties.
+   * Set if tasks and jobs accept the option too, and a timer without it inherits its task's value. This is the option's
+   * bit in `TimerDefinition.inheritedOptions`: a power of two that can never change. `retry` has one bit for each of
+   * its properties.
    */
   readonly inheritBit?: number;
   /** Set if jobs accept the option even though it isn't inherited. */
@@ -109,7 +110,10 @@ export interface Codec<Stored> {
   parse(value: unknown, name: string, labelFor: OptionLabeler): Stored;
   /** The inverse of `parse`, for views and exports. */
   format(stored: Stored): unknown;
-  /** Checks a value from the log. It's more lenient than `parse`, so that tightening a limit doesn't make old logs unreadable. */
+  /**
+   * Checks a value from the log. It's more lenient than `parse`, so that tightening a limit doesn't make old logs
+   * unreadable.
+   */
   decode(value: unknown, field: string): Stored;
 }
 

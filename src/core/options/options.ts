@@ -67,7 +67,8 @@ export const timerOptionNames: ReadonlySet<string> = new Set(Object.keys(timerOp
 /**
  * Parses the options of `schedule`. `compile` validates a cron schedule's expression and time zone.
  *
- * Throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_PAYLOAD_INVALID`, or whatever `compile` throws.
+ * Throws `KRON_ID_INVALID`, `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, `KRON_PAYLOAD_INVALID`, or whatever
+ * `compile` throws.
  */
 export function parseScheduleOptions(
   id: unknown,
@@ -123,7 +124,10 @@ function parsePolicy(
   else if (policy.default !== undefined) fields[policy.field] = policy.default;
 }
 
-/** The bits of the inheritable options that `options` omits. An option and its alias share a bit, and either one clears it. */
+/**
+ * The bits of the inheritable options that `options` omits. An option and its alias share a bit, and either one clears
+ * it.
+ */
 function inheritedBits(options: RawOptions): number {
   let all = 0;
   let provided = 0;
@@ -135,7 +139,10 @@ function inheritedBits(options: RawOptions): number {
   return all & ~provided & ~lazyInheritBits;
 }
 
-/** Fills in `definition`'s inherited options and task tags from the task's `options`. Throws as `parseScheduleOptions` does. */
+/**
+ * Fills in `definition`'s inherited options and task tags from the task's `options`. Throws as `parseScheduleOptions`
+ * does.
+ */
 export function withTaskOptions(
   definition: TimerDefinition,
   options: RawOptions,
@@ -220,8 +227,8 @@ function parseCronSchedule(raw: RawOptions, labelFor: OptionLabeler): ScheduleSp
 }
 
 /**
- * Returns the time between occurrences, or Infinity if it's too long to affect the default retry delay. A cron expression with a seconds
- * field is sampled at a fixed date, so that the result is the same on every start.
+ * Returns the time between occurrences, or Infinity if it's too long to affect the default retry delay. A cron
+ * expression with a seconds field is sampled at a fixed date, so that the result is the same on every start.
  */
 function intervalMs(schedule: ScheduleSpec, cron: Cron | undefined): number {
   if (schedule.kind === "every") return schedule.everyMs;

@@ -1,4 +1,6 @@
-/** The rows of the options table that need their own parser, because they have properties or depend on other options. */
+/**
+ * The rows of the options table that need their own parser, because they have properties or depend on other options.
+ */
 
 import { describe } from "../../primitives/describe.ts";
 import {
@@ -123,8 +125,8 @@ function withCrashRecovery(policy: RetryPolicy): RetryPolicy {
 }
 
 /**
- * Throws `KRON_OPTION_INVALID` if `retry.when` is set. Call it where there's no handler to attach it to, since the log can't store
- * functions.
+ * Throws `KRON_OPTION_INVALID` if `retry.when` is set. Call it where there's no handler to attach it to, since the log
+ * can't store functions.
  */
 export function rejectRetryWhen(retry: unknown): void {
   if (!isPlainObject(retry) || retry.when === undefined) return;
@@ -320,7 +322,10 @@ function parseHistory(value: unknown, labelFor = identityLabel): HistoryPolicy {
   };
 }
 
-/** Parses the `history` option of a runtime, which also accepts `size`. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
+/**
+ * Parses the `history` option of a runtime, which also accepts `size`. Throws `KRON_OPTION_INVALID` or
+ * `KRON_DURATION_INVALID`.
+ */
 export function parseRetention(value: unknown): Partial<Retention> {
   const { size, ...policy } = validateOptions(value, "history", "history.", historyNames);
   return {

@@ -17,13 +17,19 @@ import type { AttemptOptions } from "./timer-options.ts";
 
 /** A queue's limits. Each count is from 1 to 10,000, and there are no limits by default. */
 export interface QueueLimitOptions {
-  /** How many attempts each process executes concurrently. The queue gets these slots to itself, rather than sharing the process's. */
+  /**
+   * How many attempts each process executes concurrently. The queue gets these slots to itself, rather than sharing the
+   * process's.
+   */
   readonly concurrency?: number | undefined;
   /** The maximum number of concurrent attempts across all processes and workers. */
   readonly globalConcurrency?: number | undefined;
   /** The maximum number of concurrent attempts for each `group`, across all processes and workers. */
   readonly groupConcurrency?: number | undefined;
-  /** A rate limit across all processes and workers. `"10/1m"` allows at most 10 starts in any one-minute window, including retries. */
+  /**
+   * A rate limit across all processes and workers. `"10/1m"` allows at most 10 starts in any one-minute window,
+   * including retries.
+   */
   readonly rate?: string | undefined;
   /** Like `rate`, but for each `group`. A group that has reached it doesn't delay the others. */
   readonly groupRate?: string | undefined;
@@ -107,7 +113,10 @@ export interface QueueSettings {
   readonly defaults: RawOptions;
 }
 
-/** Parses a queue's options. A worker's queues only have limits. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
+/**
+ * Parses a queue's options. A worker's queues only have limits. Throws `KRON_OPTION_INVALID` or
+ * `KRON_DURATION_INVALID`.
+ */
 export function parseQueueOptions(options: unknown, isForWorker = false): QueueSettings {
   const raw = validateOptions(options, "the queue options", "", isForWorker ? limitNames : optionNames);
   const defaults = Object.fromEntries(Object.entries(raw).filter(([name]) => !limitNames.has(name)));
@@ -126,7 +135,9 @@ export class QueueDefinitions {
   readonly #byName = new Map<string, { settings: QueueSettings | undefined; readonly tasks: string[] }>();
   /** The settings that don't come from a task, and so outlive the queue's tasks. */
   readonly #ownSettings = new Map<string, QueueSettings>();
-  /** The declared queues that a task has left. If its new definition is rejected, the next one still has to update them. */
+  /**
+   * The declared queues that a task has left. If its new definition is rejected, the next one still has to update them.
+   */
   readonly #vacated = new Set<string>();
 
   /** Registers a queue's name without any options, so that tasks can refer to it. */
@@ -166,8 +177,8 @@ export class QueueDefinitions {
   }
 
   /**
-   * Adds a task to its queue, and returns the queue's declaration if it needs one. The queue takes `defaultConcurrency` if it has no
-   * `concurrency` of its own. Throws `KRON_OPTION_INVALID`.
+   * Adds a task to its queue, and returns the queue's declaration if it needs one. The queue takes `defaultConcurrency`
+   * if it has no `concurrency` of its own. Throws `KRON_OPTION_INVALID`.
    */
   addTask(task: string, { queue, limits }: TaskPlacement, defaultConcurrency?: number): QueueDeclaration | undefined {
     const name = queue ?? task;

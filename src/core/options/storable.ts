@@ -1,6 +1,11 @@
-/** The compile-time check of a payload. A parameter of type `Payload & Storable<Payload>` rejects what Kron would reject at run time. */
+/**
+ * The compile-time check of a payload. A parameter of type `Payload & Storable<Payload>` rejects what Kron would reject
+ * at run time.
+ */
 
-/** `Value`, with each part that can't be stored replaced by a type that explains the problem in the compiler's error. */
+/**
+ * `Value`, with each part that can't be stored replaced by a type that explains the problem in the compiler's error.
+ */
 export type Storable<Value> = Value extends Primitive | Uint8Array | { toJSON(...args: never): unknown }
   ? Value
   : Value extends Unstorable
@@ -11,7 +16,10 @@ export type Storable<Value> = Value extends Primitive | Uint8Array | { toJSON(..
         ? { readonly [Name in keyof Value]: StorableProperty<Value, Value[Name]> }
         : Value;
 
-/** A class's methods are left behind, but a function in an object literal is an error. Only a literal's type is assignable to a `Record`. */
+/**
+ * A class's methods are left behind, but a function in an object literal is an error. Only a literal's type is
+ * assignable to a `Record`.
+ */
 type StorableProperty<Owner, Property> =
   Owner extends Record<string, unknown>
     ? Storable<Property>

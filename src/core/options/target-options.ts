@@ -1,4 +1,7 @@
-/** The options that choose what a timer executes (`module`, `command`, `http`, or `task`), and the options that go with each. */
+/**
+ * The options that choose what a timer executes (`module`, `command`, `http`, or `task`), and the options that go with
+ * each.
+ */
 
 import { utf8Length } from "../../primitives/bytes.ts";
 import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
@@ -43,8 +46,8 @@ import {
 } from "./option-types.ts";
 
 /**
- * The part of `ScheduleOptions` that chooses what a timer executes. With none of these, it runs the callback passed to `schedule`.
- * Together, these options are limited to 128 KiB. See [Targets](docs/guide/targets.md).
+ * The part of `ScheduleOptions` that chooses what a timer executes. With none of these, it runs the callback passed to
+ * `schedule`. Together, these options are limited to 128 KiB. See [Targets](docs/guide/targets.md).
  */
 export interface TargetOptions {
   /** A module whose export runs in a thread: a path relative to the scheduler's `baseDir`, or a `file:` URL. */
@@ -57,9 +60,15 @@ export interface TargetOptions {
   readonly maxHeap?: SizeInput | undefined;
   /** Replaces the thread after this many attempts. No limit by default. Only with `module`. */
   readonly maxRunsPerThread?: number | undefined;
-  /** Runs the module in a child process, which is replaced when its RSS exceeds this. No limit by default. Only with `module`. */
+  /**
+   * Runs the module in a child process, which is replaced when its RSS exceeds this. No limit by default. Only with
+   * `module`.
+   */
   readonly maxMemory?: SizeInput | undefined;
-  /** A program and its arguments, up to 1,000 strings, such as `["pg_dump", "--file", "x.sql"]`. With `shell`, a single string. */
+  /**
+   * A program and its arguments, up to 1,000 strings, such as `["pg_dump", "--file", "x.sql"]`. With `shell`, a single
+   * string.
+   */
   readonly command?: readonly string[] | string | undefined;
   /** The working directory. Defaults to the scheduler's `baseDir`. Only with `command`. */
   readonly cwd?: string | undefined;
@@ -69,7 +78,9 @@ export interface TargetOptions {
   readonly shell?: boolean | undefined;
   /** An HTTP request to send. A string is shorthand for a GET request to that URL. */
   readonly http?: string | HttpOptions | undefined;
-  /** A task name of 1 to 200 characters. Runs wait until some process registers it with `kron.task` or `Worker.task`. */
+  /**
+   * A task name of 1 to 200 characters. Runs wait until some process registers it with `kron.task` or `Worker.task`.
+   */
   readonly task?: string | undefined;
 }
 
@@ -82,8 +93,8 @@ export interface HttpOptions {
   /** Up to 100 headers. Names are case-insensitive and must be unique; each value is a single line of Latin-1. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
   /**
-   * A string is sent as is, and other plain data as JSON. Defaults to the payload if the method allows a body. Not allowed with GET or
-   * HEAD.
+   * A string is sent as is, and other plain data as JSON. Defaults to the payload if the method allows a body. Not
+   * allowed with GET or HEAD.
    */
   readonly body?: unknown;
   /** The status codes that count as success: `"2xx"` (the default), `"200-299"`, a number, or an array of these. */
@@ -162,7 +173,9 @@ const dependentOptions = Object.entries(targetOptions).flatMap(([name, { require
   requires === undefined ? [] : [[name, requires] as const],
 );
 
-/** The size limit for an encoded target, in bytes. It covers the arguments, environment variables, headers, and body. */
+/**
+ * The size limit for an encoded target, in bytes. It covers the arguments, environment variables, headers, and body.
+ */
 export const maxTargetBytes = 128 * 1024;
 
 const maxHeaderLength = 4_096;
@@ -181,7 +194,9 @@ const maxStatusRanges = 100;
 const reservedHeaders =
   /^(connection|content-length|expect|keep-alive|proxy-connection|te|trailer|transfer-encoding|upgrade|x-kron-.*)$/;
 
-/** Parses the target options into a copy. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for an invalid body. */
+/**
+ * Parses the target options into a copy. Throws `KRON_OPTION_INVALID`, or `KRON_PAYLOAD_INVALID` for an invalid body.
+ */
 export function parseTarget(raw: RawOptions, labelFor = identityLabel): TargetSpec {
   const provided = targetChoices.filter((name) => raw[name] !== undefined);
   const [kind] = provided;
@@ -211,7 +226,10 @@ const parsers: Readonly<
   task: ({ task }, labelFor) => ({ kind: "task", task: parseTaskName(task, labelFor("task")) }),
 };
 
-/** Validates a task name: 1 to 200 characters, with no control characters or `tenantSeparator`. Throws `KRON_OPTION_INVALID`. */
+/**
+ * Validates a task name: 1 to 200 characters, with no control characters or `tenantSeparator`. Throws
+ * `KRON_OPTION_INVALID`.
+ */
 export function parseTaskName(value: unknown, label: string): string {
   const name = parseArgument(parseNonEmptyString(value, label, maxTaskNameLength), label);
   // A task's name is its default queue key, so the separator would make it refer to another tenant's queue.
@@ -296,7 +314,10 @@ function parseArguments(value: unknown): string[] {
   return argv;
 }
 
-/** Validates a string that can be passed to a program and stored in the log. Errors don't echo it, since it may be a secret. */
+/**
+ * Validates a string that can be passed to a program and stored in the log. Errors don't echo it, since it may be a
+ * secret.
+ */
 function parseArgument(value: unknown, label: string): string {
   const text = parseString(value, label);
   if (text.length > maxTargetBytes) {
@@ -350,8 +371,8 @@ function parseMethod(value: unknown, body: unknown, labelFor: OptionLabeler): st
 }
 
 /**
- * Validates an HTTP or HTTPS URL without credentials, accepting only those that every client parses the same way. Throws
- * `KRON_OPTION_INVALID`, without echoing the URL, since it may contain a secret.
+ * Validates an HTTP or HTTPS URL without credentials, accepting only those that every client parses the same way.
+ * Throws `KRON_OPTION_INVALID`, without echoing the URL, since it may contain a secret.
  */
 export function parseUrl(value: unknown, label: string): string {
   const text = parseNonEmptyString(value, label);

@@ -13,8 +13,9 @@ import type { TargetOptions } from "./target-options.ts";
 export type InstantInput = string | number | { getTime(): number };
 
 /**
- * Decides what happens after a failed attempt. Return `false` to give up, a duration to set the delay, or `true` (or nothing) to follow the
- * retry policy. It may be async. If it throws, Kron writes a warning to the run's log and follows the policy.
+ * Decides what happens after a failed attempt. Return `false` to give up, a duration to set the delay, or `true` (or
+ * nothing) to follow the retry policy. It may be async. If it throws, Kron writes a warning to the run's log and
+ * follows the policy.
  */
 export type RetryWhen = (
   error: unknown,
@@ -28,19 +29,28 @@ type RetryDecision = boolean | DurationInput | { getTime(): number } | null | un
 export interface RetryOptions {
   /** Total attempts, including the first, from 1 to 1,000,000. Interrupted attempts don't count. Defaults to 3. */
   readonly maxAttempts?: number | undefined;
-  /** How many times to restart a run that a crash interrupted. Defaults to 10. Shutdowns don't count, but 0 means at most once. */
+  /**
+   * How many times to restart a run that a crash interrupted. Defaults to 10. Shutdowns don't count, but 0 means at
+   * most once.
+   */
   readonly maxInterruptions?: number | undefined;
-  /** How the delay grows: `"fixed"` keeps it constant, `"linear"` adds `base` each time, and `"exponential"` (the default) doubles it. */
+  /**
+   * How the delay grows: `"fixed"` keeps it constant, `"linear"` adds `base` each time, and `"exponential"` (the
+   * default) doubles it.
+   */
   readonly backoff?: RetryPolicy["backoff"] | undefined;
   /** The delay before the second attempt. Defaults to 30 seconds, capped at the timer's interval and at `maxDelay`. */
   readonly base?: DurationInput | undefined;
   /** The cap on the backoff delay. Defaults to one hour, or to `base` if that's longer. */
   readonly maxDelay?: DurationInput | undefined;
-  /** Whether to randomize each delay between 0 and its full length. Unlike a timer's `jitter`, this is a boolean. Defaults to false. */
+  /**
+   * Whether to randomize each delay between 0 and its full length. Unlike a timer's `jitter`, this is a boolean.
+   * Defaults to false.
+   */
   readonly jitter?: boolean | undefined;
   /**
-   * Decides whether and when to retry each error. It runs in the same process as the handler, so you can only set it on a task or with a
-   * callback.
+   * Decides whether and when to retry each error. It runs in the same process as the handler, so you can only set it on
+   * a task or with a callback.
    */
   readonly when?: RetryWhen | undefined;
 }
@@ -48,11 +58,14 @@ export interface RetryOptions {
 /** What to do with occurrences that came due while nothing could run them. */
 export interface MisfireOptions {
   /**
-   * `"once"` (the default) starts a single run for all of them, and `"all"` runs each one. `"skip"` only runs the latest, and only if
-   * it's at most a minute late.
+   * `"once"` (the default) starts a single run for all of them, and `"all"` runs each one. `"skip"` only runs the
+   * latest, and only if it's at most a minute late.
    */
   readonly mode?: MisfirePolicy["mode"] | undefined;
-  /** How late an occurrence may be and still run. Defaults to one day, or to no limit for one-time timers. Not allowed with `"skip"`. */
+  /**
+   * How late an occurrence may be and still run. Defaults to one day, or to no limit for one-time timers. Not allowed
+   * with `"skip"`.
+   */
   readonly within?: DurationInput | undefined;
   /** The maximum number of occurrences to run, keeping the latest, from 1 to 1,000 (the default). Only with `"all"`. */
   readonly max?: number | undefined;
@@ -69,18 +82,22 @@ export interface JitterOptions {
 /**
  * How much history to keep. Any limit that a timer omits falls back to the scheduler's.
  *
- * The limits apply to dead runs too. A finished job expires with its history, which frees its ID. Kron prunes [whole
- * files](docs/internals/history-format.md#series-and-files), so the limits have [some slack](docs/limits.md#history) on disk. Tenants share
- * `size`, so a busy tenant can push out the history of others.
+ * The limits apply to dead runs too. A finished job expires with its history, which frees its ID. Kron prunes
+ * [whole files](docs/internals/history-format.md#series-and-files), so the limits have
+ * [some slack](docs/limits.md#history) on disk. Tenants share `size`, so a busy tenant can push out the history of
+ * others.
  */
 export interface HistoryOptions {
-  /** How many occurrences to show in one timer's history, from 1 to 10,000,000. A search still finds the rest. No limit by default. */
+  /**
+   * How many occurrences to show in one timer's history, from 1 to 10,000,000. A search still finds the rest. No limit
+   * by default.
+   */
   readonly count?: number | undefined;
   /** How long to keep finished runs, at least 1 ms. Defaults to 30 days. */
   readonly age?: DurationInput | undefined;
   /**
-   * The disk space limit, at least 4 KiB. Defaults to 256 MiB, and can't be set per timer. Above it, Kron prunes the oldest runs, starting
-   * with high-frequency timers and leaving dead runs for last.
+   * The disk space limit, at least 4 KiB. Defaults to 256 MiB, and can't be set per timer. Above it, Kron prunes the
+   * oldest runs, starting with high-frequency timers and leaving dead runs for last.
    */
   readonly size?: SizeInput | undefined;
 }
@@ -91,11 +108,14 @@ export interface ExpectOptions {
   readonly within: DurationInput;
 }
 
-/** How runs are executed. Timers, jobs, and tasks all accept these options. A timer or job inherits the ones it omits from its task. */
+/**
+ * How runs are executed. Timers, jobs, and tasks all accept these options. A timer or job inherits the ones it omits
+ * from its task.
+ */
 export interface AttemptOptions {
   /**
-   * How to retry failed attempts, or `false` to disable retries. Defaults to three attempts. Each property is inherited separately, so a
-   * job that only sets `maxAttempts` keeps its task's backoff.
+   * How to retry failed attempts, or `false` to disable retries. Defaults to three attempts. Each property is inherited
+   * separately, so a job that only sets `maxAttempts` keeps its task's backoff.
    */
   readonly retry?: false | RetryOptions | undefined;
   /** Shorthand for `retry.maxAttempts`. It includes the first attempt, so 1 disables retries. */
@@ -104,32 +124,41 @@ export interface AttemptOptions {
   readonly timeout?: DurationInput | undefined;
   /** How long an attempt has to stop after its signal is aborted. Defaults to 5 seconds. */
   readonly grace?: DurationInput | undefined;
-  /** When `notify` reports the timer as late. By default, a recurring timer is late if its run hasn't started within 15 minutes. */
+  /**
+   * When `notify` reports the timer as late. By default, a recurring timer is late if its run hasn't started within 15
+   * minutes.
+   */
   readonly expect?: ExpectOptions | undefined;
   /**
-   * Gives all of its [health issues](docs/operations/health.md) this severity. Use `"warning"` for work that should never page anyone, and
-   * `"critical"` if even one dead job should. By default, the severity depends on the issue.
+   * Gives all of its [health issues](docs/operations/health.md) this severity. Use `"warning"` for work that should
+   * never page anyone, and `"critical"` if even one dead job should. By default, the severity depends on the issue.
    */
   readonly severity?: "warning" | "critical" | undefined;
   /** A task to enqueue for each dead run, with a `DeadJob` as its payload. */
   readonly onDead?: string | undefined;
   /**
-   * Orders the due work in a queue: lower runs first. A 32-bit integer that defaults to 0 and may be negative. It never interrupts a
-   * running attempt. Use a handful of levels, because each distinct value costs about 1 KB of memory.
+   * Orders the due work in a queue: lower runs first. A 32-bit integer that defaults to 0 and may be negative. It never
+   * interrupts a running attempt. Use a handful of levels, because each distinct value costs about 1 KB of memory.
    */
   readonly priority?: number | undefined;
   /**
-   * How much history to keep. A finished job expires after `age`, which hides it from every read and frees its ID. Defaults to the
-   * scheduler's `history`.
+   * How much history to keep. A finished job expires after `age`, which hides it from every read and frees its ID.
+   * Defaults to the scheduler's `history`.
    */
   readonly history?: Omit<HistoryOptions, "size"> | undefined;
 }
 
-/** A timer's options. It runs either the callback passed alongside them, or one of `module`, `command`, `http`, or `task`. */
+/**
+ * A timer's options. It runs either the callback passed alongside them, or one of `module`, `command`, `http`, or
+ * `task`.
+ */
 export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetOptions {
   /** A cron expression, such as `"0 9 * * 1-5"`. See [Cron](docs/guide/cron.md). */
   readonly cron?: string | undefined;
-  /** An interval of at least 10 ms. It's measured from the end of each run, or from its due time if `overlap` isn't `"delay"`. */
+  /**
+   * An interval of at least 10 ms. It's measured from the end of each run, or from its due time if `overlap` isn't
+   * `"delay"`.
+   */
   readonly every?: DurationInput | undefined;
   /** Runs once, this long after the `schedule` call. */
   readonly after?: DurationInput | undefined;
@@ -139,45 +168,55 @@ export interface TimerOptions<Payload = unknown> extends AttemptOptions, TargetO
   readonly timezone?: string | undefined;
   /** How to handle daylight saving time changes. Defaults to `"vixie"`. Only with `cron`. */
   readonly dst?: DstPolicy | undefined;
-  /** Whether either (`"or"`, the default) or both (`"and"`) of the day-of-month and day-of-week fields must match. Only with `cron`. */
+  /**
+   * Whether either (`"or"`, the default) or both (`"and"`) of the day-of-month and day-of-week fields must match. Only
+   * with `cron`.
+   */
   readonly dayMatch?: DayMatch | undefined;
   /**
-   * The earliest time at which a `cron` or `every` timer is due. An `every` timer's first run is at exactly this time. If it has already
-   * passed when you create the timer, nothing is caught up.
+   * The earliest time at which a `cron` or `every` timer is due. An `every` timer's first run is at exactly this time.
+   * If it has already passed when you create the timer, nothing is caught up.
    */
   readonly starts?: InstantInput | undefined;
   /**
-   * How many times a `cron` or `every` timer runs before it's completed. Missed and skipped occurrences, retries, and triggered runs don't
-   * count. Changing the schedule, `starts`, or `times` restarts the count. No limit by default.
+   * How many times a `cron` or `every` timer runs before it's completed. Missed and skipped occurrences, retries, and
+   * triggered runs don't count. Changing the schedule, `starts`, or `times` restarts the count. No limit by default.
    */
   readonly times?: number | undefined;
-  /** What to do when an occurrence comes due while the previous run is unfinished. Defaults to `"delay"`. Jobs ignore it. */
+  /**
+   * What to do when an occurrence comes due while the previous run is unfinished. Defaults to `"delay"`. Jobs ignore
+   * it.
+   */
   readonly overlap?: OverlapPolicy | undefined;
   /**
-   * What to do with occurrences that came due while nothing could run them. Defaults to `"once"`, within a day. One-time timers have no
-   * cutoff by default, except that an `at` is missed if it's already more than a day old when it's first declared.
+   * What to do with occurrences that came due while nothing could run them. Defaults to `"once"`, within a day.
+   * One-time timers have no cutoff by default, except that an `at` is missed if it's already more than a day old when
+   * it's first declared.
    */
   readonly misfire?: MisfirePolicy["mode"] | MisfireOptions | undefined;
-  /** The maximum delay to add to each due time, so that timers don't all start at once. It can't exceed `every`. Defaults to none. */
+  /**
+   * The maximum delay to add to each due time, so that timers don't all start at once. It can't exceed `every`.
+   * Defaults to none.
+   */
   readonly jitter?: DurationInput | JitterOptions | undefined;
   /**
-   * The maximum number of concurrent runs across all processes, from 1 to 100,000. More than 1 requires `overlap: "allow"`. No limit by
-   * default.
+   * The maximum number of concurrent runs across all processes, from 1 to 100,000. More than 1 requires
+   * `overlap: "allow"`. No limit by default.
    */
   readonly concurrency?: number | undefined;
   /**
-   * Up to 20 labels for finding the timer and its runs with `search` and `list`. Each is 1 to 100 characters, with no spaces, commas, or
-   * quotes.
+   * Up to 20 labels for finding the timer and its runs with `search` and `list`. Each is 1 to 100 characters, with no
+   * spaces, commas, or quotes.
    */
   readonly tags?: readonly string[] | undefined;
   /**
-   * Who the work is for, such as a customer ID, in up to 200 bytes. Groups take turns in their queue, and `groupConcurrency` limits each
-   * one. A tenant's ungrouped work counts as a single group.
+   * Who the work is for, such as a customer ID, in up to 200 bytes. Groups take turns in their queue, and
+   * `groupConcurrency` limits each one. A tenant's ungrouped work counts as a single group.
    */
   readonly group?: string | undefined;
   /**
-   * A URL to ping when a run starts and finishes, for healthchecks.io, Sentry Crons, or similar. Use `"${env:NAME}"` to read it from an
-   * environment variable.
+   * A URL to ping when a run starts and finishes, for healthchecks.io, Sentry Crons, or similar. Use `"${env:NAME}"` to
+   * read it from an environment variable.
    */
   readonly heartbeat?: string | undefined;
   /** Data to pass to every run: JSON values, dates, bigints, and buffers, up to 4 MiB. See docs/guide/payloads.md. */
@@ -195,8 +234,8 @@ export type OneOf<Choices> = {
 export type ScheduleOptions<Payload = unknown> = TimerOptions<Payload> &
   OneOf<Pick<TimerOptions, "cron" | "every" | "after" | "at">> & {
     /**
-     * Treat the call as a declaration, like a call before `start()`: an unchanged `after` or `at` doesn't request another run. Use it for
-     * a job that you schedule after `start()` on every boot.
+     * Treat the call as a declaration, like a call before `start()`: an unchanged `after` or `at` doesn't request
+     * another run. Use it for a job that you schedule after `start()` on every boot.
      */
     readonly declare?: boolean | undefined;
   };

@@ -1,6 +1,6 @@
 /**
- * Plans the records for pause, resume, cancel, promote, prioritize, dismiss, trigger, and remove. Single and bulk changes share these
- * plans, so both follow the tables in docs/guide/lifecycle.md.
+ * Plans the records for pause, resume, cancel, promote, prioritize, dismiss, trigger, and remove. Single and bulk
+ * changes share these plans, so both follow the tables in docs/guide/lifecycle.md.
  */
 
 import { KronError } from "../../primitives/errors.ts";
@@ -19,17 +19,20 @@ import { isOneShot } from "./recurrence.ts";
 import { type PlanContext, planMissedOccurrences, planStaleDueTime } from "./schedule-plan.ts";
 
 /**
- * Plans a change to a timer, for `Commands.change` to write. Returns no records if nothing needs to change, and throws `KRON_TIMER_STATE`
- * if the change doesn't apply. The last record is the change itself, and any earlier ones prepare for it.
+ * Plans a change to a timer, for `Commands.change` to write. Returns no records if nothing needs to change, and throws
+ * `KRON_TIMER_STATE` if the change doesn't apply. The last record is the change itself, and any earlier ones prepare
+ * for it.
  *
  * Every due time of a recurring timer needs an outcome, and `kron doctor` recomputes them all from the schedule, so:
  *
- * - Use `RUN_MISSED` to skip occurrences, including future ones. It must start at the timer's `nextAtMs`, which is 0 if there's no due time
- *   or a fixed-delay run is in progress. The due time after `ms` is `nextOccurrence(recurrence, ms) ?? fixedDelayDueMs(definition, ms)`.
- *   Any later schedule also starts after the skipped occurrences.
- * - Use `TIMER_UPDATED` to move a schedule. Its `anchorMs` and `nextAtMs` must be consistent, as in `anchorAndFirstDueMs`, and any due
- *   occurrences need `missedRecords` first. It also replaces the definition and payload. To keep them, pass
- *   `encodeDefinition(state.definitionOf(timerIndex))` and `state.timers.payloads.get(timerIndex) ?? null`.
+ * - Use `RUN_MISSED` to skip occurrences, including future ones. It must start at the timer's `nextAtMs`, which is 0 if
+ *   there's no due time or a fixed-delay run is in progress. The due time after `ms` is
+ *   `nextOccurrence(recurrence, ms) ?? fixedDelayDueMs(definition, ms)`. Any later schedule also starts after the
+ *   skipped occurrences.
+ * - Use `TIMER_UPDATED` to move a schedule. Its `anchorMs` and `nextAtMs` must be consistent, as in
+ *   `anchorAndFirstDueMs`, and any due occurrences need `missedRecords` first. It also replaces the definition and
+ *   payload. To keep them, pass `encodeDefinition(state.definitionOf(timerIndex))` and
+ *   `state.timers.payloads.get(timerIndex) ?? null`.
  */
 export type ChangePlan = (context: PlanContext, timerIndex: number) => readonly LogRecord[];
 
@@ -39,7 +42,10 @@ export const planPause: ChangePlan = ({ state }, timerIndex) =>
     ? []
     : [[Kind.TIMER_PAUSED, state.timers.reference(timerIndex)]];
 
-/** Resumes a timer. A recurring timer's past occurrences are recorded as missed, or left to the misfire policy if `catchUp` is set. */
+/**
+ * Resumes a timer. A recurring timer's past occurrences are recorded as missed, or left to the misfire policy if
+ * `catchUp` is set.
+ */
 export function planResume(catchUp: boolean): ChangePlan {
   return (context, timerIndex) => {
     const { state } = context;
@@ -49,7 +55,9 @@ export function planResume(catchUp: boolean): ChangePlan {
   };
 }
 
-/** Cancels a timer and its runs. With `abort`, running attempts are also aborted, even if they were cancelled earlier. */
+/**
+ * Cancels a timer and its runs. With `abort`, running attempts are also aborted, even if they were cancelled earlier.
+ */
 export function planCancel(abort: boolean): ChangePlan {
   return (context, timerIndex) => {
     if (!hasAnythingToCancel(context.state, timerIndex, abort)) return [];
@@ -63,8 +71,9 @@ function cancelRecords(context: PlanContext, timerIndex: number, mode: CancelMod
 }
 
 /**
- * Deletes a finished timer. For an unfinished one, this only plans the cancellation, and `TIMER_REMOVED` must follow in a later entry. A
- * running attempt prevents that, unless it has outlived its timeout and grace period, in which case it's abandoned.
+ * Deletes a finished timer. For an unfinished one, this only plans the cancellation, and `TIMER_REMOVED` must follow in
+ * a later entry. A running attempt prevents that, unless it has outlived its timeout and grace period, in which case
+ * it's abandoned.
  */
 export function planRemove(isOverdue: (run: Run) => boolean): ChangePlan {
   return (context, timerIndex) => {
@@ -110,7 +119,10 @@ export function planPrioritize(priority: number): ChangePlan {
   };
 }
 
-/** Acknowledges a dead or missed job, or a recurring timer's dead, missed, or late run. `by` is the user who dismissed it. */
+/**
+ * Acknowledges a dead or missed job, or a recurring timer's dead, missed, or late run. `by` is the user who dismissed
+ * it.
+ */
 export function planDismiss(by = ""): ChangePlan {
   return ({ state, nowMs }, timerIndex) => {
     const { timers } = state;
@@ -123,7 +135,8 @@ export function planDismiss(by = ""): ChangePlan {
 
     const hasFailed = (outcomeOf(timers.lastOutcome.get(timerIndex)) ?? "SUCCEEDED") !== "SUCCEEDED";
     const nextAtMs = timers.nextAtMs.get(timerIndex);
-    // Lateness has no history row to reset an earlier dismissal, so a timer that may be late can always be dismissed again.
+    // Lateness has no history row to reset an earlier dismissal, so a timer that may be late can always be dismissed
+    // again.
     const mayBeLate = timers.expectedMs.get(timerIndex) !== 0 || (nextAtMs !== 0 && nextAtMs < nowMs);
     return mayBeLate || (hasFailed && timers.dismissedAtMs.get(timerIndex) === 0) ? [record] : [];
   };

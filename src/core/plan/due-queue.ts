@@ -1,15 +1,16 @@
 /**
- * Finds which of many timers is due next. This is an indexed 4-ary min-heap over typed arrays: 20 bytes per item, no allocation per
- * operation, and no objects for the garbage collector to visit.
+ * Finds which of many timers is due next. This is an indexed 4-ary min-heap over typed arrays: 20 bytes per item, no
+ * allocation per operation, and no objects for the garbage collector to visit.
  *
- * Items are small integers (indexes into the caller's tables), so memory grows with the largest item ever set, not with the item count.
- * Ties on due time are broken by rank and then by item, never by insertion order, so that the order of work depends only on the state.
+ * Items are small integers (indexes into the caller's tables), so memory grows with the largest item ever set, not with
+ * the item count. Ties on due time are broken by rank and then by item, never by insertion order, so that the order of
+ * work depends only on the state.
  *
  *     index      0 1 2   3     4 5 6 7        8 9 10 11   12 …
  *                unused  root  its children   children of 4, of 5 …
  *
- * With the root at 3, the children of `i` are `4i - 8 … 4i - 5`. Their due times start at a multiple of four, and so share a cache line. It
- * also frees position 0 to mean "not in the queue".
+ * With the root at 3, the children of `i` are `4i - 8 … 4i - 5`. Their due times start at a multiple of four, and so
+ * share a cache line. It also frees position 0 to mean "not in the queue".
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -44,8 +45,8 @@ export class DueQueue {
   }
 
   /**
-   * Inserts `item`, or moves it if it's already queued. `dueMs` must be finite. `rank` is an integer that breaks ties. Only 32 bits of it
-   * are stored, so tied ranks should differ by less than 2^31.
+   * Inserts `item`, or moves it if it's already queued. `dueMs` must be finite. `rank` is an integer that breaks ties.
+   * Only 32 bits of it are stored, so tied ranks should differ by less than 2^31.
    */
   set(item: number, dueMs: number, rank = 0): void {
     assert(item >= 0 && item < dueQueueItemLimit && Number.isInteger(item), "the item is a valid index");
@@ -132,8 +133,8 @@ export class DueQueue {
   }
 
   /**
-   * Sifts the item down, bottom-up. Most items belong near the leaves, so we move the hole all the way down without comparing against the
-   * item, then sift it back up.
+   * Sifts the item down, bottom-up. Most items belong near the leaves, so we move the hole all the way down without
+   * comparing against the item, then sift it back up.
    */
   #siftDown(from: number, item: number, dueMs: number, rank: number): void {
     const times = this.#dueMs;

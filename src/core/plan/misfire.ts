@@ -1,8 +1,9 @@
 /**
- * The misfire policy decides what happens to occurrences that passed while nothing could run them, such as while Kron was down.
+ * The misfire policy decides what happens to occurrences that passed while nothing could run them, such as while Kron
+ * was down.
  *
- * If several have passed, `skip` and `once` run the latest and record the rest as missed, while `all` runs each of the last `max`. Nothing
- * older than `withinMs` runs, or older than a minute for `skip`.
+ * If several have passed, `skip` and `once` run the latest and record the rest as missed, while `all` runs each of the
+ * last `max`. Nothing older than `withinMs` runs, or older than a minute for `skip`.
  */
 
 import type { MisfirePolicy } from "../model/definition.ts";
@@ -90,7 +91,10 @@ export function missedOrSkippedRecord(
   return [Kind.RUN_MISSED, timer, firstAtMs, lastAtMs, count, nextAtMs, reason];
 }
 
-/** Returns a fixed-delay timer's next due time when its occurrence didn't run: one interval from now. Returns 0 for other schedules. */
+/**
+ * Returns a fixed-delay timer's next due time when its occurrence didn't run: one interval from now. Returns 0 for
+ * other schedules.
+ */
 export function fixedDelayDueMs(definition: TimerDefinition, nowMs: number): number {
   const { schedule } = definition;
   return schedule.kind === "every" && isFixedDelay(definition) ? nowMs + schedule.everyMs : 0;

@@ -1,7 +1,8 @@
 /**
- * Many min-heaps that share three columns, so a node costs 12 bytes and a heap costs two numbers. These are pairing heaps (Fredman,
- * Sedgewick, Sleator, and Tarjan, 1986), with one addition: a node that sorts after the previous insertion becomes that node's child. Nodes
- * that arrive in order therefore form a linked list, where every operation takes constant time.
+ * Many min-heaps that share three columns, so a node costs 12 bytes and a heap costs two numbers. These are pairing
+ * heaps (Fredman, Sedgewick, Sleator, and Tarjan, 1986), with one addition: a node that sorts after the previous
+ * insertion becomes that node's child. Nodes that arrive in order therefore form a linked list, where every operation
+ * takes constant time.
  */
 
 import { wordColumn } from "../state/column.ts";
@@ -56,7 +57,10 @@ export class PairingHeaps {
     this.#previous.set(next, successor);
   }
 
-  /** Detaches a node's children and melds them into one tree: in pairs from left to right, then the pairs from right to left. */
+  /**
+   * Detaches a node's children and melds them into one tree: in pairs from left to right, then the pairs from right to
+   * left.
+   */
   #meldChildren(parent: number): number {
     let child = this.#firstChild.get(parent);
     this.#firstChild.set(parent, 0);

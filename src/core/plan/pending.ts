@@ -28,7 +28,9 @@ export interface Pending {
   readonly runCount: number;
 }
 
-/** Finds everything without an outcome at `nowMs`. A schedule that this machine can't evaluate counts as one occurrence. */
+/**
+ * Finds everything without an outcome at `nowMs`. A schedule that this machine can't evaluate counts as one occurrence.
+ */
 export function findPending(state: State, nowMs: number, recurrenceOf: RecurrenceOf, limit: number): Pending {
   const due: DueOccurrences[] = [];
   let dueTimerCount = 0;

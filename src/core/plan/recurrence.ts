@@ -1,8 +1,9 @@
 /**
  * Computes a timer's occurrences from its definition. Jitter is added separately, by `jitterOf`.
  *
- * `every` runs at a fixed rate from its anchor. With `overlap: "delay"` it's a fixed delay from the end of each run instead, so its next
- * occurrence can't be computed here. `times` doesn't apply here either: it counts runs rather than occurrences, so `apply` enforces it.
+ * `every` runs at a fixed rate from its anchor. With `overlap: "delay"` it's a fixed delay from the end of each run
+ * instead, so its next occurrence can't be computed here. `times` doesn't apply here either: it counts runs rather than
+ * occurrences, so `apply` enforces it.
  */
 
 import { stableHash } from "../../primitives/hash.ts";
@@ -31,7 +32,10 @@ export function isSameRecurrence(a: TimerDefinition, b: TimerDefinition): boolea
   return isSameSeries(a, b) && isFixedDelay(a) === isFixedDelay(b);
 }
 
-/** Whether two definitions have the same schedule, `starts`, and `times`, so that one's runs count toward the other's limit. */
+/**
+ * Whether two definitions have the same schedule, `starts`, and `times`, so that one's runs count toward the other's
+ * limit.
+ */
 export function isSameSeries(a: TimerDefinition, b: TimerDefinition): boolean {
   return JSON.stringify(a.schedule) === JSON.stringify(b.schedule) && a.startsMs === b.startsMs && a.times === b.times;
 }
@@ -83,7 +87,8 @@ function previousBySchedule(recurrence: Recurrence, beforeMs: number, firstMs: n
 }
 
 /**
- * Counts the occurrences from `firstMs` through `lastMs`, which must both be occurrences. The first needn't be aligned with the interval.
+ * Counts the occurrences from `firstMs` through `lastMs`, which must both be occurrences. The first needn't be aligned
+ * with the interval.
  */
 export function countOccurrences(recurrence: Recurrence, firstMs: number, lastMs: number): number {
   const { ahead } = recurrence;
@@ -104,8 +109,8 @@ function countBySchedule(recurrence: Recurrence, firstMs: number, lastMs: number
 }
 
 /**
- * Returns an occurrence's delay, from 0 to `jitterMs`. `stable` hashes only the timer's ID, which keeps its runs evenly spaced. `random`
- * also hashes the occurrence.
+ * Returns an occurrence's delay, from 0 to `jitterMs`. `stable` hashes only the timer's ID, which keeps its runs evenly
+ * spaced. `random` also hashes the occurrence.
  */
 export function jitterMs(definition: TimerDefinition, id: string, scheduledAtMs: number): number {
   if (definition.jitterMs === 0) return 0;
@@ -118,7 +123,10 @@ function periodsUntil(originMs: number, everyMs: number, atMs: number): number {
   return Math.max(0, Math.floor((atMs - originMs) / everyMs));
 }
 
-/** Returns the jitter for one of a timer's occurrences. Most timers have none, in which case this avoids allocating the ID string. */
+/**
+ * Returns the jitter for one of a timer's occurrences. Most timers have none, in which case this avoids allocating the
+ * ID string.
+ */
 export function jitterOf(state: State, timerIndex: number, scheduledAtMs: number): number {
   const definition = state.definitionOf(timerIndex);
   return definition.jitterMs === 0 ? 0 : jitterMs(definition, state.timers.idOf(timerIndex) as string, scheduledAtMs);

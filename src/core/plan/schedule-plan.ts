@@ -1,9 +1,9 @@
 /**
  * Plans the records for `schedule`, `enqueue`, and `update`. Runtimes and offline commands share this logic.
  *
- * Scheduling an existing job requests a run only if the call specifies a new time: either a different `at`, or any `after`, since that
- * counts from the call. Declarations are the exception. Apps repeat them on every start, so an unchanged `after` doesn't count as a new
- * time. A call that doesn't request a run is an edit.
+ * Scheduling an existing job requests a run only if the call specifies a new time: either a different `at`, or any
+ * `after`, since that counts from the call. Declarations are the exception. Apps repeat them on every start, so an
+ * unchanged `after` doesn't count as a new time. A call that doesn't request a run is an edit.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -61,9 +61,14 @@ export interface TimerRequest {
   readonly requestedAtMs: number;
   /** Whether the call is a declaration rather than a request. Defaults to false. */
   readonly isDeclared?: boolean | undefined;
-  /** Set by `update`, which either edits the timer or moves it to a new time, and by `enqueue` with `unique: "waiting"`. */
+  /**
+   * Set by `update`, which either edits the timer or moves it to a new time, and by `enqueue` with `unique: "waiting"`.
+   */
   readonly intent?: "edit" | "move" | "coalesce" | undefined;
-  /** Set for an imported timer. Its schedule counts from `fromMs`, and the one-day cutoff for a declared `at` doesn't apply. */
+  /**
+   * Set for an imported timer. Its schedule counts from `fromMs`, and the one-day cutoff for a declared `at` doesn't
+   * apply.
+   */
   readonly imported?:
     | {
         readonly fromMs?: number | undefined;
@@ -93,8 +98,8 @@ export interface SchedulePlan {
 }
 
 /**
- * Returns the records that make the timer match `request`, or undefined if it already does. `definitionField` is the definition in its
- * record form. Throws `KRON_TIMER_STATE` for a move if the job has no pending run.
+ * Returns the records that make the timer match `request`, or undefined if it already does. `definitionField` is the
+ * definition in its record form. Throws `KRON_TIMER_STATE` for a move if the job has no pending run.
  */
 export function planSchedule(
   context: PlanContext,
@@ -172,7 +177,8 @@ function isEdit(state: State, timerIndex: number, request: TimerRequest): boolea
   const anchorMs = timers.anchorMs.get(timerIndex);
   if (isDeclared !== true) return atMs === anchorMs && isSameSchedule() && !state.isIdFree(timerIndex);
 
-  // Rolling back to a declaration or repeating an import must not repeat a run, and a restart must not undo an operator's move.
+  // Rolling back to a declaration or repeating an import must not repeat a run, and a restart must not undo an
+  // operator's move.
   const { schedule } = definition;
   const fixedMs = schedule.kind === "after" ? imported?.fromMs : atMs;
   const delayMs = schedule.kind === "after" ? schedule.afterMs : 0;
@@ -182,7 +188,10 @@ function isEdit(state: State, timerIndex: number, request: TimerRequest): boolea
   return isSameSchedule() && (fixedMs === undefined || fixedMs === anchorMs);
 }
 
-/** Returns a value for detecting changes to a declared time: `at`, or `after` + 1 (so it's never 0). Undefined for requests and imports. */
+/**
+ * Returns a value for detecting changes to a declared time: `at`, or `after` + 1 (so it's never 0). Undefined for
+ * requests and imports.
+ */
 export function declaredTimeOf({
   definition: { schedule },
   atMs,
@@ -244,7 +253,9 @@ function previousDueMs({ state, nowMs }: PlanContext, timerIndex: number | undef
   return lastMs > nowMs ? 0 : lastMs;
 }
 
-/** Marks an `at` as missed if it's too old to run, in cases where the scheduler couldn't tell from the due time alone. */
+/**
+ * Marks an `at` as missed if it's too old to run, in cases where the scheduler couldn't tell from the due time alone.
+ */
 function withMissedIfLate({ state, nowMs }: PlanContext, request: TimerRequest, plan: SchedulePlan): SchedulePlan {
   const { definition, atMs, isDeclared } = request;
   if (atMs === undefined) return plan;
@@ -278,7 +289,10 @@ function isSameExceptInherited(existing: TimerDefinition, requested: TimerDefini
   return definitionKey(ownDefinition(existing)) === definitionKey(ownDefinition(requested));
 }
 
-/** If a cron timer's due time dates from a distrusted clock, returns the record that moves it to the first one after the correction. */
+/**
+ * If a cron timer's due time dates from a distrusted clock, returns the record that moves it to the first one after the
+ * correction.
+ */
 export function planStaleDueTime(
   state: State,
   recurrences: PlanContext["recurrences"],
@@ -291,8 +305,8 @@ export function planStaleDueTime(
 }
 
 /**
- * Returns the record that marks a recurring timer's due occurrences as missed, ahead of an update, resume, or cancel, if any are due. It
- * must follow the record from `planStaleDueTime`.
+ * Returns the record that marks a recurring timer's due occurrences as missed, ahead of an update, resume, or cancel,
+ * if any are due. It must follow the record from `planStaleDueTime`.
  */
 export function planMissedOccurrences(
   { state, recurrences, nowMs }: PlanContext,

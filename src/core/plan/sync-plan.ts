@@ -1,7 +1,8 @@
 /**
  * Plans the changes that make the stored timers match a config file.
  *
- * A timer is only pruned if this config declared it earlier (it has a mark) and it hasn't changed since (its fingerprint matches the mark).
+ * A timer is only pruned if this config declared it earlier (it has a mark) and it hasn't changed since (its
+ * fingerprint matches the mark).
  */
 
 import { stableHash } from "../../primitives/hash.ts";
@@ -39,8 +40,8 @@ export interface StoredTimer {
 }
 
 /**
- * Evidence that a config declared a timer: the fingerprints of the timer it last wrote (`settled`) and of the one it was about to write
- * (`pending`).
+ * Evidence that a config declared a timer: the fingerprints of the timer it last wrote (`settled`) and of the one it
+ * was about to write (`pending`).
  */
 export interface Mark {
   readonly settled?: string;
@@ -74,7 +75,10 @@ export type SyncStep =
       /** Whether the timer has redacted secrets, which may differ. */
       readonly isUncertain: boolean;
     }
-  /** A one-time timer that was already created, and that has since been evicted, cancelled, or removed. It isn't created again. */
+  /**
+   * A one-time timer that was already created, and that has since been evicted, cancelled, or removed. It isn't created
+   * again.
+   */
   | { readonly kind: "finished"; readonly id: string; readonly declared: DeclaredTimer }
   | { readonly kind: "prune"; readonly id: string }
   /** No longer declared, but kept because pruning wasn't requested or the timer has since changed. */
@@ -114,7 +118,10 @@ export function planSync(input: SyncInput): SyncStep[] {
   return steps.sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/** Hashes a definition, minus its secrets, together with the value of `at`. It's stable across Kron versions, but isn't cryptographic. */
+/**
+ * Hashes a definition, minus its secrets, together with the value of `at`. It's stable across Kron versions, but isn't
+ * cryptographic.
+ */
 export function fingerprint(definition: TimerDefinition, anchorMs: number | undefined): string {
   const { inheritedOptions: _, ...stripped } = ownDefinition(definition);
   const text = JSON.stringify([
@@ -184,7 +191,10 @@ function isUpToDate(declared: DeclaredTimer, recorded: StoredTimer): boolean {
   return isEqualData(declared.payload, recorded.payload) && isSameTags(declared.tags, recorded.tags);
 }
 
-/** The options that differ between a stored timer and its declaration. Compares the real values, but reports redacted ones. */
+/**
+ * The options that differ between a stored timer and its declaration. Compares the real values, but reports redacted
+ * ones.
+ */
 export function optionChanges(recorded: StoredTimer, declared: DeclaredTimer): OptionChange[] {
   const before = flattenOptions(recorded, recorded.anchorMs);
   const after = flattenOptions(declared, declared.atMs ?? 0);

@@ -1,9 +1,9 @@
 /**
  * Ways to share a fixed limit so that one tenant or client can't use it up, without any configuration.
  *
- * Quotas use the dynamic threshold scheme of network switches (Choudhury and Hahne, 1998): a tenant may take another unit only while it
- * holds fewer than remain free. One tenant can reach half of the limit, which leaves room for others. Callers without a tenant may use
- * everything.
+ * Quotas use the dynamic threshold scheme of network switches (Choudhury and Hahne, 1998): a tenant may take another
+ * unit only while it holds fewer than remain free. One tenant can reach half of the limit, which leaves room for
+ * others. Callers without a tenant may use everything.
  */
 
 import type { Tenant } from "../model/ids.ts";
@@ -47,7 +47,10 @@ export class TenantQuota {
   }
 }
 
-/** Returns the key to evict from a full map: the first entry of the owner with the most entries. `entries` must not be empty. */
+/**
+ * Returns the key to evict from a full map: the first entry of the owner with the most entries. `entries` must not be
+ * empty.
+ */
 export function pickEviction<Key>(entries: ReadonlyMap<Key, { readonly owner: unknown }>): Key {
   const counts = new Map<unknown, number>();
   for (const { owner } of entries.values()) counts.set(owner, (counts.get(owner) ?? 0) + 1);

@@ -1,8 +1,8 @@
 /**
  * Decides who may make the runtime execute something with its own privileges: a module, a command, or an HTTP request.
  *
- * The operations call these checks. An entry point (HTTP, the dashboard, MCP) only states what its caller was granted, in the `targets`
- * input. Without `targets`, the caller owns the data directory and may do anything.
+ * The operations call these checks. An entry point (HTTP, the dashboard, MCP) only states what its caller was granted,
+ * in the `targets` input. Without `targets`, the caller owns the data directory and may do anything.
  */
 
 import { KronError } from "../../primitives/errors.ts";
@@ -21,14 +21,21 @@ export function checkMayDefine({ target, heartbeat }: TimerDefinition, allowed: 
   requireTarget(target.kind, allowed, `define ${target.kind} targets`);
 }
 
-/** Throws `KRON_FORBIDDEN` unless the caller may run this timer with its own payload, which can decide what a command does. */
+/**
+ * Throws `KRON_FORBIDDEN` unless the caller may run this timer with its own payload, which can decide what a command
+ * does.
+ */
 export function checkMayPassPayload({ target: { kind } }: TimerDefinition, allowed: AllowedTargets): void {
   if (!applicationTargets.includes(kind)) requireTarget(kind, allowed, `pass a payload to ${kind} targets`);
 }
 
-/** Whether a target change could escalate privileges, by passing existing payloads to a target that their senders can't use. */
+/**
+ * Whether a target change could escalate privileges, by passing existing payloads to a target that their senders can't
+ * use.
+ */
 export function isPrivilegeChange(from: string, to: string): boolean {
-  // Callback timers are exempt, since only the application can define one. See "Changing a target" in docs/guide/targets.md.
+  // Callback timers are exempt, since only the application can define one. See "Changing a target" in
+  // docs/guide/targets.md.
   return from !== to && from !== "callback" && !applicationTargets.includes(to);
 }
 

@@ -1,11 +1,14 @@
 /**
- * A queue is a set of tasks that share limits and are operated together. Every task is in one, by default a queue of its own name.
+ * A queue is a set of tasks that share limits and are operated together. Every task is in one, by default a queue of
+ * its own name.
  *
- * A queue's settings come from two places. Processes *declare* its tasks and limits in code. Operators pause it and *override* its limits,
- * and those changes are in the log. Jobs store only their task, so a deploy can move a task to another queue along with its waiting jobs.
+ * A queue's settings come from two places. Processes *declare* its tasks and limits in code. Operators pause it and
+ * *override* its limits, and those changes are in the log. Jobs store only their task, so a deploy can move a task to
+ * another queue along with its waiting jobs.
  *
- * While two releases put a task in different queues, it's in all of them. Any of their pauses holds it, and the queues are *linked*: they
- * count their attempts together, against the strictest of their limits. See `apply/move-tasks.ts` for what happens when it leaves one.
+ * While two releases put a task in different queues, it's in all of them. Any of their pauses holds it, and the queues
+ * are *linked*: they count their attempts together, against the strictest of their limits. See `apply/move-tasks.ts`
+ * for what happens when it leaves one.
  *
  * Queues are shared between tenants, except for those that a tenant's worker declares, which belong to that tenant.
  */
@@ -26,7 +29,10 @@ export interface Rate {
   readonly withinMs: number;
 }
 
-/** A queue's limits, where 0 means none. Each `Rate` takes two fields. Those of `groupRate` are left out if there's none, as in format 1. */
+/**
+ * A queue's limits, where 0 means none. Each `Rate` takes two fields. Those of `groupRate` are left out if there's
+ * none, as in format 1.
+ */
 export type QueueLimits = readonly [
   concurrency: number,
   globalConcurrency: number,
@@ -37,7 +43,10 @@ export type QueueLimits = readonly [
   groupRateWithinMs?: number,
 ];
 
-/** Returns the position in `QueueLimits` of the count of the rate that a field is part of, or undefined if it isn't part of one. */
+/**
+ * Returns the position in `QueueLimits` of the count of the rate that a field is part of, or undefined if it isn't part
+ * of one.
+ */
 export function ratePositionOf(at: number): 3 | 5 | undefined {
   if (at < 3) return undefined;
   return at < 5 ? 3 : 5;
@@ -46,7 +55,10 @@ export function ratePositionOf(at: number): 3 | 5 | undefined {
 /** The limits of a queue that has none. */
 export const noLimits: QueueLimits = [0, 0, 0, 0, 0];
 
-/** One process's definition of a queue. A task that's alone in a queue of its own name, with no limits, needs no declaration. */
+/**
+ * One process's definition of a queue. A task that's alone in a queue of its own name, with no limits, needs no
+ * declaration.
+ */
 export type QueueDeclaration = readonly [name: string, tasks: readonly string[], ...limits: QueueLimits];
 
 /** A period in which a queue starts no attempts. Times are in epoch milliseconds. */
@@ -78,7 +90,10 @@ export interface Queue {
   readonly name: string;
   /** See `Placement.names`. */
   readonly names: readonly string[];
-  /** What attempts and starts are counted under. It includes the tenant if the queue belongs to one. Linked queues share a key. */
+  /**
+   * What attempts and starts are counted under. It includes the tenant if the queue belongs to one. Linked queues share
+   * a key.
+   */
   readonly key: string;
   /** The concurrency limit across all processes, or 0 for no limit. The limit per process depends on the process. */
   readonly globalConcurrency: number;
@@ -87,7 +102,10 @@ export interface Queue {
   readonly rate: Rate | undefined;
   readonly groupRate: Rate | undefined;
   readonly pause: QueuePause | undefined;
-  /** True while the task's jobs wait for the log to bring a pause, override, or rate window over from its previous queue. */
+  /**
+   * True while the task's jobs wait for the log to bring a pause, override, or rate window over from its previous
+   * queue.
+   */
   readonly isMoving?: boolean;
 }
 
@@ -112,7 +130,10 @@ export class DeclaredQueues {
   readonly #queuesByTask = new Map<string, readonly string[]>();
   readonly #linked = new Map<string, readonly string[]>();
 
-  /** If processes disagree, as they may during a deploy, the strictest limit wins, and a task is in every queue that lists it. */
+  /**
+   * If processes disagree, as they may during a deploy, the strictest limit wins, and a task is in every queue that
+   * lists it.
+   */
   constructor(declarations: Iterable<QueueDeclaration> = []) {
     for (const [name, tasks, ...limits] of declarations) {
       this.#limits.set(name, strictest(this.#limits.get(name) ?? noLimits, limits));
@@ -149,7 +170,10 @@ export class DeclaredQueues {
     return this.#limits.get(name);
   }
 
-  /** Returns the merged declarations, in a canonical order. A queue may appear twice, so that each task's main queue lists it last. */
+  /**
+   * Returns the merged declarations, in a canonical order. A queue may appear twice, so that each task's main queue
+   * lists it last.
+   */
   list(): QueueDeclaration[] {
     const queues = new Map(
       [...this.#limits.keys()].sort().map((name) => [name, { main: [] as string[], other: [] as string[] }]),
@@ -208,7 +232,10 @@ export function isSameRate(a: Rate | undefined, b: Rate | undefined): boolean {
   return a?.count === b?.count && a?.withinMs === b?.withinMs;
 }
 
-/** Returns the strictest limits among a queue and those linked to it, after applying each one's override to `limitsOf` it. */
+/**
+ * Returns the strictest limits among a queue and those linked to it, after applying each one's override to `limitsOf`
+ * it.
+ */
 export function linkedLimits(
   controls: QueueControls,
   declaredBy: DeclaredBy,
@@ -226,7 +253,10 @@ export function pauseFor(controls: QueueControls, name: string, tenant: Tenant):
   return controls.pauseOf(name) ?? controls.pauseOf(queueKey(tenant, name));
 }
 
-/** Returns a change to `owner`'s queue as `viewer` may see it. A tenant doesn't get to see who operates the shared queues. */
+/**
+ * Returns a change to `owner`'s queue as `viewer` may see it. A tenant doesn't get to see who operates the shared
+ * queues.
+ */
 export function asSeenBy<Change extends { readonly by?: string | undefined }>(
   viewer: Tenant,
   owner: Tenant,

@@ -1,4 +1,7 @@
-/** Administrative state (tokens, sync marks, lost nodes, and clock corrections), as plain data for snapshots and the digest. */
+/**
+ * Administrative state (tokens, sync marks, lost nodes, and clock corrections), as plain data for snapshots and the
+ * digest.
+ */
 
 import type { ClockCorrection } from "./clock-corrections.ts";
 import type { State } from "./state.ts";

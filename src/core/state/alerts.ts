@@ -1,4 +1,6 @@
-/** The notification state, apart from the notification jobs themselves. Only `apply` modifies it. See `apply-alerts.ts`. */
+/**
+ * The notification state, apart from the notification jobs themselves. Only `apply` modifies it. See `apply-alerts.ts`.
+ */
 
 import { stableHash } from "../../primitives/hash.ts";
 import type { HealthSeverity } from "../health/health.ts";
@@ -24,14 +26,20 @@ export interface NotificationGroup {
   readonly unsent?: { readonly dueMs: number; readonly facts: NotificationFacts };
 }
 
-/** One subject's ongoing problem, whose recovery a rule is waiting to report. The property names are stored in snapshots. */
+/**
+ * One subject's ongoing problem, whose recovery a rule is waiting to report. The property names are stored in
+ * snapshots.
+ */
 export interface Incident {
   readonly sinceMs: number;
   /** When the latest notification about the problem is due. */
   readonly notifiedAtMs: number;
   /** Only an attempt with a higher fencing token, which started after the last failure, proves a recovery. */
   readonly afterToken: number;
-  /** How long it must go without a failure after a success. Nonzero after a relapse, so that flapping doesn't flood the channel. */
+  /**
+   * How long it must go without a failure after a success. Nonzero after a relapse, so that flapping doesn't flood the
+   * channel.
+   */
   readonly holdMs: number;
   /** For a health issue, the highest severity that has been reported. */
   readonly severity?: HealthSeverity;
@@ -42,7 +50,10 @@ export interface Incident {
 /** A rule, with hashes that identify its channel and the rule itself. */
 export type ChannelRule = readonly [channel: string, rule: NotifyRule, ruleKey: string];
 
-/** `rule` is the rule's 1-based position, as shown by `kron notify test`. `failingSinceMs` is undefined unless its last delivery failed. */
+/**
+ * `rule` is the rule's 1-based position, as shown by `kron notify test`. `failingSinceMs` is undefined unless its last
+ * delivery failed.
+ */
 export interface ChannelHealth {
   readonly rule: number;
   readonly failingSinceMs: number | undefined;
@@ -64,7 +75,10 @@ const maxEntries = 10_000;
 /** Evict in batches, because a `Map` skips over all of its deleted keys every time it looks for the first one. */
 const entriesAfterEviction = 9_000;
 
-/** The notification rules, and what has been reported so far. Values are replaced rather than mutated, so a snapshot needn't copy them. */
+/**
+ * The notification rules, and what has been reported so far. Values are replaced rather than mutated, so a snapshot
+ * needn't copy them.
+ */
 export class Alerts {
   readonly #bySource = new Map<string, readonly NotifyRule[]>();
   #rules: readonly ChannelRule[] = [];
@@ -80,7 +94,9 @@ export class Alerts {
   readonly longestMs = new Map<string, number>();
   /** Live runs that were reported as slow. */
   readonly slowRuns = new Set<number>();
-  /** A lower bound on when the next recovery is due. Checking too early changes nothing, so it may differ between nodes. */
+  /**
+   * A lower bound on when the next recovery is due. Checking too early changes nothing, so it may differ between nodes.
+   */
   nextRecoveryMs = Number.POSITIVE_INFINITY;
 
   /** The rules from all sources. */

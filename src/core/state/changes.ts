@@ -1,9 +1,11 @@
 /**
- * Tracks which pages have changed since the last checkpoint. A page is 32 adjacent timers that are written together. `apply` must touch a
- * timer before changing anything that belongs to it (columns, payload, retries, live runs), which marks its page dirty.
+ * Tracks which pages have changed since the last checkpoint. A page is 32 adjacent timers that are written together.
+ * `apply` must touch a timer before changing anything that belongs to it (columns, payload, retries, live runs), which
+ * marks its page dirty.
  *
- * A checkpoint freezes the dirty pages and writes them over many event loop iterations, while entries continue to be applied. A frozen page
- * that's about to change is written first (copy-on-write), so the checkpoint reflects the state at a single log index.
+ * A checkpoint freezes the dirty pages and writes them over many event loop iterations, while entries continue to be
+ * applied. A frozen page that's about to change is written first (copy-on-write), so the checkpoint reflects the state
+ * at a single log index.
  *
  *     clean ──touch──▶ dirty ──freeze──▶ frozen ──release──▶ clean
  *                                          │ touch: captured first, and dirty again
@@ -43,7 +45,10 @@ export class Changes {
   readonly #largePayloads = new Marks();
   #capture: Capture | undefined;
 
-  /** Called before each change to a timer, so that data derived from it can be refreshed later. It must not read the state. */
+  /**
+   * Called before each change to a timer, so that data derived from it can be refreshed later. It must not read the
+   * state.
+   */
   observer: ((timerIndex: number) => void) | undefined;
 
   /** Call before changing anything that belongs to the timer. Pass `run` if one of its live runs is changing. */
@@ -84,7 +89,10 @@ export class Changes {
     return this.#largePayloads.dirtyCount;
   }
 
-  /** Freezes whatever is dirty, and returns it to be released and written. Anything that changes before then goes to `capture`. */
+  /**
+   * Freezes whatever is dirty, and returns it to be released and written. Anything that changes before then goes to
+   * `capture`.
+   */
   freeze(capture: Capture): FrozenChanges {
     assert(this.#capture === undefined, "one checkpoint runs at a time");
     this.#capture = capture;

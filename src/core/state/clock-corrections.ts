@@ -1,8 +1,14 @@
-/** The times that a slow clock was set forward. No time passes in such a step, so it counts toward neither a delay nor retention. */
+/**
+ * The times that a slow clock was set forward. No time passes in such a step, so it counts toward neither a delay nor
+ * retention.
+ */
 
 import { clockToleranceMs } from "./clock-history.ts";
 
-/** The clock was set from `fromMs` to `toMs`, and had been that far behind since `sinceMs`. `record` is the number of the record that said so. */
+/**
+ * The clock was set from `fromMs` to `toMs`, and had been that far behind since `sinceMs`. `record` is the number of
+ * the record that said so.
+ */
 export type ClockCorrection = readonly [sinceMs: number, fromMs: number, toMs: number, record: number];
 
 /** Enough for a board that boots twice a day, at the default `history.age`. */

@@ -1,7 +1,7 @@
 /**
- * The spans of wall-clock time during which the log was written. Between two spans the clock jumped, because the machine was off or asleep,
- * or its clock was set. When a clock turns out to have been wrong, the spans show which due times were handled and which it skipped.
- * `apply` never bases a decision on them, so the state digest leaves them out.
+ * The spans of wall-clock time during which the log was written. Between two spans the clock jumped, because the
+ * machine was off or asleep, or its clock was set. When a clock turns out to have been wrong, the spans show which due
+ * times were handled and which it skipped. `apply` never bases a decision on them, so the state digest leaves them out.
  *
  *     ──[ 2026-03 … 2026-12-20 13:00 ]─────────────[ 2027-12-20 13:00 … 13:01 ]──▶    a year ahead for a minute
  *                                     [ 13:01 … ]                                     corrected: the current span
@@ -15,7 +15,10 @@ export interface Span {
   readonly toMs: number;
 }
 
-/** Treat a forward clock step as suspect until it has persisted this long. Until then, nothing irreversible may depend on it. */
+/**
+ * Treat a forward clock step as suspect until it has persisted this long. Until then, nothing irreversible may depend
+ * on it.
+ */
 export const stepConfirmMs = 60_000;
 
 /** A clock may be this far behind the log and still be trusted. */
@@ -78,8 +81,8 @@ export class ClockHistory {
   }
 
   /**
-   * A clock that's earlier than this was never set, because the log didn't exist yet. The log's latest time would be a tighter bound, but a
-   * clock that was ahead may have written it.
+   * A clock that's earlier than this was never set, because the log didn't exist yet. The log's latest time would be a
+   * tighter bound, but a clock that was ahead may have written it.
    */
   get unsetBeforeMs(): number {
     const timesMs = this.#spans.map(({ fromMs }) => fromMs).filter((ms) => ms >= earliestPlausibleMs);
@@ -108,8 +111,8 @@ export class ClockHistory {
   }
 
   /**
-   * Whether the last step undid an earlier forward step: the clock is no earlier than it would be if it had kept running from before that
-   * step. Landing on a time that the log already covers counts as a step back instead.
+   * Whether the last step undid an earlier forward step: the clock is no earlier than it would be if it had kept
+   * running from before that step. Landing on a time that the log already covers counts as a step back instead.
    */
   get isStepUndone(): boolean {
     const current = this.#spans.at(-1);
@@ -124,8 +127,8 @@ export class ClockHistory {
   }
 
   /**
-   * Returns the trusted time. That's `nowMs`, unless the clock stepped forward by a day or more within the last minute, in which case it's
-   * the time before the step. `latestMs` is the latest entry's timestamp.
+   * Returns the trusted time. That's `nowMs`, unless the clock stepped forward by a day or more within the last minute,
+   * in which case it's the time before the step. `latestMs` is the latest entry's timestamp.
    */
   trustedNowMs(latestMs: number, nowMs: number): number {
     const current = this.#spans.at(-1);
@@ -138,7 +141,9 @@ export class ClockHistory {
     return beforeMs > 0 && current.fromMs - beforeMs >= minSuspectStepMs ? beforeMs : nowMs;
   }
 
-  /** Whether span `at` was brief and the clock was later set back past it. Repeating the same error mustn't confirm it. */
+  /**
+   * Whether span `at` was brief and the clock was later set back past it. Repeating the same error mustn't confirm it.
+   */
   #isErroneousSpan(at: number): boolean {
     const [{ fromMs, toMs }, ...later] = this.#spans.slice(at) as [Span, ...Span[]];
     return toMs - fromMs < stepConfirmMs && later.some((span) => span.fromMs < fromMs);

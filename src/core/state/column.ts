@@ -1,8 +1,8 @@
 /**
  * Growable typed arrays. A column stores one number per index, in chunks.
  *
- * A chunk is allocated on its first nonzero write, so unused columns cost nothing and growth never copies. The exception is the first
- * chunk, which grows by doubling to keep small tables small.
+ * A chunk is allocated on its first nonzero write, so unused columns cost nothing and growth never copies. The
+ * exception is the first chunk, which grows by doubling to keep small tables small.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -28,7 +28,8 @@ export class Column {
   }
 
   get(index: number): number {
-    // Reading out of bounds would work too, but V8 would then compile every caller to handle undefined and to box each float.
+    // Reading out of bounds would work too, but V8 would then compile every caller to handle undefined and to box each
+    // float.
     const at = index >>> chunkShift;
     if (at >= this.#chunks.length) return 0;
     const chunk = this.#chunks[at] as Cells;

@@ -1,6 +1,6 @@
 /**
- * Interns the definitions that timers share. Each is stored once, numbered in log order, and dropped once no timer uses it. An unshared
- * definition costs 1 to 2 KB, as documented in docs/guide/targets.md.
+ * Interns the definitions that timers share. Each is stored once, numbered in log order, and dropped once no timer uses
+ * it. An unshared definition costs 1 to 2 KB, as documented in docs/guide/targets.md.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -33,7 +33,9 @@ export class DefinitionTable {
   /** Since the last checkpoint: the numbers assigned, and the previously written numbers that were dropped. */
   #added = new Set<number>();
   #removed: number[] = [];
-  /** `#lastNumber` as of the last `takeChanges`. Even a failed checkpoint may have committed the definitions up to here. */
+  /**
+   * `#lastNumber` as of the last `takeChanges`. Even a failed checkpoint may have committed the definitions up to here.
+   */
   #lastTakenNumber = 0;
   /** Caches the last lookup, since adjacent timers usually share a definition. */
   #latest: InternedDefinition | undefined;
@@ -66,8 +68,8 @@ export class DefinitionTable {
   }
 
   /**
-   * Resolves a record's definition field, which is either encoded or a number. Returns undefined if that number has been dropped. Throws as
-   * `decodeDefinition` does.
+   * Resolves a record's definition field, which is either encoded or a number. Returns undefined if that number has
+   * been dropped. Throws as `decodeDefinition` does.
    */
   read(field: unknown): TimerDefinition | undefined {
     return typeof field === "number" ? this.#byNumber.get(field)?.definition : decodeDefinition(field);

@@ -1,8 +1,8 @@
 /**
  * The jobs that were enqueued with `dependsOn`, called *dependents*. See `apply-dependencies.ts` for how they change.
  *
- * A dependent has its own copy of each dependency's status and history row number. A dependency can therefore be evicted, removed, or run
- * again like any other job, and a job that has no dependencies takes no space here.
+ * A dependent has its own copy of each dependency's status and history row number. A dependency can therefore be
+ * evicted, removed, or run again like any other job, and a job that has no dependencies takes no space here.
  */
 
 import { type DependentPhase, phases, type StoredDependent } from "../model/dependent.ts";
@@ -10,7 +10,10 @@ import { isFinishedStatus, Status } from "../model/outcome.ts";
 import type { Run } from "../model/run.ts";
 import type { DependencyCondition } from "../options/depends-on.ts";
 
-/** What a dependent knows about one dependency. It's final once the dependency has completed, or the dependent has been released. */
+/**
+ * What a dependent knows about one dependency. It's final once the dependency has completed, or the dependent has been
+ * released.
+ */
 export interface Dependency {
   /** Includes the tenant. */
   readonly id: string;
@@ -73,7 +76,10 @@ export class DependencyTable {
     return this.get(timerIndex)?.phase === "failed";
   }
 
-  /** For a job that `hasFailed`, returns a dependency whose own failure accounts for that. One that was cancelled or has since run doesn't. */
+  /**
+   * For a job that `hasFailed`, returns a dependency whose own failure accounts for that. One that was cancelled or has
+   * since run doesn't.
+   */
   causeOf(timerIndex: number): Dependency | undefined {
     if (!this.hasFailed(timerIndex)) return undefined;
     return this.get(timerIndex)?.dependencies.find(({ status }) => failureStatuses.includes(status));

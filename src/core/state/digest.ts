@@ -1,8 +1,10 @@
 /**
- * A hash of the state. Equal logs produce equal digests on every node. `kron doctor`, backup, and restore use it to verify data.
+ * A hash of the state. Equal logs produce equal digests on every node. `kron doctor`, backup, and restore use it to
+ * verify data.
  *
- * The state is streamed in a fixed order into two 32-bit lanes, so nothing is buffered. The hash detects bugs, not tampering. History rows
- * are excluded, since each runtime retains a different number of them, but their count is included.
+ * The state is streamed in a fixed order into two 32-bit lanes, so nothing is buffered. The hash detects bugs, not
+ * tampering. History rows are excluded, since each runtime retains a different number of them, but their count is
+ * included.
  */
 
 import type { AttemptRecord } from "../model/failures.ts";

@@ -1,6 +1,7 @@
 /**
- * The starts that count toward a `groupRate`, from which a new leader picks up each group's count. A queue's starts are kept in one list,
- * so they expire from its front, and nothing is stored for a group that's been idle for a whole window.
+ * The starts that count toward a `groupRate`, from which a new leader picks up each group's count. A queue's starts are
+ * kept in one list, so they expire from its front, and nothing is stored for a group that's been idle for a whole
+ * window.
  */
 
 /** One queue's starts, oldest first, as parallel arrays. See `groupKeyOf`. */

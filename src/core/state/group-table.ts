@@ -1,6 +1,7 @@
 /**
- * Each timer's group. Groups aren't part of the shared definition, because there can be 100,000 of them. A name is stored once, and is
- * dropped along with its last timer, so a timer pays four bytes for its group, and nothing if no timer has one.
+ * Each timer's group. Groups aren't part of the shared definition, because there can be 100,000 of them. A name is
+ * stored once, and is dropped along with its last timer, so a timer pays four bytes for its group, and nothing if no
+ * timer has one.
  */
 
 import { wordColumn } from "./column.ts";

@@ -1,15 +1,16 @@
 /**
- * A slab allocator for short byte strings. It uses 64 KiB blocks, so a million entries are only a few objects to the garbage collector, and
- * growth never copies. The exception is the first block, which starts small and doubles.
+ * A slab allocator for short byte strings. It uses 64 KiB blocks, so a million entries are only a few objects to the
+ * garbage collector, and growth never copies. The exception is the first block, which starts small and doubles.
  *
  *     block     0   1 2     …                          each entry at an even offset
  *               unused      length | bytes | padding   the length takes two bytes, and 0 ends the block
  *
  *     position = block * 2^15 + offset / 2             never 0, so 0 can mean "none"; 8 GiB at most
  *
- * Dropping an entry leaves its bytes as garbage. A full block that's more than half garbage is *sparse*. Only the slab's owner knows which
- * entries are live, so it reinserts those and releases the block. Up to two sparse blocks are left waiting, since their remaining entries
- * are often dropped soon. Apart from those, garbage never exceeds live data.
+ * Dropping an entry leaves its bytes as garbage. A full block that's more than half garbage is *sparse*. Only the
+ * slab's owner knows which entries are live, so it reinserts those and releases the block. Up to two sparse blocks are
+ * left waiting, since their remaining entries are often dropped soon. Apart from those, garbage never exceeds live
+ * data.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -71,7 +72,10 @@ export class IdSlab {
     return isDue ? (sparse.shift() as number) : -1;
   }
 
-  /** Calls `visit` with the position of every entry in a block, including dropped ones. Skips a block with no live entries. */
+  /**
+   * Calls `visit` with the position of every entry in a block, including dropped ones. Skips a block with no live
+   * entries.
+   */
   visit(block: number, visit: (position: number) => void): void {
     if (this.#live[block] === 0) return;
     const bytes = this.#blockOf(block);

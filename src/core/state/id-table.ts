@@ -1,9 +1,10 @@
 /**
- * A two-way map between IDs and timer indexes that allocates no string or object per ID. Each ID costs about 14 bytes plus its UTF-8.
+ * A two-way map between IDs and timer indexes that allocates no string or object per ID. Each ID costs about 14 bytes
+ * plus its UTF-8.
  *
- * The bytes live in a slab. They're indexed by a hash table whose buckets are chains through the timer indexes. The table grows by one
- * bucket per ID (Litwin, "Linear hashing", VLDB 1980), splitting buckets in order, so it never rehashes everything at once, and removals
- * leave no tombstones.
+ * The bytes live in a slab. They're indexed by a hash table whose buckets are chains through the timer indexes. The
+ * table grows by one bucket per ID (Litwin, "Linear hashing", VLDB 1980), splitting buckets in order, so it never
+ * rehashes everything at once, and removals leave no tombstones.
  *
  *     link = tag * 2^24 + index     tag: 1 to 255, from the hash, which avoids nearly all failed comparisons;
  *                                   0 ends a chain
@@ -42,11 +43,16 @@ export class IdTable {
   #size = 0;
   /** Scratch space for encoding the caller's ID. */
   readonly #scratch = new DataView(new ArrayBuffer(3 * maxIdLength));
-  /** The last ID that `indexOf` didn't find, with its hash and its end offset in the scratch space. It's likely to be inserted next. */
+  /**
+   * The last ID that `indexOf` didn't find, with its hash and its end offset in the scratch space. It's likely to be
+   * inserted next.
+   */
   #lastMiss: string | undefined;
   #lastMissHash = 0;
   #lastMissEnd = 0;
-  /** A direct-mapped cache of recently read IDs, and their indexes plus 1. Each run reads its timer's ID several times. */
+  /**
+   * A direct-mapped cache of recently read IDs, and their indexes plus 1. Each run reads its timer's ID several times.
+   */
   readonly #cachedIds: string[] = Array.from({ length: cacheSize }, () => "");
   readonly #cachedIndexes = new Uint32Array(cacheSize);
 
@@ -101,8 +107,8 @@ export class IdTable {
   }
 
   /**
-   * Returns the part of an ID before the first `separator`, which must not be ASCII. Returns undefined, without allocating, if there's no
-   * `separator`.
+   * Returns the part of an ID before the first `separator`, which must not be ASCII. Returns undefined, without
+   * allocating, if there's no `separator`.
    */
   prefixBefore(timerIndex: number, separator: DataView): string | undefined {
     const position = this.#positionOf(timerIndex);
@@ -141,16 +147,21 @@ export class IdTable {
     this.#put(timerIndex, this.#scratch, 0, this.#lastMissEnd, this.#lastMissHash);
   }
 
-  /** Inserts an ID from `bytes[from..to)` while restoring a snapshot. It can't be looked up until `linkRestored` is called. */
+  /**
+   * Inserts an ID from `bytes[from..to)` while restoring a snapshot. It can't be looked up until `linkRestored` is
+   * called.
+   */
   restore(timerIndex: number, bytes: DataView, from: number, to: number): void {
     this.#store(timerIndex, bytes, from, to);
     this.#next.set(timerIndex, idHash(bytes, from, to));
   }
 
   /**
-   * Builds the hash table once every ID has been restored, at indexes below `indexCount`. Returns false if there's a duplicate.
+   * Builds the hash table once every ID has been restored, at indexes below `indexCount`. Returns false if there's a
+   * duplicate.
    *
-   * IDs are linked in approximate bucket order, so that the working set fits in the CPU cache. That halves the time for a million IDs.
+   * IDs are linked in approximate bucket order, so that the working set fits in the CPU cache. That halves the time for
+   * a million IDs.
    */
   linkRestored(indexCount: number): boolean {
     this.#bucketCount = Math.max(minBuckets, this.#size);
@@ -344,8 +355,8 @@ const seedB = 0x85a308d3 | 0;
 /**
  * Returns a 32-bit hash of `bytes[from..to)`.
  *
- * It runs two 32-bit lanes over four-byte words, then applies MurmurHash3's finalizer. With 64 bits of state, an attacker can't build
- * colliding IDs out of colliding pieces, as they can with FNV or MurmurHash3.
+ * It runs two 32-bit lanes over four-byte words, then applies MurmurHash3's finalizer. With 64 bits of state, an
+ * attacker can't build colliding IDs out of colliding pieces, as they can with FNV or MurmurHash3.
  */
 export function idHash(bytes: DataView, from: number, to: number): number {
   let a = seedA ^ (to - from);

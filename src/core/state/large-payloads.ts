@@ -1,11 +1,17 @@
-/** The payloads that don't fit in `PayloadTable`'s slab. They stay in memory up to a budget, so a queue that keeps up never spills. */
+/**
+ * The payloads that don't fit in `PayloadTable`'s slab. They stay in memory up to a budget, so a queue that keeps up
+ * never spills.
+ */
 
 import { wordColumn } from "./column.ts";
 import type { Spill } from "./spill.ts";
 
 /** The rough cost of a `Uint8Array`, its buffer, and its map entry. */
 const residentOverheadBytes = 256;
-/** The rough cost of a spilled payload's location, its dirty mark, and its entries in the snapshot's old and new indexes. */
+/**
+ * The rough cost of a spilled payload's location, its dirty mark, and its entries in the snapshot's old and new
+ * indexes.
+ */
 const spilledOverheadBytes = 96;
 
 /** Byte arrays by timer index. Reads throw like `Spill.read`. */

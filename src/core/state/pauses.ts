@@ -66,7 +66,10 @@ export function pauseOf(tenant: string, sinceMs: number, untilMs: number, reason
   return { tenant: decodeTenant(tenant), sinceMs, ...(untilMs !== 0 && { untilMs }), ...(reason !== "" && { reason }) };
 }
 
-/** Formats a pause, as in `everything is paused until 2026-11-24T11:30:00.000Z: migration`. `formatTime` formats the end time. */
+/**
+ * Formats a pause, as in `everything is paused until 2026-11-24T11:30:00.000Z: migration`. `formatTime` formats the end
+ * time.
+ */
 export function formatPause(
   { tenant, untilMs, reason }: Pause,
   formatTime: (ms: number) => string = formatInstant,

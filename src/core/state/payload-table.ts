@@ -1,6 +1,6 @@
 /**
- * Encoded values by timer index. A million jobs may be waiting, so small values share a slab, which leaves nothing for the garbage collector
- * to visit. Larger ones go to `LargePayloads`, which spills them to disk.
+ * Encoded values by timer index. A million jobs may be waiting, so small values share a slab, which leaves nothing for
+ * the garbage collector to visit. Larger ones go to `LargePayloads`, which spills them to disk.
  *
  *     slab entry   index:24, value
  */
@@ -54,7 +54,10 @@ export class PayloadTable {
     return this.#large.bytesOf(timerIndex) > 0;
   }
 
-  /** Returns the value, or undefined if there's none. It stays valid after a change, but may be a view that keeps 64 KiB alive. */
+  /**
+   * Returns the value, or undefined if there's none. It stays valid after a change, but may be a view that keeps 64 KiB
+   * alive.
+   */
   get(timerIndex: number): EncodedValue | undefined {
     const position = this.#positions.get(timerIndex);
     if (position === 0) return this.#large.get(timerIndex) as EncodedValue | undefined;

@@ -1,4 +1,7 @@
-/** The durable part of queues: their pauses, their overrides, and a copy of the latest declarations. See `policy/queue.ts`. */
+/**
+ * The durable part of queues: their pauses, their overrides, and a copy of the latest declarations. See
+ * `policy/queue.ts`.
+ */
 
 import type { Tenant } from "../model/ids.ts";
 import {
@@ -24,7 +27,10 @@ export type QueueLists = readonly [
 
 /** Only `apply` modifies this. Pauses and overrides are keyed by `queueKey`. */
 export class QueueTable implements QueueControls {
-  /** Keyed by tenant. Declarations outlive the processes that made them, so jobs stay in their queue while nothing can run them. */
+  /**
+   * Keyed by tenant. Declarations outlive the processes that made them, so jobs stay in their queue while nothing can
+   * run them.
+   */
   readonly declarations = new Map<Tenant, readonly QueueDeclaration[]>();
   readonly pauses = new Map<string, QueuePause>();
   readonly overrides = new Map<string, QueueOverride>();

@@ -1,11 +1,12 @@
 /**
- * Recent starts of runtimes and attached applications, which the dashboard shows next to failures. `apply` never bases a decision on
- * them, so the state digest leaves them out.
+ * Recent starts of runtimes and attached applications, which the dashboard shows next to failures. `apply` never bases
+ * a decision on them, so the state digest leaves them out.
  */
 
 /**
- * `id` identifies the runtime or application. `lastMs` is when the previous runtime stopped or, if it crashed, last wrote; it's 0 for an
- * application and for a log's first runtime. `process` is in the format of `formatProcess`, or empty if unknown.
+ * `id` identifies the runtime or application. `lastMs` is when the previous runtime stopped or, if it crashed, last
+ * wrote; it's 0 for an application and for a log's first runtime. `process` is in the format of `formatProcess`, or
+ * empty if unknown.
  */
 export type Restart = readonly [
   kind: "after-stop" | "after-crash" | "application",
@@ -21,10 +22,16 @@ const maxRestarts = 100;
 export class Restarts {
   /** In log order. The array is replaced rather than mutated, so a checkpoint can hold on to it. */
   all: readonly Restart[] = [];
-  /** When the last runtime shut down cleanly; 0 while one is running and after a crash. The CLI may have written entries since. */
+  /**
+   * When the last runtime shut down cleanly; 0 while one is running and after a crash. The CLI may have written entries
+   * since.
+   */
   stoppedAtMs = 0;
 
-  /** `beforeMs` is the time of the previous entry. `wasRunning` means that the previous runtime never recorded a shutdown. */
+  /**
+   * `beforeMs` is the time of the previous entry. `wasRunning` means that the previous runtime never recorded a
+   * shutdown.
+   */
   recordRuntime(id: string, process: string, atMs: number, beforeMs: number, wasRunning: boolean): void {
     this.#add(
       wasRunning ? ["after-crash", id, atMs, beforeMs, process] : ["after-stop", id, atMs, this.stoppedAtMs, process],

@@ -1,9 +1,10 @@
 /**
- * Client sessions, as in section 6.3 of Ongaro's thesis, "Consensus: Bridging Theory and Practice". The table retains each call's response
- * until its client acknowledges it, so that a resent call gets that response instead of taking effect again.
+ * Client sessions, as in section 6.3 of Ongaro's thesis, "Consensus: Bridging Theory and Practice". The table retains
+ * each call's response until its client acknowledges it, so that a resent call gets that response instead of taking
+ * effect again.
  *
- * A session begins with its first recorded call, and later calls carry the acknowledgments, so an idle client causes no writes. The limits
- * below decide what `apply` retains, which makes them part of the log format.
+ * A session begins with its first recorded call, and later calls carry the acknowledgments, so an idle client causes no
+ * writes. The limits below decide what `apply` retains, which makes them part of the log format.
  */
 
 import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
@@ -24,7 +25,9 @@ export function scopedClient(tenant: Tenant, client: string): string {
   return tenant === null ? client : `${tenant}\n${client}`;
 }
 
-/** The sequence number of a request ID that the caller chose, which is a session of one call that's never acknowledged. */
+/**
+ * The sequence number of a request ID that the caller chose, which is a session of one call that's never acknowledged.
+ */
 export const onlyCall = 0;
 
 /** How far a call got, which determines whether its value is its progress, its response, or its error. */
@@ -33,8 +36,8 @@ export const CallStage = { STARTED: 0, RESOLVED: 1, REJECTED: 2 } as const;
 export type CallStage = (typeof CallStage)[keyof typeof CallStage];
 
 /**
- * A call's latest record. `value` is opaque to the state. `outcomes` describes the records that came with it: the ID of the run that each
- * one changed, 0 for any other change, or `rejectedOutcome`. A resolved call only lists its first.
+ * A call's latest record. `value` is opaque to the state. `outcomes` describes the records that came with it: the ID of
+ * the run that each one changed, 0 for any other change, or `rejectedOutcome`. A resolved call only lists its first.
  */
 export type RecordedCall = readonly [sequence: number, stage: CallStage, value: string, outcomes: readonly number[]];
 
@@ -77,7 +80,10 @@ export class SessionTable {
     return this.#poolOf(id).sessions.get(id.client)?.calls.get(id.sequence);
   }
 
-  /** Whether a call that isn't in the table may have been in it before. `ageMs` is the time since it was first sent, if this is a resend. */
+  /**
+   * Whether a call that isn't in the table may have been in it before. `ageMs` is the time since it was first sent, if
+   * this is a resend.
+   */
   mayHaveDropped(id: CallId, ageMs?: number): boolean {
     const pool = this.#poolOf(id);
     const session = pool.sessions.get(id.client);

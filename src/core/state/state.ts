@@ -28,9 +28,15 @@ import type { Token } from "./tokens.ts";
 import { type DroppedDeadJobs, Tombstones } from "./tombstones.ts";
 import { WorkerTable } from "./worker-table.ts";
 
-/** Limits on the state's size. `maxTimers` affects how the log is applied, so every node in a cluster must use the same value. */
+/**
+ * Limits on the state's size. `maxTimers` affects how the log is applied, so every node in a cluster must use the same
+ * value.
+ */
 export interface StateLimits {
-  /** How many finished timers the engine keeps in the state. Dead, missed, cancelled, and other timers each get this many. */
+  /**
+   * How many finished timers the engine keeps in the state. Dead, missed, cancelled, and other timers each get this
+   * many.
+   */
   readonly maxEvictable: number;
   /** The maximum number of timers, including finished ones. The default and maximum is 2^24. */
   readonly maxTimers?: number;
@@ -39,7 +45,10 @@ export interface StateLimits {
 /** Keeps 10,000 finished timers of each kind. */
 export const defaultStateLimits: StateLimits = { maxEvictable: 10_000 };
 
-/** Consecutive attempts that failed or snoozed. Times are in epoch milliseconds. The property names are stored in snapshots. */
+/**
+ * Consecutive attempts that failed or snoozed. Times are in epoch milliseconds. The property names are stored in
+ * snapshots.
+ */
 export interface Streak {
   /** When the first and the latest attempts ended. */
   readonly sinceMs: number;
@@ -60,7 +69,9 @@ export type StreakKey = string | number;
 /** The replicated state, as of `appliedIndex`. */
 export class State {
   readonly limits: StateLimits;
-  /** Holds what doesn't fit in memory. Without one, everything stays in memory. It isn't part of the replicated state. */
+  /**
+   * Holds what doesn't fit in memory. Without one, everything stays in memory. It isn't part of the replicated state.
+   */
   readonly spill: Spill | undefined;
   readonly definitions = new DefinitionTable();
   readonly timers: TimerTable;
@@ -80,7 +91,10 @@ export class State {
   readonly pauses = new Pauses();
   readonly queues = new QueueTable();
   readonly alerts = new Alerts();
-  /** The access tokens. Undefined until the first one is created, which is when a server stops accepting the cluster token. */
+  /**
+   * The access tokens. Undefined until the first one is created, which is when a server stops accepting the cluster
+   * token.
+   */
   tokens: readonly Token[] | undefined;
   readonly syncMarks = new SyncMarks();
   /** The cluster nodes that the leader has lost contact with, by name, and when it recorded that. */
@@ -134,7 +148,10 @@ export class State {
     return pause !== undefined && this.definitionOf(timerIndex).notification === undefined ? pause : undefined;
   }
 
-  /** Whether this is a paused job, whose runs start no attempts. Pausing a recurring timer doesn't affect the runs it already has. */
+  /**
+   * Whether this is a paused job, whose runs start no attempts. Pausing a recurring timer doesn't affect the runs it
+   * already has.
+   */
   isJobPaused(timerIndex: number): boolean {
     return this.timers.status.get(timerIndex) === Status.PAUSED && this.isJob(timerIndex);
   }
@@ -144,7 +161,10 @@ export class State {
     return this.isJobPaused(timerIndex) || this.dependencies.isBlocked(timerIndex);
   }
 
-  /** Whether the timer is cancelled, so that its ID can be used for something new. A job's last attempt may still be running. */
+  /**
+   * Whether the timer is cancelled, so that its ID can be used for something new. A job's last attempt may still be
+   * running.
+   */
   isIdFree(timerIndex: number): boolean {
     const { status, nextAtMs, liveRuns } = this.timers;
     if (status.get(timerIndex) === Status.CANCELLED) return true;
@@ -157,7 +177,10 @@ export class State {
     return isOneTimeSchedule(this.definitionOf(timerIndex).schedule);
   }
 
-  /** Whether the timer is an enqueued job. Format 1 has no `isScheduled`, so only its declarations are known to come from `schedule`. */
+  /**
+   * Whether the timer is an enqueued job. Format 1 has no `isScheduled`, so only its declarations are known to come
+   * from `schedule`.
+   */
   isEnqueued(timerIndex: number): boolean {
     return isEnqueued(this.definitionOf(timerIndex)) && this.timers.declaredTime.get(timerIndex) === 0;
   }
@@ -195,10 +218,11 @@ export class State {
 }
 
 /**
- * The indexes of finished timers, in log order, each with the number of the record that finished it. The leader evicts the oldest ones
- * first.
+ * The indexes of finished timers, in log order, each with the number of the record that finished it. The leader evicts
+ * the oldest ones first.
  *
- * It's a doubly linked list stored in columns, because every finished job passes through it, and a `Map` is five times slower.
+ * It's a doubly linked list stored in columns, because every finished job passes through it, and a `Map` is five times
+ * slower.
  */
 export class EvictableTimers {
   /** Each timer's record number, or 0 if it isn't in the list. */
@@ -256,7 +280,10 @@ export class EvictableTimers {
     this.recount(timerIndex);
   }
 
-  /** Gives a timer an earlier record number. The list stays sorted, because that's the order it has when loaded from a snapshot. */
+  /**
+   * Gives a timer an earlier record number. The list stays sorted, because that's the order it has when loaded from a
+   * snapshot.
+   */
   backdate(timerIndex: number, record: number): void {
     if (!this.has(timerIndex)) return;
     this.delete(timerIndex);
@@ -313,8 +340,8 @@ export class EvictableTimers {
   }
 }
 
-// Deduplication of workers' claims and reports, whose responses depend on which leases are still valid. Only recent requests are
-// retained. Format 1 also used this for the calls that are now in `SessionTable`.
+// Deduplication of workers' claims and reports, whose responses depend on which leases are still valid. Only recent
+// requests are retained. Format 1 also used this for the calls that are now in `SessionTable`.
 
 /** A request that has been applied. */
 export interface AppliedRequest {
@@ -428,7 +455,10 @@ export class QueueStarts {
     this.add(queueKey, toMs, withinMs);
   }
 
-  /** Makes the starts of each pair's first queue count toward the second too, except for those that an earlier copy already gave it. */
+  /**
+   * Makes the starts of each pair's first queue count toward the second too, except for those that an earlier copy
+   * already gave it.
+   */
   copy(pairs: readonly (readonly [fromKey: string, toKey: string])[]): void {
     for (const [source, toKey] of pairs.map(([from, to]) => [this.#byQueue.get(from), to] as const)) {
       if (source === undefined) continue;
@@ -455,7 +485,10 @@ export class QueueStarts {
   }
 }
 
-/** Returns a run's own payload, or else its timer's, which may have to be read from disk. Returns undefined if there's none. */
+/**
+ * Returns a run's own payload, or else its timer's, which may have to be read from disk. Returns undefined if there's
+ * none.
+ */
 export function payloadOfRun(state: State, { payload, timerIndex }: Run): EncodedValue | undefined {
   if (payload === null) return state.timers.payloads.get(timerIndex);
   return payload.length === 0 ? undefined : payload;

@@ -1,6 +1,7 @@
 /**
- * What each task and timer has tried since it last succeeded. A run only knows its own attempts, so this is what dates an outage, and what
- * reveals one whose runs keep being replaced. `apply` never bases a decision on streaks, so the state digest leaves them out.
+ * What each task and timer has tried since it last succeeded. A run only knows its own attempts, so this is what dates
+ * an outage, and what reveals one whose runs keep being replaced. `apply` never bases a decision on streaks, so the
+ * state digest leaves them out.
  */
 
 import { chargedInterruptionsOf, type Run } from "../model/run.ts";
@@ -10,7 +11,10 @@ import type { State, StreakKey } from "./state.ts";
 /** Beyond this many streaks, the least recently extended one is dropped. */
 const maxStreaks = 10_000;
 
-/** Call when an attempt ends in a snooze, a failure, or a crash that the run survives, but before the run has counted a snooze. */
+/**
+ * Call when an attempt ends in a snooze, a failure, or a crash that the run survives, but before the run has counted a
+ * snooze.
+ */
 export function extendStreak(state: State, atMs: number, run: Run, setback: "snooze" | "failure" | "crash"): void {
   const { streaks } = state;
   const crashCount = chargedInterruptionsOf(run);
@@ -41,7 +45,10 @@ export function endStreak(state: State, run: Run): void {
   if (state.streaks.size > 0) state.streaks.delete(streakKeyOf(state, run.timerIndex));
 }
 
-/** Call when a run's cursor changes. Snoozing between pages is healthy, but failures still count, since every job may fail at a later step. */
+/**
+ * Call when a run's cursor changes. Snoozing between pages is healthy, but failures still count, since every job may
+ * fail at a later step.
+ */
 export function endSnoozeStreak(state: State, run: Run): void {
   if (state.streaks.get(streakKeyOf(state, run.timerIndex))?.failureCount === 0) endStreak(state, run);
 }

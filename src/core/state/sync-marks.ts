@@ -1,10 +1,13 @@
-/** Tracks which config file or crontab declared each timer, so that a sync only prunes its own. See `core/plan/sync-plan.ts`. */
+/**
+ * Tracks which config file or crontab declared each timer, so that a sync only prunes its own. See
+ * `core/plan/sync-plan.ts`.
+ */
 
 import { utf8Length } from "../../primitives/bytes.ts";
 
 /**
- * One timer's mark, as stored in the log and in snapshots. `settled` is the fingerprint of the timer that `source` last wrote, and
- * `pending` is the fingerprint of the timer it's about to write. An empty string means none.
+ * One timer's mark, as stored in the log and in snapshots. `settled` is the fingerprint of the timer that `source` last
+ * wrote, and `pending` is the fingerprint of the timer it's about to write. An empty string means none.
  */
 export type LoggedMark = readonly [id: string, source: string, settled: string, pending: string];
 
@@ -26,7 +29,10 @@ export class SyncMarks {
     return this.#bytes + growth <= maxMarkBytes;
   }
 
-  /** Sets a timer's mark. A mark with neither fingerprint removes the existing one, unless another source has adopted the timer. */
+  /**
+   * Sets a timer's mark. A mark with neither fingerprint removes the existing one, unless another source has adopted
+   * the timer.
+   */
   set(mark: LoggedMark): void {
     const [id, source] = mark;
     const previous = this.#byId.get(id);

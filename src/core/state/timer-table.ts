@@ -1,8 +1,10 @@
 /**
- * All timers, stored as one column per field. A timer costs about 45 bytes plus its ID, and about 75 more once it has run.
+ * All timers, stored as one column per field. A timer costs about 45 bytes plus its ID, and about 75 more once it has
+ * run.
  *
- * A timer's *index* is its position in the columns, and is reused after the timer is evicted. A *reference* combines the index with a
- * generation counter. Records hold references, so a change meant for an evicted timer can never reach the one that took over its index.
+ * A timer's *index* is its position in the columns, and is reused after the timer is evicted. A *reference* combines
+ * the index with a generation counter. Records hold references, so a change meant for an evicted timer can never reach
+ * the one that took over its index.
  *
  *     reference = generation * 2^24 + index       at most 16,777,216 timers at once
  */
@@ -35,7 +37,10 @@ export interface TimerTableLimits {
   readonly maxGeneration?: number;
 }
 
-/** The timers' data. Anyone may read the columns, IDs, and payloads, but only `apply` and snapshot loading may write them. */
+/**
+ * The timers' data. Anyone may read the columns, IDs, and payloads, but only `apply` and snapshot loading may write
+ * them.
+ */
 export class TimerTable {
   readonly definition = wordColumn();
   /** The sequence number of the record that last set the timer's definition or payload. */
@@ -51,7 +56,10 @@ export class TimerTable {
   /** The log timestamp at which the latest scheduled run was created. */
   readonly lastDueAtMs = floatColumn();
   readonly lastFinishedAtMs = floatColumn();
-  /** When the latest scheduled (not manual) run finished. The overlap policy uses it to skip occurrences that fell due mid-run. */
+  /**
+   * When the latest scheduled (not manual) run finished. The overlap policy uses it to skip occurrences that fell due
+   * mid-run.
+   */
   readonly busyUntilMs = floatColumn();
   readonly lastTookUs = floatColumn();
   readonly lastOutcome = byteColumn();
@@ -74,21 +82,30 @@ export class TimerTable {
   /** The bounds of `aheadOf`, or 0 if there's no such span. */
   readonly aheadFromMs = floatColumn();
   readonly aheadToMs = floatColumn();
-  /** When Kron started waiting for the next success: 0 if it isn't waiting, and 1 once it's reported late. See `apply-alerts.ts`. */
+  /**
+   * When Kron started waiting for the next success: 0 if it isn't waiting, and 1 once it's reported late. See
+   * `apply-alerts.ts`.
+   */
   readonly expectedMs = floatColumn();
   /** The duration of the longest successful run. Only tracked while a rule subscribes to `slow`. */
   readonly longestMs = floatColumn();
-  /** The sequence number of the record that last set the schedule or a job's due time. It breaks ties between equal due times. */
+  /**
+   * The sequence number of the record that last set the schedule or a job's due time. It breaks ties between equal due
+   * times.
+   */
   readonly rank = floatColumn();
   /** The result of `declaredTimeOf` for a job's latest declaration, or 0 if it was never declared. */
   readonly declaredTime = floatColumn();
   /**
-   * The scheduled time and key run (see `keyRunOf`) of the latest unsuccessful run, which `retry` reuses. For a recurring timer, both are 0
-   * unless its last run is dead.
+   * The scheduled time and key run (see `keyRunOf`) of the latest unsuccessful run, which `retry` reuses. For a
+   * recurring timer, both are 0 unless its last run is dead.
    */
   readonly reopenScheduledAtMs = floatColumn();
   readonly reopenKeyRun = floatColumn();
-  /** When the job or the timer's failures were dismissed, or 0 if they weren't. The next succeeded, dead, or missed outcome resets it. */
+  /**
+   * When the job or the timer's failures were dismissed, or 0 if they weren't. The next succeeded, dead, or missed
+   * outcome resets it.
+   */
   readonly dismissedAtMs = floatColumn();
 
   readonly ids = new IdTable();
@@ -230,7 +247,10 @@ export class TimerTable {
     return this.#isKeyedByRank.get(timerIndex) === 0 ? 0 : this.rank.get(timerIndex);
   }
 
-  /** Sets whether that occurrence's idempotency key comes from the record that requested it, rather than from its due time. */
+  /**
+   * Sets whether that occurrence's idempotency key comes from the record that requested it, rather than from its due
+   * time.
+   */
   setKeyedByRank(timerIndex: number, isKeyed: boolean): void {
     this.#isKeyedByRank.set(timerIndex, isKeyed ? 1 : 0);
   }
@@ -241,7 +261,10 @@ export class TimerTable {
     return toMs === 0 ? undefined : { fromMs: this.aheadFromMs.get(timerIndex), toMs };
   }
 
-  /** Decodes a copy of the payload, or returns undefined if there's none. Use `payloads` unless you need the value itself. */
+  /**
+   * Decodes a copy of the payload, or returns undefined if there's none. Use `payloads` unless you need the value
+   * itself.
+   */
   payload(timerIndex: number): unknown {
     return decodeValue(this.payloads.get(timerIndex));
   }
@@ -294,7 +317,10 @@ export class TimerTable {
     return [this.reference(timerIndex), ...this.#columns.map((column) => column.get(timerIndex))];
   }
 
-  /** Like `numbers`, but writes to the first `numberCount` cells of `into`, with the generation instead of the reference. */
+  /**
+   * Like `numbers`, but writes to the first `numberCount` cells of `into`, with the generation instead of the
+   * reference.
+   */
   copyNumbers(timerIndex: number, into: Float64Array): void {
     into[0] = this.#generation.get(timerIndex);
     for (let i = 0; i < this.#columns.length; i++) into[i + 1] = (this.#columns[i] as Column).get(timerIndex);
@@ -306,8 +332,8 @@ export class TimerTable {
   }
 
   /**
-   * Restores a timer from its UTF-8 ID, as written by `ids.copyInto`. Restore each index once, in ascending order, then restore the column
-   * values, and finally call `linkRestored`.
+   * Restores a timer from its UTF-8 ID, as written by `ids.copyInto`. Restore each index once, in ascending order, then
+   * restore the column values, and finally call `linkRestored`.
    */
   restore(timerIndex: number, generation: number, bytes: DataView, from: number, to: number): void {
     assert(timerIndex === this.#indexCount, "timers are restored in index order");
@@ -321,7 +347,10 @@ export class TimerTable {
     return this.ids.linkRestored(this.#indexCount);
   }
 
-  /** Restores one column for consecutive timers from `numbers[from..to)`. `position` identifies the column, as in `copyNumbers`. */
+  /**
+   * Restores one column for consecutive timers from `numbers[from..to)`. `position` identifies the column, as in
+   * `copyNumbers`.
+   */
   restoreNumbers(position: number, timerIndex: number, numbers: Float64Array, from: number, to: number): void {
     (this.#columns[position - 1] as Column).setAll(timerIndex, numbers, from, to);
   }

@@ -1,5 +1,6 @@
 /**
- * A server's access tokens. They're in the log so that every cluster node accepts the same ones. Secrets are never stored, only digests.
+ * A server's access tokens. They're in the log so that every cluster node accepts the same ones. Secrets are never
+ * stored, only digests.
  */
 
 /** All token roles. See `server/auth/identity.ts` for what each one grants. */

@@ -1,20 +1,21 @@
 /**
- * Tombstones for one-time timers that have finished and been evicted from the timer table. A tombstone keeps the ID reserved until the
- * history prunes the timer's last row. Everything else about the timer is in its history rows.
+ * Tombstones for one-time timers that have finished and been evicted from the timer table. A tombstone keeps the ID
+ * reserved until the history prunes the timer's last row. Everything else about the timer is in its history rows.
  *
- * A live timer with the same ID, such as one re-created after a cancellation, takes precedence. The stale tombstone stays until that timer
- * is evicted, which saves a lookup for every new job.
+ * A live timer with the same ID, such as one re-created after a cancellation, takes precedence. The stale tombstone
+ * stays until that timer is evicted, which saves a lookup for every new job.
  *
- * A tombstone takes 16 bytes and identifies its ID by a keyed 64-bit hash. With 10 million tombstones and as many new IDs each month, a
- * false match happens once in 15,000 years. Twelve bits of the hash select a *part*, which is a sorted array of entries:
+ * A tombstone takes 16 bytes and identifies its ID by a keyed 64-bit hash. With 10 million tombstones and as many new
+ * IDs each month, a false match happens once in 15,000 years. Twelve bits of the hash select a *part*, which is a
+ * sorted array of entries:
  *
  *     0          4                                8             14                                   15
  *     | hash: 32 | hash: 20, hash of the task: 12 | lastRow: 48 | declared: 1, status: 3, outcome: 4 | rows: 8 |      little-endian
  *
  * Equal logs therefore produce equal bytes, and no change moves more than one part.
  *
- * New tombstones land in every part, so snapshots instead store the entries in *groups* by last row, and a checkpoint only has to write the
- * newest groups. Within a group, bytes 12 and 13 of an entry hold its part number.
+ * New tombstones land in every part, so snapshots instead store the entries in *groups* by last row, and a checkpoint
+ * only has to write the newest groups. Within a group, bytes 12 and 13 of an entry hold its part number.
  */
 
 import { keyedHash, stableHash } from "../../primitives/hash.ts";
@@ -40,7 +41,10 @@ export interface NamedTombstone extends Tombstone {
   readonly id: string;
 }
 
-/** Everything in the table apart from its entries: the hash key, the watermarks from `drop`, the size, `droppedDead`, and `usedThroughMs`. */
+/**
+ * Everything in the table apart from its entries: the hash key, the watermarks from `drop`, the size, `droppedDead`,
+ * and `usedThroughMs`.
+ */
 export type TombstonesHeader = readonly [
   key0: number,
   key1: number,
@@ -84,7 +88,10 @@ const noBytes = new Uint8Array(0);
 const deadCode = outcomeCode("DEAD");
 const declaredFlag = 0x80;
 const batchSize = 64;
-/** Scratch space for the batch being added. Nothing reads `fetched`, but without it V8 would eliminate the prefetch loop. */
+/**
+ * Scratch space for the batch being added. Nothing reads `fetched`, but without it V8 would eliminate the prefetch
+ * loop.
+ */
 const scratch = {
   numbers: new Uint32Array(batchSize),
   firstWords: new Uint32Array(batchSize),
@@ -102,9 +109,15 @@ export class Tombstones {
   /** How many tombstones are in each state. */
   readonly counts: Record<FinishedState, number> = { completed: 0, dead: 0, missed: 0, dismissed: 0, cancelled: 0 };
   droppedDead: DroppedDeadJobs = { count: 0, lastAtMs: 0 };
-  /** The latest due time that was used by a run, but that its timer no longer records. Unlike a tombstone, this never expires. */
+  /**
+   * The latest due time that was used by a run, but that its timer no longer records. Unlike a tombstone, this never
+   * expires.
+   */
   usedThroughMs = 0;
-  /** Increases whenever a dead or missed job's tombstone is added or removed. It's for invalidating caches, so it isn't stored. */
+  /**
+   * Increases whenever a dead or missed job's tombstone is added or removed. It's for invalidating caches, so it isn't
+   * stored.
+   */
   failedRevision = 0;
   /** How many removed jobs may have had a dead run. It isn't stored, and only invalidates cached counts. */
   removedFailureCount = 0;
@@ -144,8 +157,9 @@ export class Tombstones {
   }
 
   /**
-   * Adds or replaces tombstones, except for those whose last row has already been pruned. An empty table derives its hash key from
-   * `secret`, so that a tenant can't craft IDs that collide with another's. Returns how many dead jobs it left out.
+   * Adds or replaces tombstones, except for those whose last row has already been pruned. An empty table derives its
+   * hash key from `secret`, so that a tenant can't craft IDs that collide with another's. Returns how many dead jobs it
+   * left out.
    *
    * With `sumsRows`, a tombstone also counts the rows of the one that it replaces. Format 1 didn't.
    */
@@ -217,8 +231,8 @@ export class Tombstones {
   }
 
   /**
-   * Removes the tombstones whose last row is at or below `jobsThrough`, or `deadThrough` if it's a dead run. Scans the whole table. Returns
-   * how many of them were dead jobs.
+   * Removes the tombstones whose last row is at or below `jobsThrough`, or `deadThrough` if it's a dead run. Scans the
+   * whole table. Returns how many of them were dead jobs.
    */
   drop(jobsThrough: number, deadThrough: number): number {
     const deadCount = this.counts.dead;
@@ -269,7 +283,10 @@ export class Tombstones {
     for (const group of groups) this.#changedGroups.add(group);
   }
 
-  /** Fills an empty table. `visitGroups` must call its argument with each group. The actual size comes from the groups, not from `head`. */
+  /**
+   * Fills an empty table. `visitGroups` must call its argument with each group. The actual size comes from the groups,
+   * not from `head`.
+   */
   restore(head: TombstonesHeader, visitGroups: (take: (...group: NumberedBytes) => void) => void): void {
     const [key0, key1, jobsThrough, deadThrough, size, count, lastAtMs, usedThroughMs = 0] = head;
     this.usedThroughMs = usedThroughMs;
@@ -309,7 +326,10 @@ export class Tombstones {
     return number;
   }
 
-  /** Returns a writable part. A checkpoint may still be writing the bytes it took, so the first change after that copies them. */
+  /**
+   * Returns a writable part. A checkpoint may still be writing the bytes it took, so the first change after that copies
+   * them.
+   */
   #writablePart(number: number): Entries {
     const existing = this.#parts[number];
     if (existing !== undefined && !existing.isFrozen) return existing;
@@ -337,7 +357,9 @@ export class Tombstones {
   }
 }
 
-/** Builds the groups that changed, including any that are now empty. Yields the number of bytes scanned after each part. */
+/**
+ * Builds the groups that changed, including any that are now empty. Yields the number of bytes scanned after each part.
+ */
 export function* buildGroups({ groups, parts }: TombstoneChanges): Generator<number, NumberedBytes[]> {
   const entriesByGroup = new Map(groups.map((group) => [group, new Entries(noBytes, 0)]));
   const minRow = groups.reduce((a, b) => Math.min(a, b), Number.POSITIVE_INFINITY) * rowsPerGroup;

@@ -1,6 +1,7 @@
 /**
- * Registered workers, including attached apps, which users never see as workers. A lost worker is retained until more recently lost ones
- * push it out, and always for as long as it has runs. An app with no runs is evicted as soon as it's lost.
+ * Registered workers, including attached apps, which users never see as workers. A lost worker is retained until more
+ * recently lost ones push it out, and always for as long as it has runs. An app with no runs is evicted as soon as it's
+ * lost.
  */
 
 import { type Tenant, tenantOf, tenantSeparator } from "../model/ids.ts";
@@ -108,7 +109,8 @@ export class WorkerTable {
   }
 
   /**
-   * Iterates over the live workers that registered `task`. With `tenant`, only includes that tenant's workers and those without a tenant.
+   * Iterates over the live workers that registered `task`. With `tenant`, only includes that tenant's workers and those
+   * without a tenant.
    */
   *withTask(task: string, tenant?: Tenant): Generator<Worker> {
     for (const worker of this.#byNumber.values()) {

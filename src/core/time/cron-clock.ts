@@ -1,6 +1,6 @@
 /**
- * Evaluates a cron expression against a wall clock with no offset changes, in local seconds (see `instant.ts`). `cron.ts` adds time zones.
- * The most recent month is cached, since consecutive queries usually hit the same one.
+ * Evaluates a cron expression against a wall clock with no offset changes, in local seconds (see `instant.ts`).
+ * `cron.ts` adds time zones. The most recent month is cached, since consecutive queries usually hit the same one.
  */
 
 import { bitCount, lowestBit } from "../../primitives/bit-set.ts";
@@ -188,8 +188,8 @@ export class CronClock {
 
 // A month's matching days are represented as a 31-bit mask, where bit 0 is the 1st.
 //
-// As in Vixie cron, if both day fields are restricted, a day only has to match one of them. It must match both if either field starts with
-// `*` or is `?`, or with `+` or `dayMatch: "and"`.
+// As in Vixie cron, if both day fields are restricted, a day only has to match one of them. It must match both if
+// either field starts with `*` or is `?`, or with `+` or `dayMatch: "and"`.
 
 const sunday = 0;
 const saturday = 6;

@@ -1,8 +1,8 @@
 /**
  * Describes a cron schedule in English, using cronstrue.
  *
- * cronstrue is given an expression rebuilt from the parsed fields, in which Kron has already resolved `H`, `+`, and wraparound ranges.
- * That way, the description follows Kron's reading of the original.
+ * cronstrue is given an expression rebuilt from the parsed fields, in which Kron has already resolved `H`, `+`, and
+ * wraparound ranges. That way, the description follows Kron's reading of the original.
  */
 
 import type { BitSet } from "../../primitives/bit-set.ts";

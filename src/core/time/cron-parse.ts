@@ -36,8 +36,8 @@ export type ParsedCron =
   | { readonly kind: "fields"; readonly fields: CronFields; readonly dates: CronLocation };
 
 /**
- * Parses a cron expression, using `hashSeed` to resolve `H`. Doesn't check that any date matches. Throws `KRON_CRON_INVALID` with `details:
- * { field, offset, length }`.
+ * Parses a cron expression, using `hashSeed` to resolve `H`. Doesn't check that any date matches. Throws
+ * `KRON_CRON_INVALID` with `details: { field, offset, length }`.
  */
 export function parseCron(expression: string, hashSeed: number): ParsedCron {
   const { length } = expression;
@@ -65,8 +65,8 @@ export function parseCron(expression: string, hashSeed: number): ParsedCron {
 }
 
 /**
- * Rejects an open-ended day-of-week step such as `1/2` in new schedules, because it's ambiguous: cron-parser includes Sunday, and Kron
- * doesn't. Throws `KRON_CRON_INVALID`.
+ * Rejects an open-ended day-of-week step such as `1/2` in new schedules, because it's ambiguous: cron-parser includes
+ * Sunday, and Kron doesn't. Throws `KRON_CRON_INVALID`.
  */
 export function rejectOpenWeekdayStep(expression: string): void {
   const words = splitWords(expression);
@@ -129,9 +129,9 @@ function fieldCountError(expression: string, words: readonly Word[]): Error {
 
 // Field parsing.
 //
-// cron-parser handles numbers, names, ranges, steps, `?`, `L`, and `#`. Kron adds `W`, `L-n`, `LW`, `d#L`, `+`, wraparound ranges, years,
-// and `H`, whose values must never change. Items are parsed one at a time so that errors can point at them, and cached because many
-// schedules share them.
+// cron-parser handles numbers, names, ranges, steps, `?`, `L`, and `#`. Kron adds `W`, `L-n`, `LW`, `d#L`, `+`,
+// wraparound ranges, years, and `H`, whose values must never change. Items are parsed one at a time so that errors can
+// point at them, and cached because many schedules share them.
 
 const maxQuotedLength = 80;
 /** `L-30` is the 1st of a 31-day month, so anything larger would never match. */
@@ -308,7 +308,10 @@ class CronField {
     return this.#expand(first, step === undefined ? first : until, Number(step ?? 1));
   }
 
-  /** Expands a range that wraps around the end of the field, or an open-ended day-of-week step. Returns undefined for anything else. */
+  /**
+   * Expands a range that wraps around the end of the field, or an open-ended day-of-week step. Returns undefined for
+   * anything else.
+   */
   #wrapAround(range: string, step: string | undefined): ParsedItem | undefined {
     const [from, to] = this.#endpointsOf(range);
     if (from === undefined) return undefined;
@@ -351,7 +354,10 @@ class CronField {
     return text === undefined || (/^\d{1,4}$/.test(text) && Number(text) >= 1 && Number(text) <= this.#size);
   }
 
-  /** Creates the error for an invalid item. It points at the first part that's invalid on its own, or else at the whole item. */
+  /**
+   * Creates the error for an invalid item. It points at the first part that's invalid on its own, or else at the whole
+   * item.
+   */
   #invalidItem({ text, offset }: Word): KronError {
     const { title, min, max, names, hint } = grammars[this.#name];
     const pieces = text.split(/([-/#])/);
@@ -395,7 +401,10 @@ interface ParsedItem {
 
 const itemCache = new Map<string, ParsedItem>();
 
-/** Parses an item with cron-parser, or returns undefined if it's invalid. The fixed date and seed make the result deterministic. */
+/**
+ * Parses an item with cron-parser, or returns undefined if it's invalid. The fixed date and seed make the result
+ * deterministic.
+ */
 function parseWithLibrary(name: CronFieldName, text: string): ParsedItem | undefined {
   if (!parserItem.test(text)) return undefined;
 
@@ -472,7 +481,10 @@ export interface CronFields {
   readonly weekDays: WeekDays;
   /** Unordered, and possibly overlapping. */
   readonly years: readonly YearRange[];
-  /** Whether the minute or hour field starts with `*` or `?`, which makes it an interval rather than a fixed time of day. */
+  /**
+   * Whether the minute or hour field starts with `*` or `?`, which makes it an interval rather than a fixed time of
+   * day.
+   */
   readonly wildcard: boolean;
 }
 

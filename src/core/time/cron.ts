@@ -1,8 +1,8 @@
 /**
  * Compiles a cron expression, time zone, and daylight saving policy into a schedule that can find and count due times.
  *
- * `docs/guide/cron.md` is the reference. `cron-parse.ts` has the grammar, `cron-clock.ts` evaluates it in local time, and the search below
- * handles a time zone's gaps and overlaps.
+ * `docs/guide/cron.md` is the reference. `cron-parse.ts` has the grammar, `cron-clock.ts` evaluates it in local time,
+ * and the search below handles a time zone's gaps and overlaps.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -13,8 +13,8 @@ import { secondsPerDay } from "./instant.ts";
 import type { Zone, ZoneSpan } from "./zone.ts";
 
 /**
- * How to handle due times when the clocks change. A gap is the local times skipped when clocks go forward, and an overlap is the local
- * times repeated when they go back.
+ * How to handle due times when the clocks change. A gap is the local times skipped when clocks go forward, and an
+ * overlap is the local times repeated when they go back.
  *
  * - `vixie`: use `wildcard` if the minute or hour field starts with `*` or `?`, and `fixed` otherwise.
  * - `fixed`: due times in a gap run once, at its end. In an overlap, only the first pass runs.
@@ -51,7 +51,9 @@ export interface Cron {
   count(afterMs: number, untilMs: number): number;
   /** Whether `atMs` is a due time. */
   matches(atMs: number): boolean;
-  /** Describes the schedule in plain English, including the day-matching and daylight saving rules where they matter. */
+  /**
+   * Describes the schedule in plain English, including the day-matching and daylight saving rules where they matter.
+   */
   describe(): string;
 }
 
@@ -62,8 +64,8 @@ const rules: Record<Exclude<DstPolicy, "vixie">, DstRule> = {
 };
 
 /**
- * Compiles a cron expression. Throws `KRON_CRON_INVALID`, with `details: { field, offset, length }`, if it's malformed or never matches a
- * real date.
+ * Compiles a cron expression. Throws `KRON_CRON_INVALID`, with `details: { field, offset, length }`, if it's malformed
+ * or never matches a real date.
  */
 export function compileCron(expression: string, options: CronOptions): Cron {
   const parsed = parseCron(expression, options.hashSeed ?? 0);
@@ -144,8 +146,8 @@ function describeDstRule({ runsAfterGap, runsTwiceInOverlap }: DstRule): string 
 
 // Finds due times in a time zone, under a given daylight saving rule.
 //
-// The search steps through the zone's spans of constant offset. Within a span, local time and UTC advance together, so `CronClock` can do
-// the work. That leaves the boundaries between spans:
+// The search steps through the zone's spans of constant offset. Within a span, local time and UTC advance together, so
+// `CronClock` can do the work. That leaves the boundaries between spans:
 //
 //     gap      clocks jump ahead: local seconds [reached, start + offset) are never shown
 //     overlap  clocks go back:    local seconds [start + offset, reached) are shown a second time
@@ -166,8 +168,8 @@ const maxSecond = 253_402_300_800; // 10000-01-01T00:00Z
 /** Exceeds the difference between any two clocks on Earth, so jumping ahead by local time can't skip a due time. */
 const maxOffsetSpread = 2 * secondsPerDay;
 /**
- * A search visits about two spans for each due time that falls into a gap. After some 100 of those in a row, we conclude that the schedule
- * is never due, rather than probing 8,000 years of offsets.
+ * A search visits about two spans for each due time that falls into a gap. After some 100 of those in a row, we
+ * conclude that the schedule is never due, rather than probing 8,000 years of offsets.
  */
 const maxSpansPerSearch = 200;
 
@@ -183,8 +185,8 @@ function nextDue(clock: CronClock, zone: Zone, rule: DstRule, from: number): num
     const due = clock.next(rule.runsTwiceInOverlap ? low : Math.max(low, span.reached));
     if (due < span.end + span.offset) return due - span.offset;
 
-    // Close to `first`, an overlap may repeat local seconds from before the search began, so visit every span. Further on, an overlap can
-    // only repeat seconds that we've already seen.
+    // Close to `first`, an overlap may repeat local seconds from before the search began, so visit every span. Further
+    // on, an overlap can only repeat seconds that we've already seen.
     const near = span.start < first + maxOffsetSpread;
     if (!near && due === Number.POSITIVE_INFINITY) return undefined;
     span = zone.spanAt(near ? span.end : Math.max(span.end, due - maxOffsetSpread));

@@ -1,15 +1,19 @@
 /**
  * Parses and formats durations.
  *
- * The compact form is a series of numbers with units, largest first, with no unit repeated and a fraction only in the last part: `500ms`,
- * `1h30m`, `1.5h`, `2d 12h`, `1w`. ISO 8601 works too: `P1DT12H`, `PT1H30M`. Years and months are rejected because their length varies. A
- * bare number means milliseconds, even in a string, as it would be on the command line.
+ * The compact form is a series of numbers with units, largest first, with no unit repeated and a fraction only in the
+ * last part: `500ms`, `1h30m`, `1.5h`, `2d 12h`, `1w`. ISO 8601 works too: `P1DT12H`, `PT1H30M`. Years and months are
+ * rejected because their length varies. A bare number means milliseconds, even in a string, as it would be on the
+ * command line.
  */
 
 import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 
-/** A duration: a string such as `"30s"`, `"1h30m"`, or `"PT1H30M"`, or a number of milliseconds. It's rounded to a whole millisecond. */
+/**
+ * A duration: a string such as `"30s"`, `"1h30m"`, or `"PT1H30M"`, or a number of milliseconds. It's rounded to a whole
+ * millisecond.
+ */
 export type DurationInput = string | number;
 
 /** The default upper limit for a duration: 100 years. */
@@ -47,8 +51,8 @@ const isoTimeUnits: Units = new Map([
 const maxInputLength = 100;
 
 /**
- * Parses a duration into whole milliseconds. `label` is the option's name in errors. Throws `KRON_DURATION_INVALID` if the value is
- * malformed or outside `limits`.
+ * Parses a duration into whole milliseconds. `label` is the option's name in errors. Throws `KRON_DURATION_INVALID` if
+ * the value is malformed or outside `limits`.
  */
 export function parseDuration(value: unknown, label: string, limits: DurationLimits = {}): number {
   const exactMs = typeof value === "number" ? checkNumber(value, label) : parseString(value, label);
@@ -62,8 +66,8 @@ export function parseDuration(value: unknown, label: string, limits: DurationLim
 }
 
 /**
- * Formats a duration with days as the largest unit, rounded to milliseconds: `1h 30m`, `45d`, `0ms`. `parseDuration` accepts the result
- * unless it's negative.
+ * Formats a duration with days as the largest unit, rounded to milliseconds: `1h 30m`, `45d`, `0ms`. `parseDuration`
+ * accepts the result unless it's negative.
  */
 export function formatDuration(ms: number): string {
   let rest = Math.round(Math.abs(ms));

@@ -1,8 +1,8 @@
 /**
  * Parses and formats instants, which are integer epoch milliseconds.
  *
- * Strings must be RFC 3339 with an offset. Without one, the same string would mean different instants on different machines. We avoid
- * `Date`'s parser because it guesses.
+ * Strings must be RFC 3339 with an offset. Without one, the same string would mean different instants on different
+ * machines. We avoid `Date`'s parser because it guesses.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -23,11 +23,11 @@ const instantPattern =
   /^(\d{4})-(\d{2})-(\d{2})[Tt ](\d{2}):(\d{2})(?::(\d{2})(?:[.,](\d{1,9}))?)?(?:([Zz])|([+-])(\d{2})(?::?(\d{2}))?)?$/;
 
 /**
- * Converts a number, an RFC 3339 string, or a `Date` (anything with `getTime`) to epoch milliseconds. `label` is the option's name in
- * errors.
+ * Converts a number, an RFC 3339 string, or a `Date` (anything with `getTime`) to epoch milliseconds. `label` is the
+ * option's name in errors.
  *
- * Seconds are optional, the offset can be `Z`, `+02:00`, `+0200`, or `+02`, and digits beyond milliseconds are dropped. Throws
- * `KRON_OPTION_INVALID` for anything else, including leap seconds and years outside 0 to 9999.
+ * Seconds are optional, the offset can be `Z`, `+02:00`, `+0200`, or `+02`, and digits beyond milliseconds are dropped.
+ * Throws `KRON_OPTION_INVALID` for anything else, including leap seconds and years outside 0 to 9999.
  */
 export function parseInstant(value: string | number | { getTime(): number }, label: string): number {
   if (typeof value === "string") return checkRange(parseString(value, label), value, label);
@@ -35,7 +35,10 @@ export function parseInstant(value: string | number | { getTime(): number }, lab
   return checkNumber(timeOf(value, label), value, label);
 }
 
-/** Formats an instant like `Date.prototype.toISOString`: `2026-03-29T01:00:00.000Z`. `ms` must be an integer within ±8.64e15. */
+/**
+ * Formats an instant like `Date.prototype.toISOString`: `2026-03-29T01:00:00.000Z`. `ms` must be an integer within
+ * ±8.64e15.
+ */
 export function formatInstant(ms: number): string {
   assert(Number.isInteger(ms) && Math.abs(ms) <= maxFormattedMs, "an instant is an integer within the range of Date");
   const days = Math.floor(ms / dayMs);
@@ -49,7 +52,10 @@ export function formatInstant(ms: number): string {
   return `${date}T${padded(hour, 2)}:${padded(minute, 2)}:${padded(second, 2)}.${padded(time % 1_000, 3)}Z`;
 }
 
-/** Rewrites an HTTP date such as `Sun, 06 Nov 1994 08:49:37 GMT` for `parseInstant`. Returns undefined for any other format. */
+/**
+ * Rewrites an HTTP date such as `Sun, 06 Nov 1994 08:49:37 GMT` for `parseInstant`. Returns undefined for any other
+ * format.
+ */
 export function httpDateToRfc3339(text: string): string | undefined {
   const [, day, monthName = "", year, time] = /^\w{3}, (\d{2}) (\w{3}) (\d{4}) ([\d:]{8}) GMT$/.exec(text) ?? [];
   const month = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split(" ").indexOf(monthName) + 1;
@@ -132,8 +138,8 @@ function padded(value: number, width: number): string {
 
 // Proleptic Gregorian calendar arithmetic on integers, without `Date`.
 //
-// A *day* counts days since 1970-01-01, and is negative before that. A *month number* is `year * 12 + month - 1`. A *local second* counts
-// the seconds on a wall clock, in any zone, since it showed 1970-01-01T00:00:00.
+// A *day* counts days since 1970-01-01, and is negative before that. A *month number* is `year * 12 + month - 1`. A
+// *local second* counts the seconds on a wall clock, in any zone, since it showed 1970-01-01T00:00:00.
 //
 // Internally, years start in March so that the leap day comes last. 400 years have 146,097 days.
 
@@ -153,7 +159,10 @@ const daysPer400Years = 146_097;
 /** Days from 0000-03-01 to 1970-01-01. */
 const daysToEpoch = 719_468;
 
-/** Returns the number of days from 1970-01-01 to a date in any year. `month` may be 13, and `dayOfMonth` may overflow its month. */
+/**
+ * Returns the number of days from 1970-01-01 to a date in any year. `month` may be 13, and `dayOfMonth` may overflow
+ * its month.
+ */
 export function dayOfDate(year: number, month: number, dayOfMonth: number): number {
   const marchYear = month > 2 ? year : year - 1;
   const era = Math.floor(marchYear / 400);

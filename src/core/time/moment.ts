@@ -14,8 +14,9 @@ export interface TimeContext {
 }
 
 /**
- * Parses an instant, a date, or a duration ago into epoch milliseconds: `2026-11-24T07:00:00Z`, `2026-11-24`, `today`, `yesterday`, `15m`.
- * A date means its start. With `isAfter`, returns the first instant after that time or date instead. Throws `KRON_OPTION_INVALID`.
+ * Parses an instant, a date, or a duration ago into epoch milliseconds: `2026-11-24T07:00:00Z`, `2026-11-24`, `today`,
+ * `yesterday`, `15m`. A date means its start. With `isAfter`, returns the first instant after that time or date
+ * instead. Throws `KRON_OPTION_INVALID`.
  */
 export function parseMoment(text: string, label: string, context: TimeContext, isAfter = false): number {
   try {
@@ -32,7 +33,9 @@ export function parseMoment(text: string, label: string, context: TimeContext, i
   }
 }
 
-/** Like `parseMoment`, for requests without a time zone, so days start in UTC. A number is taken as epoch milliseconds. */
+/**
+ * Like `parseMoment`, for requests without a time zone, so days start in UTC. A number is taken as epoch milliseconds.
+ */
 export function parseUtcMoment(time: string | number, label: string, nowMs: number): number {
   return typeof time === "number" ? parseInstant(time, label) : parseMoment(time, label, { nowMs, zone: utc });
 }

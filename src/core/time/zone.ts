@@ -1,6 +1,6 @@
 /**
- * Time zones for the pure core, modeled as spans of constant offset and interned by name. The production `OffsetSource`, built on `Intl`,
- * is in `zone-source.ts`.
+ * Time zones for the pure core, modeled as spans of constant offset and interned by name. The production
+ * `OffsetSource`, built on `Intl`, is in `zone-source.ts`.
  */
 
 import { secondsPerDay } from "./instant.ts";
@@ -36,7 +36,10 @@ export class Zones {
     this.#source = source;
   }
 
-  /** Looks up a zone, ignoring case. Throws `KRON_ZONE_INVALID`, with a hint, if it's unknown. `label` is the option's name in errors. */
+  /**
+   * Looks up a zone, ignoring case. Throws `KRON_ZONE_INVALID`, with a hint, if it's unknown. `label` is the option's
+   * name in errors.
+   */
   get(name: string, label = "timezone"): Zone {
     const cached = this.#zones.get(name);
     if (cached !== undefined) return cached;
@@ -68,7 +71,8 @@ function zoneOf(name: string, table: ZoneTable): Zone {
 
 // A zone's spans are discovered by probing its offset source.
 //
-// Blocks of 1,024 days are probed on demand. Spans are split at block boundaries, which creates neither a gap nor an overlap.
+// Blocks of 1,024 days are probed on demand. Spans are split at block boundaries, which creates neither a gap nor an
+// overlap.
 
 /** A period during which a zone's UTC offset is constant. All fields are in integer seconds. */
 export interface ZoneSpan {
@@ -81,7 +85,8 @@ export interface ZoneSpan {
   /**
    * The local second that clocks had reached before this span.
    *
-   * If it's less than `start + offset`, the seconds in between are a gap. If it's greater, they're an overlap that this span repeats.
+   * If it's less than `start + offset`, the seconds in between are a gap. If it's greater, they're an overlap that this
+   * span repeats.
    */
   readonly reached: number;
 }
@@ -149,7 +154,9 @@ class ZoneTable {
     return spans;
   }
 
-  /** Returns the first second after `start` at which the offset differs from `offset`, or `limit` if that comes first. */
+  /**
+   * Returns the first second after `start` at which the offset differs from `offset`, or `limit` if that comes first.
+   */
   #endOfOffset(start: number, limit: number, offset: number): number {
     let same = start;
     while (same < limit) {

@@ -1,4 +1,7 @@
-/** `Date` and `Buffer` as mere values. The rest of the core can't name either class, which keeps it away from the clock and from Node.js. */
+/**
+ * `Date` and `Buffer` as mere values. The rest of the core can't name either class, which keeps it away from the clock
+ * and from Node.js.
+ */
 
 /** The part of `Buffer` that the core uses. */
 type NodeBuffer = Uint8Array & {
@@ -28,7 +31,10 @@ export function createDate(time: number | string): Date {
   return new Date(time);
 }
 
-/** Returns an object's built-in type, such as `[object Map]`. Unlike `instanceof`, it works across realms, such as Jest's sandbox. */
+/**
+ * Returns an object's built-in type, such as `[object Map]`. Unlike `instanceof`, it works across realms, such as
+ * Jest's sandbox.
+ */
 export function typeTagOf(value: object): string {
   return Object.prototype.toString.call(value);
 }

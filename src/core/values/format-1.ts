@@ -1,6 +1,6 @@
 /**
- * Format 1 stored payloads and results inline rather than as encoded bytes. Since null means "none", it wrote an actual null as NaN, and
- * `noPayload` as Infinity.
+ * Format 1 stored payloads and results inline rather than as encoded bytes. Since null means "none", it wrote an actual
+ * null as NaN, and `noPayload` as Infinity.
  */
 
 import { noPayload } from "../model/payload.ts";
@@ -11,7 +11,10 @@ export function fromStoredField(field: unknown, format: number): EncodedValue | 
   return format > 1 && field instanceof Uint8Array ? (field as EncodedValue) : fromFormat1(field);
 }
 
-/** The inverse of `fromStoredField`. A state stays in format 1 until a leader raises it, so a backup may have to write that format. */
+/**
+ * The inverse of `fromStoredField`. A state stays in format 1 until a leader raises it, so a backup may have to write
+ * that format.
+ */
 export function toStoredField(value: EncodedValue | null, format: number): unknown {
   if (format > 1 || value === null) return value;
   return value.length === 0 ? Number.POSITIVE_INFINITY : (decodeValue(value) ?? Number.NaN);

@@ -1,6 +1,6 @@
 /**
- * JSON has no dates, bigints, or bytes, so Kron writes them in one of two styles. Plain JSON is for programs that expect ordinary JSON.
- * Tagged JSON is lossless, and is for data that Kron will read again.
+ * JSON has no dates, bigints, or bytes, so Kron writes them in one of two styles. Plain JSON is for programs that
+ * expect ordinary JSON. Tagged JSON is lossless, and is for data that Kron will read again.
  *
  *              plain                        tagged
  *     Date     "2026-01-01T00:00:00.000Z"   { "$datetime": "2026-01-01T00:00:00.000Z" }
@@ -48,7 +48,10 @@ export function toJsonValue(value: unknown, style: JsonStyle): unknown {
   return convert(value);
 }
 
-/** Restores the values in parsed, tagged JSON. Throws `KRON_PAYLOAD_INVALID` for a malformed tag, and leaves other validation to `encodeValue`. */
+/**
+ * Restores the values in parsed, tagged JSON. Throws `KRON_PAYLOAD_INVALID` for a malformed tag, and leaves other
+ * validation to `encodeValue`.
+ */
 export function fromTaggedJson(value: unknown, depth = 0): unknown {
   if (typeof value !== "object" || value === null) return value;
   if (depth > maxJsonDepth)

@@ -1,9 +1,10 @@
 /**
- * Validates msgpack before it's decoded, without building any values. Rejects extension types other than timestamps, nesting deeper than
- * 40, lengths that overrun the input, non-string or duplicate map keys, `__proto__` keys, invalid UTF-8, and trailing bytes.
+ * Validates msgpack before it's decoded, without building any values. Rejects extension types other than timestamps,
+ * nesting deeper than 40, lengths that overrun the input, non-string or duplicate map keys, `__proto__` keys, invalid
+ * UTF-8, and trailing bytes.
  *
- * Every entry that's written or replayed passes through here, so it's a single loop with an explicit stack in typed arrays. It isn't
- * reentrant, which is safe because it never calls out.
+ * Every entry that's written or replayed passes through here, so it's a single loop with an explicit stack in typed
+ * arrays. It isn't reentrant, which is safe because it never calls out.
  */
 
 import { continuationBytesAfter } from "../../primitives/bytes.ts";
@@ -46,7 +47,8 @@ export function hasByteOrderMark(): boolean {
 }
 
 /**
- * Each possible first byte maps to an action. Actions 0 to 15 skip that many bytes (nil, booleans, and numbers). The rest are named below.
+ * Each possible first byte maps to an action. Actions 0 to 15 skip that many bytes (nil, booleans, and numbers). The
+ * rest are named below.
  */
 const fixString = 16;
 const fixArray = 17;
@@ -95,8 +97,9 @@ function createActions(): Uint8Array {
 /**
  * Scans `bytes[start, end)` as a single msgpack value, and returns the fault, or undefined if it's safe to decode.
  *
- * `maxContainers` limits the number of arrays and maps in data from other processes, since a one-byte empty map takes about 60 bytes once
- * decoded. `allowUndefined` accepts msgpackr's extension for `undefined`. `depthLimit` can't exceed `maxDepth`.
+ * `maxContainers` limits the number of arrays and maps in data from other processes, since a one-byte empty map takes
+ * about 60 bytes once decoded. `allowUndefined` accepts msgpackr's extension for `undefined`. `depthLimit` can't exceed
+ * `maxDepth`.
  */
 export function scanMsgpack(
   bytes: Uint8Array,

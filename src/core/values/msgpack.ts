@@ -1,15 +1,21 @@
-/** Configures msgpackr to read and write standard msgpack. Nothing here validates: see `plain-data.ts` and `msgpack-scan.ts`. */
+/**
+ * Configures msgpackr to read and write standard msgpack. Nothing here validates: see `plain-data.ts` and
+ * `msgpack-scan.ts`.
+ */
 
-// The main "msgpackr" entry point also loads streams and a native addon for long strings, which triples the import time.
+// The main "msgpackr" entry point also loads streams and a native addon for long strings, which triples the import
+// time.
 import { Packr, RESET_BUFFER_MODE, REUSE_BUFFER_MODE } from "msgpackr/pack";
 import { Unpackr } from "msgpackr/unpack";
 
-// Use plain, minimal-size maps and no custom extensions. Decoded buffers are copied, because their source is shared or reused.
+// Use plain, minimal-size maps and no custom extensions. Decoded buffers are copied, because their source is shared or
+// reused.
 const packOptions = {
   useRecords: false,
   variableMapSize: true,
   moreTypes: false,
-  // Otherwise msgpackr calls the `toJSON` property of any object that has its own `constructor` property, even if both are just data.
+  // Otherwise msgpackr calls the `toJSON` property of any object that has its own `constructor` property, even if both
+  // are just data.
   useToJSON: false,
 };
 const packr = new Packr({ ...packOptions, encodeUndefinedAsNil: true });
@@ -22,7 +28,9 @@ export interface ReusedBuffer extends Uint8Array {
   readonly end: number;
 }
 
-/** Encodes a value. The result is valid until the next call. `undefined` becomes null unless `allowUndefined` is set. */
+/**
+ * Encodes a value. The result is valid until the next call. `undefined` becomes null unless `allowUndefined` is set.
+ */
 export function pack(value: unknown, allowUndefined = false): ReusedBuffer {
   const encoder = allowUndefined ? undefinedPackr : packr;
   return encoder.pack(value, REUSE_BUFFER_MODE | RESET_BUFFER_MODE) as unknown as ReusedBuffer;
@@ -40,7 +48,10 @@ export const byteOrderMark = Uint8Array.of(0xef, 0xbb, 0xbf);
 /** msgpackr calls `subarray` only for strings longer than this many bytes, and for timestamps, which are at most 12. */
 const maxShortStringBytes = 64;
 
-/** msgpackr strips a leading byte order mark from long strings. To preserve it, we pass a view whose `subarray` prepends an extra one. */
+/**
+ * msgpackr strips a leading byte order mark from long strings. To preserve it, we pass a view whose `subarray` prepends
+ * an extra one.
+ */
 function preserveByteOrderMarks(bytes: Uint8Array): Uint8Array {
   const subarray = (from: number, to: number): Uint8Array => {
     const part = bytes.subarray(from, to);

@@ -1,19 +1,26 @@
 /**
  * Plain data is what survives a round trip through the log: JSON values, dates, 64-bit bigints, and bytes.
  *
- * An application's values become plain data much as they would in `JSON.stringify`: `toJSON` is called, a class instance is reduced to its
- * own enumerable properties, and undefined properties are dropped. Where JSON would silently lose data, as with a function, a `Map`, or
- * `NaN`, the value is rejected instead. `-0` becomes `0`, and a lone surrogate becomes U+FFFD because UTF-8 can't represent it.
+ * An application's values become plain data much as they would in `JSON.stringify`: `toJSON` is called, a class
+ * instance is reduced to its own enumerable properties, and undefined properties are dropped. Where JSON would silently
+ * lose data, as with a function, a `Map`, or `NaN`, the value is rejected instead. `-0` becomes `0`, and a lone
+ * surrogate becomes U+FFFD because UTF-8 can't represent it.
  */
 
 import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { createDate, isDate, typeTagOf } from "./built-ins.ts";
 
-/** The nesting limit for arrays and objects. A frame allows 40 levels, which leaves room for the structures around the value. */
+/**
+ * The nesting limit for arrays and objects. A frame allows 40 levels, which leaves room for the structures around the
+ * value.
+ */
 export const maxValueDepth = 28;
 
-/** The limit on a value's objects, arrays, and bigints. An empty object takes one byte when encoded, but about 60 once decoded. */
+/**
+ * The limit on a value's objects, arrays, and bigints. An empty object takes one byte when encoded, but about 60 once
+ * decoded.
+ */
 export const maxValueObjects = 2 ** 18;
 
 const minBigint = -(2n ** 63n);
@@ -22,8 +29,8 @@ const maxBigint = 2n ** 64n - 1n;
 type Properties = Readonly<Record<string, unknown>>;
 
 /**
- * Converts `value` to plain data. Each property is read only once, so a getter can't slip anything past validation. The work is bounded by
- * `maxBytes`, but only encoding tells whether the value really fits.
+ * Converts `value` to plain data. Each property is read only once, so a getter can't slip anything past validation. The
+ * work is bounded by `maxBytes`, but only encoding tells whether the value really fits.
  *
  * Throws `KRON_PAYLOAD_INVALID` with the offending path, which starts with `label`.
  */

@@ -37,7 +37,10 @@ export interface ClusterView {
 
 /** Whether a cluster is working, as far as one node can tell. */
 export interface ClusterHealth {
-  /** `degraded` means that some nodes are unreachable. With `no-quorum`, this node has no leader, so it runs and accepts nothing. */
+  /**
+   * `degraded` means that some nodes are unreachable. With `no-quorum`, this node has no leader, so it runs and accepts
+   * nothing.
+   */
   readonly status: "ok" | "degraded" | "no-quorum";
   readonly leaderId: number | null;
   readonly voterCount: number;
@@ -64,12 +67,18 @@ export function clusterHealthOf({ leaderId, nodes }: ClusterView): ClusterHealth
   };
 }
 
-/** Returns a node's name for display, or its number if it has none. Numbers follow the join order, so node 2 may be named n3. */
+/**
+ * Returns a node's name for display, or its number if it has none. Numbers follow the join order, so node 2 may be
+ * named n3.
+ */
 export function nodeLabel({ nodes }: ClusterView, nodeId: number): string {
   return nodes.find(({ id }) => id === nodeId)?.name ?? String(nodeId);
 }
 
-/** Identifies a node in events and notifications. Unlike its ID, this stays the same when the node rejoins with a blank disk. */
+/**
+ * Identifies a node in events and notifications. Unlike its ID, this stays the same when the node rejoins with a blank
+ * disk.
+ */
 export function nodeNameOf({
   id,
   name,

@@ -1,4 +1,7 @@
-/** Names a shell command after its program, for crontab timer IDs and for errors, which must not reveal the command line. */
+/**
+ * Names a shell command after its program, for crontab timer IDs and for errors, which must not reveal the command
+ * line.
+ */
 
 /** Programs that wrap the real command. */
 const wrappers: ReadonlySet<string> = new Set([
@@ -39,7 +42,8 @@ const maxNameLength = 40;
 const assignments = /(?<![^\s;&|("'])\w+=(?:"[^"]*"|'[^']*'|\\.|[^\s;&|"'\\])*(?:["'][^"']*$(?<!["']))?/g;
 
 /**
- * Returns the name of the program that does the work, reduced to letters, digits, `.`, `_`, and `-`. Returns `fallback` if there's none.
+ * Returns the name of the program that does the work, reduced to letters, digits, `.`, `_`, and `-`. Returns `fallback`
+ * if there's none.
  */
 export function commandName(shellText: string, fallback = "job"): string {
   // The braces of `${HOME}` don't group commands.

@@ -1,8 +1,9 @@
 /**
  * Best-effort redaction of free-form text, such as error messages, log lines and command arguments.
  *
- * Free-form text has no structure that says what is secret, so these functions look for common shapes and names. Where the structure is
- * known, `redact.ts` hides values without guessing. Every pattern must run in linear time, because the text can come from anyone.
+ * Free-form text has no structure that says what is secret, so these functions look for common shapes and names. Where
+ * the structure is known, `redact.ts` hides values without guessing. Every pattern must run in linear time, because the
+ * text can come from anyone.
  */
 
 /** The placeholder for a secret. */
@@ -21,17 +22,23 @@ function isVariableReference(value: string): boolean {
   return /^"?(?:Bearer |Basic )?\$(?:\{env:\w+\}|\{[A-Z_]\w*\}|[A-Z_][A-Z\d_]*)"?$/.test(value);
 }
 
-// A password can contain an unescaped `/` or `@`, so it extends to the last `@`. Digits followed by `/` are a port instead.
+// A password can contain an unescaped `/` or `@`, so it extends to the last `@`. Digits followed by `/` are a port
+// instead.
 const urlPassword = /(:\/\/[^\s/?#@:[]{0,256}:)(?!\d{1,5}[/?#])[^\s"']{1,512}@/g;
 const authorization = /\b(Bearer +|Basic +(?=[\w+/=]{8})(?=.[\w+/]{0,64}[A-Z\d=]))(?!\$)[^\s"'\\]+/g;
 /** JSON Web Tokens, and the prefixes that Stripe, OpenAI, GitHub, GitLab, Slack and AWS give their keys. */
 const wellKnownToken =
   /(?<![\w-])(?:eyJ|[sr]k_(?:live|test)_|sk-|gh[opsu]_|github_pat_|glpat-|xox[abp]-|AKIA)[\w.-]{16,}/g;
 
-/** A sticky pattern for a value that may be quoted. The closing quote is optional, as the text may have been truncated. */
+/**
+ * A sticky pattern for a value that may be quoted. The closing quote is optional, as the text may have been truncated.
+ */
 const word = /"[^"]*"?|'[^']*'?|\S+/y;
 
-/** The ways to write a name and its value: a pattern that captures the name, and a sticky pattern for the value after it. */
+/**
+ * The ways to write a name and its value: a pattern that captures the name, and a sticky pattern for the value after
+ * it.
+ */
 const namedValues: readonly (readonly [name: RegExp, value: RegExp])[] = [
   [/[?&]([^=&#?\s]{1,100})=/g, /[^&#\s]+/y],
   [/(?<![\w?&-])([\w-]{1,100})=/g, word],
@@ -81,8 +88,9 @@ export function redactCommandLine(text: string): string {
 }
 
 /**
- * Prepares an error message or stack trace for a third party, such as a chat or a tracing backend. Besides what `redactText` hides,
- * it removes URL paths, where webhooks keep their secret, and the command line that `child_process` and execa put in their errors.
+ * Prepares an error message or stack trace for a third party, such as a chat or a tracing backend. Besides what
+ * `redactText` hides, it removes URL paths, where webhooks keep their secret, and the command line that `child_process`
+ * and execa put in their errors.
  */
 export function redactErrorText(text: string): string {
   const redacted = text

@@ -1,8 +1,8 @@
 /**
  * Removes secrets from definitions and options before they're shown. Runners use the stored definition instead.
  *
- * Environment variables, headers and query parameters are always hidden, whatever their names. Command arguments and payloads are
- * free-form, so they only get the best-effort treatment in `redact-text.ts`.
+ * Environment variables, headers and query parameters are always hidden, whatever their names. Command arguments and
+ * payloads are free-form, so they only get the best-effort treatment in `redact-text.ts`.
  */
 
 import { type CommandTarget, type HttpTarget, isEnvReference, type TargetSpec } from "../model/definition.ts";
@@ -19,7 +19,10 @@ export function redactDefinition(definition: TimerDefinition): TimerDefinition {
   return target === definition.target ? definition : { ...definition, target };
 }
 
-/** Hides environment, header and query values, and arguments that look like secrets. Variable references outside the URL stay visible. */
+/**
+ * Hides environment, header and query values, and arguments that look like secrets. Variable references outside the URL
+ * stay visible.
+ */
 export function redactTarget(target: TargetSpec): TargetSpec {
   const args = target.kind === "command" ? redactArguments(target) : [];
   return mapStrings(target, (text, option, index) => {
@@ -38,7 +41,9 @@ export function redactedOptions(target: TargetSpec, heartbeat = ""): string[] {
   return options;
 }
 
-/** Throws `KRON_OPTION_INVALID` if a target has `[redacted]` in place of a secret. `hint` says where to get the secret. */
+/**
+ * Throws `KRON_OPTION_INVALID` if a target has `[redacted]` in place of a secret. `hint` says where to get the secret.
+ */
 export function rejectRedacted(target: TargetSpec, hint: string): void {
   const [option] = redactedOptions(target);
   if (option === undefined) return;

@@ -1,6 +1,6 @@
 /**
- * Parses search queries such as `dead mail since:yesterday`, for the API, `kron search`, the terminal UI, and the dashboard.
- * docs/guide/search.md lists the terms.
+ * Parses search queries such as `dead mail since:yesterday`, for the API, `kron search`, the terminal UI, and the
+ * dashboard. docs/guide/search.md lists the terms.
  */
 
 import { describe } from "../../primitives/describe.ts";
@@ -13,7 +13,10 @@ import { parseDuration } from "../time/duration.ts";
 import { parseMoment, type TimeContext } from "../time/moment.ts";
 import { minLateMs, type SearchState } from "./views.ts";
 
-/** A search filter. An item must match every field that's set, except that matching either `outcome` or `state` is enough. */
+/**
+ * A search filter. An item must match every field that's set, except that matching either `outcome` or `state` is
+ * enough.
+ */
 export interface SearchFilter {
   readonly id?: string;
   /** An ID prefix. */
@@ -24,7 +27,10 @@ export interface SearchFilter {
   readonly tags?: readonly string[];
   readonly outcome?: readonly RunOutcome[];
   readonly state?: readonly SearchState[];
-  /** Case-insensitive substrings that must each be in the ID, task, tags, errors, payload, or log. Numeric values only match in full. */
+  /**
+   * Case-insensitive substrings that must each be in the ID, task, tags, errors, payload, or log. Numeric values only
+   * match in full.
+   */
   readonly text?: readonly string[];
   /** A case-insensitive substring of an error. */
   readonly error?: string;
@@ -61,7 +67,9 @@ const kinds: ReadonlyMap<string, SearchFilter> = new Map<string, SearchFilter>([
 
 type TermParser = (value: string, context: TimeContext) => SearchFilter;
 
-/** The `name:value` terms, besides `state:` and `outcome:`. Any other, such as `customer:4711`, is searched for as text. */
+/**
+ * The `name:value` terms, besides `state:` and `outcome:`. Any other, such as `customer:4711`, is searched for as text.
+ */
 const termParsers: ReadonlyMap<string, TermParser> = new Map<string, TermParser>([
   ["is", parseKind],
   ["id", (value) => (value.endsWith("*") ? { prefix: value.slice(0, -1) } : { id: value })],
@@ -77,7 +85,9 @@ const termParsers: ReadonlyMap<string, TermParser> = new Map<string, TermParser>
   ["late", (value) => ({ late: parseDuration(value, "late:", { minMs: 1 }) })],
 ]);
 
-/** Matches non-whitespace and double-quoted strings. The closing quote is optional, since the user may still be typing. */
+/**
+ * Matches non-whitespace and double-quoted strings. The closing quote is optional, since the user may still be typing.
+ */
 const termPattern = /(?:[^\s"]|"[^"]*"?)+/g;
 
 /** Parses a search query. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */

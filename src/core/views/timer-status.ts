@@ -16,8 +16,8 @@ import type { State } from "../state/state.ts";
 import type { RunView, TimerState } from "./views.ts";
 
 /**
- * A state, and its time: when the next attempt is due, when the running one started, or when the last one finished. The time is 0 for a
- * `@reboot` timer that's waiting for the next start.
+ * A state, and its time: when the next attempt is due, when the running one started, or when the last one finished. The
+ * time is 0 for a `@reboot` timer that's waiting for the next start.
  */
 export type TimerStatus = readonly [state: Exclude<TimerState, "orphaned">, atMs: number];
 
@@ -80,7 +80,10 @@ export function isFinishedState(state: TimerState): state is FinishedState {
   return (finishedStates as readonly TimerState[]).includes(state);
 }
 
-/** Returns when a run's first attempt came due. A reopened run keeps its original scheduled time, but has only waited since the retry. */
+/**
+ * Returns when a run's first attempt came due. A reopened run keeps its original scheduled time, but has only waited
+ * since the retry.
+ */
 export function waitingSinceMs({ isManual, scheduledAtMs, dueAtMs }: Run): number {
   return isManual ? dueAtMs : Math.min(scheduledAtMs, dueAtMs);
 }

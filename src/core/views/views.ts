@@ -12,9 +12,11 @@ import type { ScheduleOptions } from "../options/timer-options.ts";
 /**
  * A timer's current state.
  *
- * - `paused` applies to a recurring timer even while an earlier run is still going. A job is `running` until its attempt ends.
+ * - `paused` applies to a recurring timer even while an earlier run is still going. A job is `running` until its
+ *   attempt ends.
  * - `blocked` means that a job is waiting for its dependencies.
- * - `orphaned` means that no running process has its handler. A task's job is `waiting` instead, and `delayedBy` says why.
+ * - `orphaned` means that no running process has its handler. A task's job is `waiting` instead, and `delayedBy` says
+ *   why.
  * - `missed` means that it has finished without running its last occurrence.
  * - `dismissed` means that a dead or missed job was acknowledged with `dismiss`. It can still be retried.
  * - `cancelled` means that a recurring timer was cancelled, or that a job's last run was.
@@ -51,8 +53,8 @@ export interface ErrorInfo {
 }
 
 /**
- * A timer. Times are in epoch milliseconds, or undefined if they don't apply. `Kron`, `Client`, [HTTP](docs/guide/http-api.md), and
- * [`--json`](docs/guide/json-output.md) all return these fields.
+ * A timer. Times are in epoch milliseconds, or undefined if they don't apply. `Kron`, `Client`,
+ * [HTTP](docs/guide/http-api.md), and [`--json`](docs/guide/json-output.md) all return these fields.
  */
 export interface TimerView {
   /** Unique within its tenant. */
@@ -61,9 +63,9 @@ export interface TimerView {
   readonly tenant: Tenant;
   readonly state: TimerState;
   /**
-   * The options that would re-create the timer with `schedule()`, including its payload. Potential secrets in headers, environment
-   * variables, command arguments, and URLs are `[redacted]`, and durations are strings. Don't modify this object: it's frozen, and may be
-   * shared between timers.
+   * The options that would re-create the timer with `schedule()`, including its payload. Potential secrets in headers,
+   * environment variables, command arguments, and URLs are `[redacted]`, and durations are strings. Don't modify this
+   * object: it's frozen, and may be shared between timers.
    */
   readonly options: ScheduleOptions;
   /** A copy of the payload. */
@@ -78,11 +80,16 @@ export interface TimerView {
   readonly nextRunAtMs: number | undefined;
   /** When a failed run's next attempt is due. */
   readonly nextRetryAtMs: number | undefined;
-  /** The scheduled time of the latest occurrence that became a run, or was missed or skipped. Manual runs don't count. */
+  /**
+   * The scheduled time of the latest occurrence that became a run, or was missed or skipped. Manual runs don't count.
+   */
   readonly lastScheduledAtMs: number | undefined;
   /** When the most recent run finished. */
   readonly lastFinishedAtMs: number | undefined;
-  /** How long the latest finished attempt took, or 0 if a pending run has been cancelled since. Undefined until a run has finished. */
+  /**
+   * How long the latest finished attempt took, or 0 if a pending run has been cancelled since. Undefined until a run
+   * has finished.
+   */
   readonly lastDurationMs: number | undefined;
   /** The outcome of the most recent run, or missed or skipped occurrence. */
   readonly lastOutcome: RunOutcome | undefined;
@@ -103,11 +110,14 @@ export interface TimerView {
   /** Retry attempts in the last seven days. */
   readonly retriesIn7Days: number;
   /**
-   * The fencing token of the latest attempt leased to a worker or an attached app, or 0 if there hasn't been one. It doesn't decrease when
-   * the timer is cancelled and re-created, unless it was evicted in between.
+   * The fencing token of the latest attempt leased to a worker or an attached app, or 0 if there hasn't been one. It
+   * doesn't decrease when the timer is cancelled and re-created, unless it was evicted in between.
    */
   readonly fencingToken: number;
-  /** What's blocking the timer's runs, such as a pause, a missing handler, or a limit. Lists only report a global or tenant pause. */
+  /**
+   * What's blocking the timer's runs, such as a pause, a missing handler, or a limit. Lists only report a global or
+   * tenant pause.
+   */
   readonly delayedBy?: string;
   /** The latest progress that its running attempt has reported, as in `RunView`. Omitted from lists. */
   readonly progress?: unknown;
@@ -147,7 +157,10 @@ export interface RunView extends RunDiagnostics {
   readonly runId: string;
   readonly timerId: string;
   readonly tenant: Tenant;
-  /** `scheduled` if it snoozed or was moved, `waiting` for a slot or for the previous run, `running`, or `retrying` after a failure. */
+  /**
+   * `scheduled` if it snoozed or was moved, `waiting` for a slot or for the previous run, `running`, or `retrying`
+   * after a failure.
+   */
   readonly state: "scheduled" | "waiting" | "running" | "retrying";
   /** Whether the run was triggered manually, or reopened by `retry`. */
   readonly isManual: boolean;
@@ -238,7 +251,9 @@ export interface HistoryEntry extends RunDiagnostics {
   readonly reason?: string;
   /** For a cancelled run, how its last attempt was forcibly stopped. */
   readonly termination?: Termination;
-  /** The worker that ran the last attempt, and its fencing token. Absent if it ran in the runtime or an attached app. */
+  /**
+   * The worker that ran the last attempt, and its fencing token. Absent if it ran in the runtime or an attached app.
+   */
   readonly workerId?: string;
   readonly fencingToken?: number;
   /** The most recently reported progress, as in `RunView`. */
@@ -247,7 +262,10 @@ export interface HistoryEntry extends RunDiagnostics {
   readonly cursor?: unknown;
 }
 
-/** The state of a search result: a `scheduled`, `paused`, `blocked`, or `waiting` timer, an unfinished run, or a `finished` occurrence. */
+/**
+ * The state of a search result: a `scheduled`, `paused`, `blocked`, or `waiting` timer, an unfinished run, or a
+ * `finished` occurrence.
+ */
 export type SearchState = "scheduled" | "paused" | "blocked" | "waiting" | "running" | "retrying" | "finished";
 
 /** Every `SearchState`. */

@@ -1,12 +1,12 @@
 /**
  * Back pressure: Kron never acknowledges more than the same process can load, drain, or clear.
  *
- * One rule covers every resource and every route. A change that grows the backlog is rejected if the backlog, plus the changes in flight,
- * plus this one, would exceed a limit. Anything else is always accepted, including duplicates, results, cancellations, and the jobs that
- * `apply` creates, so accepted work continues.
+ * One rule covers every resource and every route. A change that grows the backlog is rejected if the backlog, plus the
+ * changes in flight, plus this one, would exceed a limit. Anything else is always accepted, including duplicates,
+ * results, cancellations, and the jobs that `apply` creates, so accepted work continues.
  *
- * We count Kron's own data instead of asking V8, whose numbers include garbage and the app's objects, and leave out buffers. Finished jobs
- * don't count, because they have their own limits, so an empty queue always has room.
+ * We count Kron's own data instead of asking V8, whose numbers include garbage and the app's objects, and leave out
+ * buffers. Finished jobs don't count, because they have their own limits, so an empty queue always has room.
  */
 
 import { backlogAdvice, describeBacklog } from "../../core/health/describe-backlog.ts";
@@ -65,7 +65,10 @@ export class BackPressure {
     this.#groupRateBytes = groupRateBytes;
   }
 
-  /** Reserves room for records that are about to be proposed. Pass the result to `release` once they settle. Throws `KRON_QUEUE_FULL`. */
+  /**
+   * Reserves room for records that are about to be proposed. Pass the result to `release` once they settle. Throws
+   * `KRON_QUEUE_FULL`.
+   */
   reserve(records: readonly LogRecord[]): Growth {
     const growth = noGrowth();
     for (const record of records) this.#measure(record, growth);
@@ -94,15 +97,18 @@ export class BackPressure {
   }
 
   /**
-   * The fraction of the heap's limit that live runs take. Accepted jobs grow as they fail, so this can pass 1 although nothing is accepted.
-   * The engine then records less about each attempt, and holds back the jobs that haven't started.
+   * The fraction of the heap's limit that live runs take. Accepted jobs grow as they fail, so this can pass 1 although
+   * nothing is accepted. The engine then records less about each attempt, and holds back the jobs that haven't started.
    */
   get runPressure(): number {
     const { bytes } = this.#state.runs;
     return bytes === 0 ? 0 : bytes / this.#limits.heap;
   }
 
-  /** The total payload size at which a process stops starting a queue's jobs. A decoded payload takes several times as much memory. */
+  /**
+   * The total payload size at which a process stops starting a queue's jobs. A decoded payload takes several times as
+   * much memory.
+   */
   get maxRunningPayloadBytes(): number {
     return this.#limits.heap / 8;
   }

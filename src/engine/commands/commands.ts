@@ -50,8 +50,8 @@ import {
 import type { Call } from "./sessions.ts";
 
 /**
- * The result of `schedule`. `queued` means that the call is held in memory until `start()`, or takes effect once its transaction commits.
- * `replaced` means that a later call for the same timer superseded it.
+ * The result of `schedule`. `queued` means that the call is held in memory until `start()`, or takes effect once its
+ * transaction commits. `replaced` means that a later call for the same timer superseded it.
  */
 export interface ScheduleResult {
   readonly timerId: string;
@@ -63,11 +63,16 @@ export interface TriggerResult {
   readonly timerId: string;
   readonly runId: string;
   readonly state: "running" | "waiting";
-  /** Only set for a job that hadn't finished, which doesn't get another run: whether its pending run was made due now. */
+  /**
+   * Only set for a job that hadn't finished, which doesn't get another run: whether its pending run was made due now.
+   */
   readonly action?: "promoted" | "unchanged" | undefined;
 }
 
-/** The result of `pause`, `resume`, `cancel`, `promote`, `dismiss`, or `remove`. `changed` is false if the call was a no-op. */
+/**
+ * The result of `pause`, `resume`, `cancel`, `promote`, `dismiss`, or `remove`. `changed` is false if the call was a
+ * no-op.
+ */
 export interface ChangeResult {
   readonly timerId: string;
   readonly changed: boolean;
@@ -82,7 +87,10 @@ export interface PlanResult {
 /** A `ChangePlan` that looks up its own timer. */
 export type TimerPlan = (context: PlanContext) => readonly LogRecord[];
 
-/** What `changeMany` did with a plan: the position of its main record within the batch, its rejection, or null for a no-op. */
+/**
+ * What `changeMany` did with a plan: the position of its main record within the batch, its rejection, or null for a
+ * no-op.
+ */
 export type ProposedPlan = number | Rejection | null;
 
 /** Returns the receipt for a plan's main record, if its call needs one. */
@@ -140,8 +148,9 @@ export class Commands {
   }
 
   /**
-   * Creates or updates the timer. `attach` receives the timer's index before any run can start. Waiting calls are coalesced where
-   * `mayReplace` allows, because an app may postpone a timer on every request. Rejects with `KRON_ID_TAKEN`.
+   * Creates or updates the timer. `attach` receives the timer's index before any run can start. Waiting calls are
+   * coalesced where `mayReplace` allows, because an app may postpone a timer on every request. Rejects with
+   * `KRON_ID_TAKEN`.
    */
   schedule(registration: Registration, attach?: ScheduleArguments["attach"], call?: Call): Promise<ScheduleResult> {
     const { id } = registration;
@@ -195,8 +204,8 @@ export class Commands {
   }
 
   /**
-   * Like `schedule`, for a registration that depends on the timer's current state. `buildRegistration` is called with the timer's index
-   * once earlier changes have completed, and may throw. This call is never coalesced.
+   * Like `schedule`, for a registration that depends on the timer's current state. `buildRegistration` is called with
+   * the timer's index once earlier changes have completed, and may throw. This call is never coalesced.
    */
   async scheduleWithLock(
     id: string,
@@ -227,7 +236,9 @@ export class Commands {
     return resultOf(pending, args.registration);
   }
 
-  /** Returns whether the call is still in flight, as opposed to already settled. `tries` counts the conflicts so far. */
+  /**
+   * Returns whether the call is still in flight, as opposed to already settled. `tries` counts the conflicts so far.
+   */
   #schedule(
     args: ScheduleArguments,
     resolve: (result: ScheduleResult) => void,
@@ -288,7 +299,8 @@ export class Commands {
     }
 
     const rejection = this.#checkSchedule(registration, plan, { timerIndex, isNew, tries });
-    // Rejecting a declaration could keep the app from starting, and so from draining its backlog. That doesn't apply to an import.
+    // Rejecting a declaration could keep the app from starting, and so from draining its backlog. That doesn't apply to
+    // an import.
     const isExempt = registration.isDeclared === true && registration.imported === undefined;
     const growth = rejection ?? this.#tryReserve(isExempt ? [] : [plan.change]);
     if (isKronError(growth)) {
@@ -377,7 +389,8 @@ export class Commands {
 
     logWriter.inSameEntry(undefined, () => {
       if (correction !== undefined) logWriter.propose(correction);
-      // Record occurrences that are already due before their schedule changes. If more fall due in the meantime, the change is retried.
+      // Record occurrences that are already due before their schedule changes. If more fall due in the meantime, the
+      // change is retried.
       if (missed !== undefined) logWriter.propose(missed);
       logWriter.inSameEntry(receipt, propose);
     });
@@ -407,7 +420,10 @@ export class Commands {
     return this.change(id, planPause, call);
   }
 
-  /** A recurring timer's occurrences during the pause are recorded as missed or, with `catchUp`, left to the misfire policy. */
+  /**
+   * A recurring timer's occurrences during the pause are recorded as missed or, with `catchUp`, left to the misfire
+   * policy.
+   */
   resume(id: string, catchUp = false, call?: Call): Promise<ChangeResult> {
     return this.change(id, planResume(catchUp), call);
   }
@@ -441,7 +457,10 @@ export class Commands {
     return this.#withLock(id, remove, call);
   }
 
-  /** The second step of `planRemove`, given the timer's reference. After a crash between the steps, its ID may be in use again. */
+  /**
+   * The second step of `planRemove`, given the timer's reference. After a crash between the steps, its ID may be in use
+   * again.
+   */
   async finishRemoval(timer: number): Promise<void> {
     const timerIndex = this.#timers.resolve(timer);
     if (timerIndex === undefined || this.#timers.status.get(timerIndex) !== Status.CANCELLED) return;
@@ -449,8 +468,9 @@ export class Commands {
   }
 
   /**
-   * Changes a timer by proposing the records from `plan`, once earlier changes have completed. No occurrence starts in the meantime, and
-   * if the change loses a race, `plan` is called again. Rejects with `KRON_TIMER_NOT_FOUND`, or with whatever `plan` throws.
+   * Changes a timer by proposing the records from `plan`, once earlier changes have completed. No occurrence starts in
+   * the meantime, and if the change loses a race, `plan` is called again. Rejects with `KRON_TIMER_NOT_FOUND`, or with
+   * whatever `plan` throws.
    */
   async change(id: string, plan: ChangePlan, call: Call | undefined): Promise<ChangeResult> {
     const receipt = call?.receipt({ timerId: id, changed: true });
@@ -461,7 +481,10 @@ export class Commands {
     return this.#withLock(id, change, call);
   }
 
-  /** Like `change`, for a plan that has to read the history first. The timer stays in the state until the change has completed. */
+  /**
+   * Like `change`, for a plan that has to read the history first. The timer stays in the state until the change has
+   * completed.
+   */
   changeWithAsyncPlan(
     id: string,
     createPlan: () => Promise<ChangePlan>,
@@ -500,8 +523,8 @@ export class Commands {
   }
 
   /**
-   * Gives a recurring timer an extra run now, subject to its overlap policy. A finished job gets a new run, and an unfinished one is
-   * promoted.
+   * Gives a recurring timer an extra run now, subject to its overlap policy. A finished job gets a new run, and an
+   * unfinished one is promoted.
    */
   async trigger(
     id: string,
@@ -526,7 +549,10 @@ export class Commands {
     });
   }
 
-  /** Returns the index of the timer to trigger. Throws if it doesn't exist, the log isn't writable, or the caller can't pass a payload. */
+  /**
+   * Returns the index of the timer to trigger. Throws if it doesn't exist, the log isn't writable, or the caller can't
+   * pass a payload.
+   */
   #findTimerToTrigger({ id, payload, allowed }: TriggerArguments): number {
     const timerIndex = findTimer(this.#engine.state, id);
     this.#engine.requireWritable();
@@ -611,7 +637,10 @@ export class Commands {
     }
   }
 
-  /** Proposes a `ChangePlan`'s records, and resolves to the outcome of its main change. Releases `growth` once it settles. */
+  /**
+   * Proposes a `ChangePlan`'s records, and resolves to the outcome of its main change. Releases `growth` once it
+   * settles.
+   */
   async #propose(records: readonly LogRecord[], growth: Growth, receipt?: Receipt): Promise<Outcome> {
     const { logWriter, backPressure } = this.#engine;
     const main = records.at(-1) as LogRecord;
@@ -628,8 +657,9 @@ export class Commands {
   }
 
   /**
-   * Changes many timers in one log entry, once their earlier changes have completed. `plans` is keyed by timer ID. If a plan throws a
-   * `KronError`, its timer is left unchanged. Resolves to the outcomes in the same order, with undefined for each no-op.
+   * Changes many timers in one log entry, once their earlier changes have completed. `plans` is keyed by timer ID. If a
+   * plan throws a `KronError`, its timer is left unchanged. Resolves to the outcomes in the same order, with undefined
+   * for each no-op.
    */
   async changeMany(
     plans: ReadonlyMap<string, TimerPlan>,
@@ -698,7 +728,10 @@ export class Commands {
     }
   }
 
-  /** Returns a plan that triggers a run without starting it in the same entry. The plan throws the same errors as `trigger`. */
+  /**
+   * Returns a plan that triggers a run without starting it in the same entry. The plan throws the same errors as
+   * `trigger`.
+   */
   planTrigger(payload: EncodedValue | undefined, by?: string, traceparent?: string): ChangePlan {
     return (context, timerIndex) => {
       const { state } = context;
@@ -735,7 +768,9 @@ export class Commands {
     });
   }
 
-  /** Calls `change` once the timer is back in the state if it was evicted, and its due time has followed any clock step. */
+  /**
+   * Calls `change` once the timer is back in the state if it was evicted, and its due time has followed any clock step.
+   */
   #whenPlannable<Result>(id: string, change: () => Promise<Result>): Promise<Result> {
     const restoreAndChange = (): Promise<Result> => this.#engine.finishedTimers.restore(id)?.then(change) ?? change();
     const shifted = this.#shiftProvisional();
@@ -764,7 +799,10 @@ export class Commands {
     this.#engine.rearm();
   }
 
-  /** Plans compare due times with the clock, so after a clock step, they must wait until the provisional ones have moved with it. */
+  /**
+   * Plans compare due times with the clock, so after a clock step, they must wait until the provisional ones have moved
+   * with it.
+   */
   #shiftProvisional(): Promise<void> | undefined {
     return this.#engine.phase === "following" ? undefined : this.#engine.clockMonitor.shiftProvisional();
   }
@@ -780,8 +818,8 @@ export class Commands {
 }
 
 /**
- * Whether a later call makes an earlier one redundant. Declarations always execute, in order. An outbox row or a call for a different task
- * might be rejected, so it can't replace anything.
+ * Whether a later call makes an earlier one redundant. Declarations always execute, in order. An outbox row or a call
+ * for a different task might be rejected, so it can't replace anything.
  */
 function mayReplace(later: Registration, earlier: Registration): boolean {
   if (later.isOutboxRow === true || later.isDeclared === true || earlier.isDeclared === true) return false;

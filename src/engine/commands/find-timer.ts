@@ -30,7 +30,9 @@ export function findTimer(state: State, id: string): number {
   });
 }
 
-/** Whether `id` belongs to a finished one-time timer that was evicted from memory and now exists only in the history. */
+/**
+ * Whether `id` belongs to a finished one-time timer that was evicted from memory and now exists only in the history.
+ */
 export function isEvicted({ timers, tombstones }: State, id: string): boolean {
   return timers.indexOf(id) === undefined && tombstones.get(id) !== undefined;
 }

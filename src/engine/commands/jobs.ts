@@ -33,7 +33,10 @@ import {
 } from "./registration.ts";
 import type { Call } from "./sessions.ts";
 
-/** The limit on a batch's payloads, IDs, tags, and groups. It's half of a log entry, which leaves room for the rest of each record. */
+/**
+ * The limit on a batch's payloads, IDs, tags, and groups. It's half of a log entry, which leaves room for the rest of
+ * each record.
+ */
 const maxBatchBytes = 8 * 1024 * 1024;
 
 /** Parses a job into a timer registration. Throws the same errors as `parseRegistration`. */
@@ -85,8 +88,8 @@ const primitiveTypes: ReadonlySet<string> = new Set(["number", "string", "boolea
 const definitionCache = new Map<string, Pick<Registration, "definition" | "key">>();
 
 /**
- * Builds a cache key from every option except task, payload, tags, group, and dependsOn. Returns undefined unless they're all primitives or
- * flat objects.
+ * Builds a cache key from every option except task, payload, tags, group, and dependsOn. Returns undefined unless
+ * they're all primitives or flat objects.
  */
 function optionsKey(options: object, isNested = false): string | undefined {
   let key = "";
@@ -126,7 +129,10 @@ export class Jobs {
     this.#engine = engine;
   }
 
-  /** Like `enqueue`, for a call that may be resent. A resend has the same IDs, so only the actions are retained. See `Sessions.run`. */
+  /**
+   * Like `enqueue`, for a call that may be resent. A resend has the same IDs, so only the actions are retained. See
+   * `Sessions.run`.
+   */
   enqueueOnce(jobs: readonly Registration[], areIdsNew: boolean, requestId: unknown): Promise<ScheduleResult[]> {
     const enqueue = (call: Call) => this.enqueue(jobs, areIdsNew, call.map(packActions)).then(packActions);
     return this.#engine.sessions
@@ -135,10 +141,9 @@ export class Jobs {
   }
 
   /**
-   * Creates jobs in a single log entry, and resolves once they're durable. A job whose ID already exists is reported as `unchanged`,
-   * or as `updated` if it coalesces. Rejects with `KRON_ID_TAKEN`,
-   * `KRON_DEPENDENCY_INVALID`, `KRON_QUEUE_FULL`, or `KRON_PAYLOAD_INVALID` if the batch is too large. See `Runtime.enqueue` for
-   * `areIdsNew`.
+   * Creates jobs in a single log entry, and resolves once they're durable. A job whose ID already exists is reported as
+   * `unchanged`, or as `updated` if it coalesces. Rejects with `KRON_ID_TAKEN`, `KRON_DEPENDENCY_INVALID`,
+   * `KRON_QUEUE_FULL`, or `KRON_PAYLOAD_INVALID` if the batch is too large. See `Runtime.enqueue` for `areIdsNew`.
    */
   enqueue(jobs: readonly Registration[], areIdsNew = false, call?: Call): Promise<ScheduleResult[]> {
     // No other call can name an ID that was just generated.
@@ -245,8 +250,9 @@ export class Jobs {
   }
 
   /**
-   * Whether an evicted job is about to get another run, and its previous run matters: a run at a fixed time needs a key that differs from
-   * the last one, a dead job must stop counting as dead, and a declared job must keep its declaration.
+   * Whether an evicted job is about to get another run, and its previous run matters: a run at a fixed time needs a key
+   * that differs from the last one, a dead job must stop counting as dead, and a declared job must keep its
+   * declaration.
    */
   #needsRestore(job: Registration): boolean {
     const { state, finishedTimers } = this.#engine;
@@ -278,7 +284,9 @@ export class Jobs {
     return { request: job, record, definition, nowMs, estimatedBytes: estimateRecordBytes(job) };
   }
 
-  /** A request that coalesces with a pending run keeps the options that it omits, and never makes that run less urgent. */
+  /**
+   * A request that coalesces with a pending run keeps the options that it omits, and never makes that run less urgent.
+   */
   #coalesce(job: Registration, earlierInBatch: Registration | undefined): Registration {
     const pending = earlierInBatch ?? this.#engine.mergesInFlight.settingsOf(job.id) ?? this.#pendingSettingsOf(job.id);
     if (pending === undefined) return job;
@@ -319,7 +327,8 @@ export class Jobs {
     settle: Settle,
   ): void {
     const { logWriter, scheduler } = this.#engine;
-    // If the jobs differ in task, priority, group, or dependencies, the first ones may not be the ones that should start first.
+    // If the jobs differ in task, priority, group, or dependencies, the first ones may not be the ones that should
+    // start first.
     const mayStart = blocks.length === 0 && jobs.every((job) => isInSameLane(job, jobs[0] ?? job));
     const batchId = jobs.length + blocks.length > 1 ? atomicBatch : undefined;
 
@@ -332,7 +341,10 @@ export class Jobs {
     });
   }
 
-  /** Whether this job already ran and has since been evicted. Throws `KRON_ID_TAKEN` if the tombstone belongs to another task. */
+  /**
+   * Whether this job already ran and has since been evicted. Throws `KRON_ID_TAKEN` if the tombstone belongs to another
+   * task.
+   */
   #hasTombstone(job: Registration): boolean {
     const { tombstones, timers } = this.#engine.state;
     const tombstone = tombstones.get(job.id);

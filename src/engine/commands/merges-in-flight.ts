@@ -10,7 +10,10 @@ interface MergesInFlightHost {
   readonly scheduler: Scheduler;
 }
 
-/** Tracks the `unique: "waiting"` requests that are being written, so that the next one can build on them and share their log entry. */
+/**
+ * Tracks the `unique: "waiting"` requests that are being written, so that the next one can build on them and share
+ * their log entry.
+ */
 export class MergesInFlight {
   readonly #engine: MergesInFlightHost;
   readonly #latest = new ChurnMap<string, Registration>();
@@ -35,7 +38,8 @@ export class MergesInFlight {
     this.#latest.set(request.id, request);
     if (request.group === previousGroup) return;
 
-    // The job must not start on its old group's slot. Other requests don't hold it back, or a steady stream of them would starve it.
+    // The job must not start on its old group's slot. Other requests don't hold it back, or a steady stream of them
+    // would starve it.
     this.#moves.set(request.id, { request, timerIndex });
     scheduler.timeline.beginChange(timerIndex, { holdsRuns: true });
   }

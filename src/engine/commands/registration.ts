@@ -1,4 +1,7 @@
-/** Converts `schedule` arguments into a `Registration`, and decides which existing timers a call isn't allowed to change. */
+/**
+ * Converts `schedule` arguments into a `Registration`, and decides which existing timers a call isn't allowed to
+ * change.
+ */
 
 import { definitionKey } from "../../core/model/definition-codec.ts";
 import { splitScopedId, tenantOf } from "../../core/model/ids.ts";
@@ -22,7 +25,9 @@ import type { Recurrences } from "../scheduling/recurrences.ts";
 export interface Registration extends TimerRequest {
   /** Whether this came from an outbox row, which may only change jobs. See `checkOutboxRowChange`. */
   readonly isOutboxRow?: boolean | undefined;
-  /** Whether an `enqueue` left out `misfire`. The definition only records that for the options that a task can provide. */
+  /**
+   * Whether an `enqueue` left out `misfire`. The definition only records that for the options that a task can provide.
+   */
   readonly omitsMisfire?: boolean | undefined;
   /** Only `enqueue` sets this. */
   readonly dependsOn?: ParsedDependsOn | undefined;
@@ -30,7 +35,10 @@ export interface Registration extends TimerRequest {
   readonly requestedMonotonicMs?: number | undefined;
 }
 
-/** Corrects `requestedAtMs` if the clock has stepped since the call, such as when NTP syncs between `schedule()` and `start()`. */
+/**
+ * Corrects `requestedAtMs` if the clock has stepped since the call, such as when NTP syncs between `schedule()` and
+ * `start()`.
+ */
 export function withCurrentClock(registration: Registration, clock: Clock): Registration {
   const { requestedAtMs, requestedMonotonicMs, definition } = registration;
   if (requestedMonotonicMs === undefined || definition.schedule.kind !== "after") return registration;
@@ -42,8 +50,8 @@ export function withCurrentClock(registration: Registration, clock: Clock): Regi
 }
 
 /**
- * Returns `KRON_FORBIDDEN` if an outbox row isn't allowed to replace the `existing` definition with `requested`. A row may only change a
- * one-time timer for the same task, because programs other than the application can insert rows.
+ * Returns `KRON_FORBIDDEN` if an outbox row isn't allowed to replace the `existing` definition with `requested`. A row
+ * may only change a one-time timer for the same task, because programs other than the application can insert rows.
  */
 export function checkOutboxRowChange(
   id: string,
@@ -106,7 +114,10 @@ function splitDeclare(options: unknown): { readonly declare: boolean; readonly r
   return { declare: parseBoolean(declare, "declare"), rest };
 }
 
-/** Catches Unix seconds passed as milliseconds. That's a time before 1974, so the timer would run immediately instead of when intended. */
+/**
+ * Catches Unix seconds passed as milliseconds. That's a time before 1974, so the timer would run immediately instead of
+ * when intended.
+ */
 function rejectUnixSeconds(option: string, atMs: number, nowMs: number): void {
   if (atMs < 1e9 || atMs >= 1e11 || nowMs < 1e12) return;
 
@@ -114,7 +125,8 @@ function rejectUnixSeconds(option: string, atMs: number, nowMs: number): void {
   throw optionError(option, `Expected ${option} to be a recent or future time, got ${formatInstant(atMs)}`, hint);
 }
 
-// An ID belongs to one task. If two tasks could share it, one of the jobs would never run, and its caller would get the other's result.
+// An ID belongs to one task. If two tasks could share it, one of the jobs would never run, and its caller would get the
+// other's result.
 
 /** Returns a definition's task name, or undefined for other targets. */
 export function taskOf({ target }: TimerDefinition): string | undefined {
@@ -124,8 +136,8 @@ export function taskOf({ target }: TimerDefinition): string | undefined {
 /**
  * Returns `KRON_ID_TAKEN` if `call` can't use the ID of a timer whose definition is `existing`.
  *
- * `enqueue` never changes a timer's kind or task, so the existing timer must be a job for the same task. `schedule` may also switch a
- * recurring timer's task, apply a declaration, or assign a task to a timer that had none.
+ * `enqueue` never changes a timer's kind or task, so the existing timer must be a job for the same task. `schedule` may
+ * also switch a recurring timer's task, apply a declaration, or assign a task to a timer that had none.
  */
 export function checkIdConflict(
   existing: TimerDefinition,
@@ -145,7 +157,10 @@ export function checkIdConflict(
   return idTakenError(id, `${kind} ${taskPhrase}`, task);
 }
 
-/** Like `checkIdConflict`, for an evicted timer. It compares the tombstone's `taskHashOf` hash, so it doesn't need to read the history. */
+/**
+ * Like `checkIdConflict`, for an evicted timer. It compares the tombstone's `taskHashOf` hash, so it doesn't need to
+ * read the history.
+ */
 export function checkTombstoneConflict(tombstone: Tombstone, { id, definition }: Registration): KronError | undefined {
   const task = taskOf(definition);
   if (tombstone.taskHash === taskHashOf(task)) return undefined;
@@ -164,7 +179,8 @@ function idTakenError(id: string, existingTimer: string, task: string | undefine
 }
 
 /**
- * Throws `KRON_ID_TAKEN` if a job's ID conflicts with an existing timer, as found by `definitionOf`, or with an earlier job in the batch.
+ * Throws `KRON_ID_TAKEN` if a job's ID conflicts with an existing timer, as found by `definitionOf`, or with an earlier
+ * job in the batch.
  */
 export function rejectTakenIds(
   jobs: readonly Registration[],
@@ -179,7 +195,10 @@ export function rejectTakenIds(
   }
 }
 
-/** Estimates the size of a registration's record. For definitions with a large target, the length of `key` approximates their size. */
+/**
+ * Estimates the size of a registration's record. For definitions with a large target, the length of `key` approximates
+ * their size.
+ */
 export function estimateRecordBytes(registration: Registration): number {
   const { key } = registration;
   return 256 + dataBytesOf(registration) + (key.length > 256 ? 3 * key.length : 0);

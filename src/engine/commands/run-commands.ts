@@ -22,7 +22,10 @@ const maxAdvancedRuns = 10_000;
 /** The "did you mean" search looks at no more than this many runs. */
 const maxRunsForSuggestions = 1_000;
 
-/** The result of `cancelRun`. `stopping` means that the attempt's signal was aborted, and its result will be recorded once it stops. */
+/**
+ * The result of `cancelRun`. `stopping` means that the attempt's signal was aborted, and its result will be recorded
+ * once it stops.
+ */
 export interface RunCancelResult {
   readonly timerId: string;
   readonly runId: string;
@@ -30,8 +33,9 @@ export interface RunCancelResult {
 }
 
 /**
- * The result of `retry`. Either a retrying run's next attempt was brought forward, or a finished run was reopened. A reopened
- * run has a new run ID (`isNewRun`). It keeps its idempotency key and scheduled time, unless it was cancelled before it was due.
+ * The result of `retry`. Either a retrying run's next attempt was brought forward, or a finished run was reopened. A
+ * reopened run has a new run ID (`isNewRun`). It keeps its idempotency key and scheduled time, unless it was cancelled
+ * before it was due.
  */
 export interface RetryResult {
   readonly timerId: string;
@@ -97,8 +101,8 @@ export class RunCommands {
   }
 
   /**
-   * Skips the backoff of the timer's retrying runs or, if it has none, reopens its last run. Throws `KRON_TIMER_STATE` if there's nothing
-   * to retry.
+   * Skips the backoff of the timer's retrying runs or, if it has none, reopens its last run. Throws `KRON_TIMER_STATE`
+   * if there's nothing to retry.
    */
   async retry(timerId: string, call?: Call, by?: string): Promise<RetryResult> {
     const { state } = this.#engine;
@@ -153,7 +157,8 @@ export class RunCommands {
 
   /**
    * Returns the payload of the timer's dead run, or undefined if it used the timer's payload or has been pruned. Throws
-   * `KRON_SNAPSHOT_CORRUPT` if the history is damaged, because running with the wrong payload is worse than not running.
+   * `KRON_SNAPSHOT_CORRUPT` if the history is damaged, because running with the wrong payload is worse than not
+   * running.
    */
   async #readOwnPayload(timerIndex: number): Promise<OwnPayload | undefined> {
     if (!this.#mayHaveOwnPayload(timerIndex)) return undefined;

@@ -1,15 +1,16 @@
 /**
  * Makes each call take effect once, however often it's sent. See `core/state/session-table.ts` for what's retained.
  *
- * A crash must not separate a call's effect from the record of it, so a change writes a **receipt** in the same entry as its records:
+ * A crash must not separate a call's effect from the record of it, so a change writes a **receipt** in the same entry
+ * as its records:
  *
  * | the call                                | its entry has   | a resend                            |
  * | --------------------------------------- | --------------- | ----------------------------------- |
  * | takes one entry, and knows its response | the response    | gets that response                  |
  * | has more to write or read afterward     | its progress    | executes again, from that progress  |
  *
- * A call that ends without having recorded a response, such as a no-op, gets an entry for that before it's answered. A deposed leader can't
- * commit one, so it never answers from its stale state.
+ * A call that ends without having recorded a response, such as a no-op, gets an entry for that before it's answered. A
+ * deposed leader can't commit one, so it never answers from its stale state.
  */
 
 import type { Tenant } from "../../core/model/ids.ts";
@@ -39,9 +40,9 @@ export class Sessions {
   }
 
   /**
-   * Calls `execute` synchronously, unless this is a resend of a call that has finished or is still executing, which gets the original's
-   * result. That must be JSON data. See `parseRequestId` for `scope` and `tenant`. Rejects with `KRON_OUTCOME_UNKNOWN` if the result is
-   * no longer retained.
+   * Calls `execute` synchronously, unless this is a resend of a call that has finished or is still executing, which
+   * gets the original's result. That must be JSON data. See `parseRequestId` for `scope` and `tenant`. Rejects with
+   * `KRON_OUTCOME_UNKNOWN` if the result is no longer retained.
    */
   run<Result>(
     requestId: unknown,
@@ -87,7 +88,9 @@ export interface Progress {
   readonly outcomes: readonly number[];
 }
 
-/** A call that may be resent. Pass one of its receipts to the `LogWriter` with every write that's part of its effect. */
+/**
+ * A call that may be resent. Pass one of its receipts to the `LogWriter` with every write that's part of its effect.
+ */
 export class Call {
   /** Set if an earlier execution was interrupted after a `progressReceipt`. */
   readonly progress: Progress | undefined;
@@ -101,14 +104,17 @@ export class Call {
   }
 
   /**
-   * Completes the call with `result`, unless the write's first record is rejected. A new run has no ID yet, so a `runId` property is
-   * replaced by the ID of the run that this record creates or changes.
+   * Completes the call with `result`, unless the write's first record is rejected. A new run has no ID yet, so a
+   * `runId` property is replaced by the ID of the run that this record creates or changes.
    */
   receipt(result: unknown): Receipt {
     return (count) => callRecord(this.#execution.id, count, CallStage.RESOLVED, this.#toResponse(result));
   }
 
-  /** Records how far the call has got with this write. `getProgress` is called once the write's records have been proposed. */
+  /**
+   * Records how far the call has got with this write. `getProgress` is called once the write's records have been
+   * proposed.
+   */
   progressReceipt(getProgress: () => unknown): Receipt {
     return (count) => callRecord(this.#execution.id, count, CallStage.STARTED, getProgress());
   }
@@ -119,8 +125,8 @@ export class Call {
   }
 
   /**
-   * Makes the call's change, and proposes its response right away if it had no effect. Use this within an admission ticket. Otherwise the
-   * next call could commit first, and a resend after a crash would then be executed after it.
+   * Makes the call's change, and proposes its response right away if it had no effect. Use this within an admission
+   * ticket. Otherwise the next call could commit first, and a resend after a crash would then be executed after it.
    */
   async conclude<Result>(change: () => Promise<Result>): Promise<Result> {
     try {

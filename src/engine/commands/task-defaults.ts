@@ -1,6 +1,7 @@
 /**
- * Applies task options to timers and jobs. Any option that a timer doesn't set is inherited from its task at the start of each attempt. The
- * inherited value is written to the timer's definition, so it also governs what happens after the attempt, even across a restart.
+ * Applies task options to timers and jobs. Any option that a timer doesn't set is inherited from its task at the start
+ * of each attempt. The inherited value is written to the timer's definition, so it also governs what happens after the
+ * attempt, even across a restart.
  *
  * Remote workers' tasks contribute only their tags. Those are in the log, so the next leader has them too.
  */
@@ -37,7 +38,10 @@ export class TaskDefaults {
   readonly #byTask = new Map<string, Defaults>();
   /** Definitions with workers' tags applied, keyed by tenant and the original definition's key. */
   readonly #tagged = new Map<string, KeyedDefinition>();
-  /** Memoizes the last `of` call by definition number, while there are no workers. Consecutive jobs usually share a definition. */
+  /**
+   * Memoizes the last `of` call by definition number, while there are no workers. Consecutive jobs usually share a
+   * definition.
+   */
   #lastLookup: { readonly number: number; readonly filled: KeyedDefinition } | undefined;
 
   constructor(state: State, recurrences: Recurrences) {
@@ -78,7 +82,10 @@ export class TaskDefaults {
     return filled;
   }
 
-  /** Returns the record that brings a timer's inherited options up to date, or undefined if they are. Propose it before an attempt. */
+  /**
+   * Returns the record that brings a timer's inherited options up to date, or undefined if they are. Propose it before
+   * an attempt.
+   */
   recordFor(timerIndex: number): TimerOptionsInherited | undefined {
     const { timers, definitions } = this.#state;
     const before = timers.definition.get(timerIndex);
@@ -114,8 +121,8 @@ export class TaskDefaults {
   }
 
   /**
-   * Uses the tags of the newest live worker with the task or, if all are lost, of the one lost most recently. A tenant's worker never
-   * affects other tenants' timers.
+   * Uses the tags of the newest live worker with the task or, if all are lost, of the one lost most recently. A
+   * tenant's worker never affects other tenants' timers.
    */
   #withTags(definition: TimerDefinition, task: string, tenant: Tenant): TimerDefinition {
     let newest: Worker | undefined;

@@ -46,8 +46,8 @@ export class EventHub implements EventSink {
   }
 
   /**
-   * Subscribes `listener` to future events with these names. Without `wantsRoutine`, routine run events aren't built just for it. Returns
-   * a function that unsubscribes.
+   * Subscribes `listener` to future events with these names. Without `wantsRoutine`, routine run events aren't built
+   * just for it. Returns a function that unsubscribes.
    */
   subscribe(names: ReadonlySet<EventName>, listener: EventListener, { wantsRoutine = true } = {}): () => void {
     const subscription = { names, listener, wantsRoutine };
@@ -57,7 +57,10 @@ export class EventHub implements EventSink {
     };
   }
 
-  /** Calls `tap` with every record applied from now on, before its events are emitted. Returns a function that unsubscribes. */
+  /**
+   * Calls `tap` with every record applied from now on, before its events are emitted. Returns a function that
+   * unsubscribes.
+   */
   tapRecords(tap: RecordTap): () => void {
     this.#taps.add(tap);
     this.#rebuildTap();

@@ -1,8 +1,11 @@
-/** Positions in the event stream, which let a subscriber switch between live events and a replay without gaps or duplicates. */
+/**
+ * Positions in the event stream, which let a subscriber switch between live events and a replay without gaps or
+ * duplicates.
+ */
 
 /**
- * The position after the first `count` events of the entry `index`, or after the whole entry if `count` is Infinity. Only the events that
- * pass the subscriber's filter are counted, so a position is meaningless under another filter.
+ * The position after the first `count` events of the entry `index`, or after the whole entry if `count` is Infinity.
+ * Only the events that pass the subscriber's filter are counted, so a position is meaningless under another filter.
  */
 export interface EventPosition {
   readonly index: number;
@@ -29,7 +32,10 @@ export function firstEntryAfter({ index, count }: EventPosition): number {
   return count === Number.POSITIVE_INFINITY ? index + 1 : index;
 }
 
-/** Numbers replayed events. Call the result with each event's entry, in order, starting with the first event of an entry. */
+/**
+ * Numbers replayed events. Call the result with each event's entry, in order, starting with the first event of an
+ * entry.
+ */
 export function createPositionCounter(): (index: number) => EventPosition {
   let position = endOfEntry(0);
   return (index) => {

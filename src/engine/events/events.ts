@@ -39,15 +39,18 @@ import type { TypesOf } from "./event-types.ts";
  * - `RUN_SUCCEEDED`: The attempt succeeded, and the run is finished. Has `durationMs` and `result`.
  * - `RUN_FAILED`: The attempt threw, rejected, or returned a failing exit code or status. Has `durationMs` and
  *   `error`.
- * - `RUN_TIMED_OUT`: The attempt exceeded its `timeout`. Has `durationMs` and `error`, plus `termination` if it was forcibly stopped.
- * - `RUN_LOST`: A crash or shutdown interrupted the attempt, or its process or thread exited. Has `durationMs` and `error`.
+ * - `RUN_TIMED_OUT`: The attempt exceeded its `timeout`. Has `durationMs` and `error`, plus `termination` if it was
+ *   forcibly stopped.
+ * - `RUN_LOST`: A crash or shutdown interrupted the attempt, or its process or thread exited. Has `durationMs` and
+ *   `error`.
  * - `RUN_LEASE_EXPIRED`: The attempt's worker sent no heartbeat for a whole lease. Has `durationMs` and `error`.
- * - `RUN_RETRYING`: Follows a failure if there will be another attempt. Emitted again if the retry is brought forward. Has `retryAtMs`.
+ * - `RUN_RETRYING`: Follows a failure if there will be another attempt. Emitted again if the retry is brought forward.
+ *   Has `retryAtMs`.
  * - `RUN_SNOOZED`: The handler threw a `SnoozeError`, so the run is scheduled again. Has `retryAtMs`.
- * - `RUN_DEAD`: Follows a failure if no attempts are left or the error isn't retriable. The run is finished. Has `error`. If a
- *   dependency failed, it's the run's only event.
- * - `RUN_CANCELLED`: The run was cancelled or replaced by a newer one, and is finished. Has `reason`, plus `termination` if
- *   an attempt was forcibly stopped.
+ * - `RUN_DEAD`: Follows a failure if no attempts are left or the error isn't retriable. The run is finished. Has
+ *   `error`. If a dependency failed, it's the run's only event.
+ * - `RUN_CANCELLED`: The run was cancelled or replaced by a newer one, and is finished. Has `reason`, plus
+ *   `termination` if an attempt was forcibly stopped.
  */
 export type RunEventType = TypesOf<"run">;
 
@@ -108,8 +111,8 @@ export interface MissedEvent {
   /** The number of occurrences. */
   readonly count: number;
   /**
-   * `"overlap"` if they were skipped. Otherwise `"late"` (too late to run), `"orphaned"` (no process could run them), or what happened to
-   * the timer: `"cancelled"`, `"updated"`, or `"paused"`.
+   * `"overlap"` if they were skipped. Otherwise `"late"` (too late to run), `"orphaned"` (no process could run them),
+   * or what happened to the timer: `"cancelled"`, `"updated"`, or `"paused"`.
    */
   readonly reason: string;
 }
@@ -152,7 +155,9 @@ export interface QueueEvent {
   /** The pause's end time. This and `reason` are set for `QUEUE_PAUSED`, if the pause has them. */
   readonly untilMs?: number;
   readonly reason?: string;
-  /** For `QUEUE_UPDATED`: the limits that are now overridden. It's empty if the queue is back to the limits in its code. */
+  /**
+   * For `QUEUE_UPDATED`: the limits that are now overridden. It's empty if the queue is back to the limits in its code.
+   */
   readonly limits?: QueueLimitOptions;
   /** Who paused or updated the queue, if known. */
   readonly by?: string;
@@ -243,7 +248,10 @@ export interface KronEvents {
   progress: [event: ProgressEvent];
   /** Writes are being rejected (`false`), usually because the disk is full, or are being accepted again (`true`). */
   writable: [isWritable: boolean];
-  /** Kron hit a fatal error and no longer accepts changes. If there's no listener, the error is logged rather than thrown. */
+  /**
+   * Kron hit a fatal error and no longer accepts changes. If there's no listener, the error is logged rather than
+   * thrown.
+   */
   error: [error: KronError];
   /** Something needs attention, such as a failed CLI socket. Kron keeps running. */
   warning: [error: KronError];
@@ -454,7 +462,10 @@ type WithoutEvent =
 
 type Writable<Item> = { -readonly [Name in keyof Item]: Item[Name] };
 
-/** Builds the fields common to all run events. They're assigned because every run emits three events, and merging objects is slow. */
+/**
+ * Builds the fields common to all run events. They're assigned because every run emits three events, and merging
+ * objects is slow.
+ */
 function runEvent(state: State, atMs: number, run: Run, type: RunEventType, attempt: number): Writable<RunEvent> {
   const timerId = state.timers.idOf(run.timerIndex) ?? "";
   const { scheduledAtMs, missedCount } = run;

@@ -1,6 +1,6 @@
 /**
- * The messages exchanged between an engine and an attached app. Each is a tuple that starts with its kind. An attempt is identified by its
- * run number and fencing token.
+ * The messages exchanged between an engine and an attached app. Each is a tuple that starts with its kind. An attempt
+ * is identified by its run number and fencing token.
  *
  * ```
  * engine → app   [START, run, token, timerId, task, …]     execute an attempt whose start is committed (see `startMessage`)
@@ -29,8 +29,8 @@
  *                [LEAVE]                                   every started attempt has been reported, and the app won't reconnect
  * ```
  *
- * Messages about finished attempts are ignored, since they may have crossed in flight. Any other violation closes the link with
- * `KRON_IPC_PROTOCOL`.
+ * Messages about finished attempts are ignored, since they may have crossed in flight. Any other violation closes the
+ * link with `KRON_IPC_PROTOCOL`.
  */
 
 import { type AbortReason, abortRules } from "../../core/model/abort-reasons.ts";
@@ -81,7 +81,10 @@ export const FromApp = {
 /** A message in either direction. */
 export type Message = readonly unknown[];
 
-/** The pools that an attempt counts toward in its app: its queue's, and the shared one. A limit of 0 means that the pool doesn't apply. */
+/**
+ * The pools that an attempt counts toward in its app: its queue's, and the shared one. A limit of 0 means that the pool
+ * doesn't apply.
+ */
 export type AttemptPools = readonly [queueKey: string, ownLimit: number, sharedLimit: number];
 
 const abortReasons = Object.keys(abortRules) as AbortReason[];
@@ -300,8 +303,8 @@ const maxQueuedBytes = 4 * 1024 * 1024;
 const retryIntervalMs = 2;
 
 /**
- * Sends messages in order, with backpressure. Thousands of payloads or results can be ready at once, and a connection that buffers too much
- * unsent data gets closed.
+ * Sends messages in order, with backpressure. Thousands of payloads or results can be ready at once, and a connection
+ * that buffers too much unsent data gets closed.
  */
 export class MessageSender {
   readonly #link: Link;

@@ -11,7 +11,10 @@ import type { CallbackGroup } from "./callback-groups.ts";
 /** How often the engine checks that its apps are responsive. */
 export const checkIntervalMs = 1_000;
 
-/** After this many checks without a message, a ping has gone unanswered for a second, and the app stops getting new runs. */
+/**
+ * After this many checks without a message, a ping has gone unanswered for a second, and the app stops getting new
+ * runs.
+ */
 export const unresponsiveAfterChecks = 2;
 
 /** One connection from an app. */
@@ -21,8 +24,8 @@ export interface AppLink {
   /** See `formatProcess`. Undefined if the app didn't report it. */
   readonly process?: string | undefined;
   /**
-   * True if this runtime spawned the app or shares its process. Its attempts then use this runtime's slots, and are stopped by its
-   * shutdown.
+   * True if this runtime spawned the app or shares its process. Its attempts then use this runtime's slots, and are
+   * stopped by its shutdown.
    */
   readonly isOwn: boolean;
   /** Receives log lines and progress. */

@@ -1,7 +1,7 @@
 /**
- * Attached apps: other processes that execute callbacks and tasks for this engine. Each app is registered as a worker in the log, and every
- * start record names its app, so a new leader can tell from the state who has which run. What each app can execute is tracked only in
- * memory.
+ * Attached apps: other processes that execute callbacks and tasks for this engine. Each app is registered as a worker
+ * in the log, and every start record names its app, so a new leader can tell from the state who has which run. What
+ * each app can execute is tracked only in memory.
  *
  * ```
  *              connect               ready             drain
@@ -11,10 +11,11 @@
  *     ▼ the process exited or its lease expired: its attempts are lost
  * ```
  *
- * An app enforces timeouts and grace periods itself, and holds on to each result until the engine acknowledges that it's committed
- * (`app-protocol.ts`). Every message renews its lease. Leases are counted in once-a-second checks, so time that the engine spends suspended
- * or blocked doesn't count. An unresponsive app gets no new runs, and keeps its attempts past the lease only if its process is local
- * and isn't known to be suspended, which we can only detect on Linux.
+ * An app enforces timeouts and grace periods itself, and holds on to each result until the engine acknowledges that
+ * it's committed (`app-protocol.ts`). Every message renews its lease. Leases are counted in once-a-second checks, so
+ * time that the engine spends suspended or blocked doesn't count. An unresponsive app gets no new runs, and keeps its
+ * attempts past the lease only if its process is local and isn't known to be suspended, which we can only detect on
+ * Linux.
  */
 
 import { outlivesRuntime } from "../../core/apply/apply.ts";
@@ -54,11 +55,17 @@ import { attemptAgeMs, type Lease, LeaseTable } from "./lease-table.ts";
 import type { ResultRecorder } from "./result-recorder.ts";
 
 const leaseChecks = appLeaseMs / checkIntervalMs;
-/** A local process that's alive and idle but hasn't reconnected after this many checks has probably shut its Kron instance down. */
+/**
+ * A local process that's alive and idle but hasn't reconnected after this many checks has probably shut its Kron
+ * instance down.
+ */
 const maxAbsentChecks = 30;
 /** How long an app has to respond once an attempt's grace period is over. */
 const responseTimeoutMs = 2_000;
-/** Retry delays for the liveness probe, because the kernel closes a process's sockets shortly before the process disappears. */
+/**
+ * Retry delays for the liveness probe, because the kernel closes a process's sockets shortly before the process
+ * disappears.
+ */
 const exitProbeDelaysMs = [0, 5, 20, 100, 300];
 const freeBatchSize = 100;
 /** How often to measure the round trip to an app that's prefetching. */
@@ -74,7 +81,10 @@ export interface ProcessProbe {
   /** Real time, even if the engine has a virtual clock. */
   readonly realClock: Clock;
   conditionOf(id: string): ProcessCondition;
-  /** Returns the final messages that an app spooled because it had no engine to send them to, or undefined if they can't be read. */
+  /**
+   * Returns the final messages that an app spooled because it had no engine to send them to, or undefined if they can't
+   * be read.
+   */
   spooledMessagesOf(id: string): readonly Message[] | undefined;
 }
 
@@ -152,7 +162,10 @@ export class Apps implements AppRoster {
     return [...this.#byId.values()].filter(({ session }) => session !== undefined);
   }
 
-  /** Whether any app has handlers and is accepting runs. Cached because it's checked for every run, and most runtimes have no apps. */
+  /**
+   * Whether any app has handlers and is accepting runs. Cached because it's checked for every run, and most runtimes
+   * have no apps.
+   */
   get isActive(): boolean {
     return this.#isActive;
   }
@@ -224,7 +237,10 @@ export class Apps implements AppRoster {
     this.#reconnectByMs = this.#deps.realClock.monotonicMs() + appLeaseMs;
   }
 
-  /** Whether an app with `task` may be ready soon, because it's starting, or hasn't had time to reconnect since a failover. */
+  /**
+   * Whether an app with `task` may be ready soon, because it's starting, or hasn't had time to reconnect since a
+   * failover.
+   */
   isExpecting(task: string): boolean {
     if (this.#deps.realClock.monotonicMs() < this.#reconnectByMs) return true;
     return this.connected.some(({ state, tasks }) => state === "starting" && tasks.has(task));
@@ -235,7 +251,10 @@ export class Apps implements AppRoster {
     return this.#leases.get(run.id) !== undefined;
   }
 
-  /** Whether a ready app may be sent another run. Only call it when a run is waiting, because it starts liveness checks on the app. */
+  /**
+   * Whether a ready app may be sent another run. Only call it when a run is waiting, because it starts liveness checks
+   * on the app.
+   */
   isResponsive(app: App): boolean {
     if (app.worker === 0) return false;
     if (!app.isWatched) {
@@ -378,7 +397,10 @@ export class Apps implements AppRoster {
     this.#deps.onTasksChanged();
   }
 
-  /** Unregisters these tasks, or all handlers if there are none. Resolves once the app has received every run that it was already assigned. */
+  /**
+   * Unregisters these tasks, or all handlers if there are none. Resolves once the app has received every run that it
+   * was already assigned.
+   */
   async removeHandlers(app: App, tasks: readonly string[]): Promise<void> {
     const groups = tasks.length > 0 ? [] : [...this.#groups.values()].filter(({ apps }) => apps.includes(app));
     for (const task of tasks) app.tasks.delete(task);
@@ -397,7 +419,10 @@ export class Apps implements AppRoster {
     if (session !== undefined) await new Promise<void>((resolve) => ping(session, resolve));
   }
 
-  /** Starts sending runs to the app. Resolves once its registration has committed, or has been rejected and will be retried. */
+  /**
+   * Starts sending runs to the app. Resolves once its registration has committed, or has been rejected and will be
+   * retried.
+   */
   async markReady(app: App, concurrency: number, isCeiling = false): Promise<void> {
     if (app.state !== "starting") return;
 
@@ -431,7 +456,10 @@ export class Apps implements AppRoster {
     return new Promise((resolve) => this.#idleWaiters.push({ isAwaited, resolve }));
   }
 
-  /** Whether the OS can't report on the app's process. Such an app needs a thread to heartbeat for it while it's CPU-bound. */
+  /**
+   * Whether the OS can't report on the app's process. Such an app needs a thread to heartbeat for it while it's
+   * CPU-bound.
+   */
   isRemote(app: App): boolean {
     return this.#deps.conditionOf(app.id) === "unknown";
   }
@@ -474,7 +502,10 @@ export class Apps implements AppRoster {
     if (isPrefetched && startedMs >= session.measuredAtMs + roundTripIntervalMs) this.#measureRoundTrip(app, session);
   }
 
-  /** An app decides when a prefetched job has a slot, so it has to know if its other attempts have moved to different pools. */
+  /**
+   * An app decides when a prefetched job has a slot, so it has to know if its other attempts have moved to different
+   * pools.
+   */
   #syncPools(app: App, session: Session): void {
     const slots = this.#deps.slots();
     if (session.poolsVersion === slots.poolsVersion) return;
@@ -498,7 +529,10 @@ export class Apps implements AppRoster {
     });
   }
 
-  /** Asks the apps to give back these prefetched runs. Each app gets a single message, so that it can't start one of them out of order. */
+  /**
+   * Asks the apps to give back these prefetched runs. Each app gets a single message, so that it can't start one of
+   * them out of order.
+   */
   recall(runs: readonly Run[]): void {
     const messages = new Map<Session, number[]>();
     for (const { id, token } of runs) {
@@ -511,7 +545,10 @@ export class Apps implements AppRoster {
     for (const [{ sender }, message] of messages) sender.send(message);
   }
 
-  /** Resolves once the apps with prefetched jobs have answered every recall so far, or have had `responseTimeoutMs` to do so. */
+  /**
+   * Resolves once the apps with prefetched jobs have answered every recall so far, or have had `responseTimeoutMs` to
+   * do so.
+   */
   async whenRecalled(): Promise<void> {
     const answers: Promise<void>[] = [];
     for (const app of this.#byId.values()) {
@@ -717,7 +754,10 @@ export class Apps implements AppRoster {
     this.markLost(app, "left");
   }
 
-  /** Records the results that an app spooled. Returns whether it has left permanently, or undefined if the spool can't be read. */
+  /**
+   * Records the results that an app spooled. Returns whether it has left permanently, or undefined if the spool can't
+   * be read.
+   */
   #drainSpool(app: App): boolean | undefined {
     const messages = app.runCount === 0 ? [] : this.#deps.spooledMessagesOf(app.id);
     if (messages === undefined) return undefined;
@@ -791,13 +831,14 @@ export class Apps implements AppRoster {
   }
 
   /**
-   * Whether the app is unresponsive even though one of its attempts should have stopped by now. That costs it all of its attempts, so an
-   * app that's merely suspended or partitioned gets its full lease to deliver their results.
+   * Whether the app is unresponsive even though one of its attempts should have stopped by now. That costs it all of
+   * its attempts, so an app that's merely suspended or partitioned gets its full lease to deliver their results.
    */
   #isBlocked(app: App, condition: ProcessCondition): boolean {
     // A process that has only just resumed hasn't had time to respond.
     const isWorking = condition === "unknown" ? app.isCpuBound : condition !== "stopped" && !app.wasSuspended;
-    // An app that shares this event loop isn't blocked now, but its responses take several iterations, which may be slow.
+    // An app that shares this event loop isn't blocked now, but its responses take several iterations, which may be
+    // slow.
     const shouldRespond = app.session !== undefined && isWorking && condition !== "same-thread";
 
     const minChecks = shouldRespond ? unresponsiveAfterChecks : leaseChecks + 1;

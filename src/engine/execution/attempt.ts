@@ -1,8 +1,10 @@
 /**
- * Supervises the attempts that this process executes, whether for its own engine or a remote one: timeouts, grace periods, and results.
+ * Supervises the attempts that this process executes, whether for its own engine or a remote one: timeouts, grace
+ * periods, and results.
  *
- * To stop an attempt, Kron aborts its signal. After the grace period, it terminates the attempt if the runner can, and abandons it
- * otherwise. The exception is a timed-out handler, which is **overdue**: it counts as running until it returns or its run is cancelled.
+ * To stop an attempt, Kron aborts its signal. After the grace period, it terminates the attempt if the runner can, and
+ * abandons it otherwise. The exception is a timed-out handler, which is **overdue**: it counts as running until it
+ * returns or its run is cancelled.
  */
 
 import { type AbortReason, abortError, abortRules, isCancellation } from "../../core/model/abort-reasons.ts";
@@ -54,7 +56,8 @@ export type AttemptPhase =
   /** It didn't stop within its grace period, so the runner is terminating it. */
   | "terminating"
   /**
-   * It's still running after its timeout and can't be terminated. It counts as running, so that the timer's next run doesn't overlap it.
+   * It's still running after its timeout and can't be terminated. It counts as running, so that the timer's next run
+   * doesn't overlap it.
    */
   | "overdue"
   /** Its result has been reported. Anything the target returns later is ignored. */
@@ -102,7 +105,10 @@ export interface AttemptTimeoutsDeps<Spec extends StoppableSpec> {
   readonly onLateResult?: (attempt: Attempt<Spec>) => void;
 }
 
-/** Enforces attempts' deadlines and reports their results. The owner stores the attempts, and must call `expire` at `nextDeadlineMs`. */
+/**
+ * Enforces attempts' deadlines and reports their results. The owner stores the attempts, and must call `expire` at
+ * `nextDeadlineMs`.
+ */
 export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
   readonly #deps: AttemptTimeoutsDeps<Spec>;
   readonly #clock: Clock;
@@ -131,7 +137,9 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
     return this.#stallAllowance.nextMs(this.#deadlines.peekDueMs());
   }
 
-  /** Creates an attempt and starts its timeout. Store it before calling `execute`, because it may finish synchronously. */
+  /**
+   * Creates an attempt and starts its timeout. Store it before calling `execute`, because it may finish synchronously.
+   */
   create(spec: Spec, startedMonotonicMs = this.#clock.monotonicMs()): Attempt<Spec> {
     const attempt: Attempt<Spec> = {
       spec,
@@ -255,7 +263,10 @@ export class AttemptTimeouts<Spec extends StoppableSpec = StoppableSpec> {
     this.#deps.onLateResult?.(attempt);
   }
 
-  /** Handles a timeout, which counts from when the attempt started executing. If it was or still is queued, the deadline is extended. */
+  /**
+   * Handles a timeout, which counts from when the attempt started executing. If it was or still is queued, the deadline
+   * is extended.
+   */
   #timeOut(attempt: Attempt<Spec>): void {
     const { handle, startedMonotonicMs } = attempt;
     const { timeoutMs } = attempt.spec;

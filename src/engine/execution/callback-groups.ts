@@ -1,6 +1,6 @@
 /**
- * Tracks which attached apps have each timer's callback, in memory only. Timers with the same set of apps share a group, so each timer
- * costs just two numbers, and removing an app is O(groups).
+ * Tracks which attached apps have each timer's callback, in memory only. Timers with the same set of apps share a
+ * group, so each timer costs just two numbers, and removing an app is O(groups).
  */
 
 import { floatColumn, wordColumn } from "../../core/state/column.ts";
@@ -10,7 +10,10 @@ import type { TimerTable } from "../../core/state/timer-table.ts";
 export interface CallbackGroup<App> {
   readonly number: number;
   apps: readonly App[];
-  /** The route for these timers' work (see `TaskRouter`). `sharedRoute` is for the timers whose callback the engine's process also has. */
+  /**
+   * The route for these timers' work (see `TaskRouter`). `sharedRoute` is for the timers whose callback the engine's
+   * process also has.
+   */
   readonly route: string;
   readonly sharedRoute: string;
   timerCount: number;

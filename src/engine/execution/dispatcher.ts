@@ -1,8 +1,10 @@
 /**
- * The dispatcher reconciles the runs that the state shows as running in this process with the attempts that are actually executing.
+ * The dispatcher reconciles the runs that the state shows as running in this process with the attempts that are
+ * actually executing.
  *
- * It starts the ones that are missing, and aborts attempts whose run has finished. An attempt's result is proposed as a record, and the
- * attempt isn't over until that record commits. `#start` and `#finish` have the steps, and `attempt.ts` explains how attempts are stopped.
+ * It starts the ones that are missing, and aborts attempts whose run has finished. An attempt's result is proposed as a
+ * record, and the attempt isn't over until that record commits. `#start` and `#finish` have the steps, and `attempt.ts`
+ * explains how attempts are stopped.
  */
 
 import type { AbortReason } from "../../core/model/abort-reasons.ts";
@@ -154,7 +156,10 @@ export class Dispatcher {
     if (attempt !== undefined) this.#timeouts.abort(attempt, reason);
   }
 
-  /** Removes and returns all attempts, including those whose result isn't committed yet. They continue without this engine. */
+  /**
+   * Removes and returns all attempts, including those whose result isn't committed yet. They continue without this
+   * engine.
+   */
   takeAll(): Attempt[] {
     const taken = [...this.#attempts.values()];
     for (const attempt of taken) {
@@ -173,7 +178,8 @@ export class Dispatcher {
   }
 
   /**
-   * After `abortAll`, terminates the remaining attempts, and abandons those that can't be terminated. Returns the abandoned runs' names.
+   * After `abortAll`, terminates the remaining attempts, and abandons those that can't be terminated. Returns the
+   * abandoned runs' names.
    */
   terminateAll(): string[] {
     const names: string[] = [];
@@ -197,7 +203,10 @@ export class Dispatcher {
     this.prefetch.dispatch();
   }
 
-  /** Whether the timer's own `concurrency` allows another attempt. The log's count won't do, because it includes prefetched jobs. */
+  /**
+   * Whether the timer's own `concurrency` allows another attempt. The log's count won't do, because it includes
+   * prefetched jobs.
+   */
   #hasTimerSlot({ timerIndex }: Run): boolean {
     const count = this.#runsByLimitedTimer.get(timerIndex)?.size ?? 0;
     if (count === 0) return true;

@@ -5,8 +5,9 @@ import { maxInstantMs } from "../../core/time/instant.ts";
 const unstorableError: LoggedError = ["Error", "The error could not be stored", null, null];
 
 /**
- * Reduces an attempt's result record to something the log always accepts: the same outcome, without the handler's data and with its numbers
- * in range. Dropping the record instead would leave the run hanging until a restart repeats it. Other records are returned unchanged.
+ * Reduces an attempt's result record to something the log always accepts: the same outcome, without the handler's data
+ * and with its numbers in range. Dropping the record instead would leave the run hanging until a restart repeats it.
+ * Other records are returned unchanged.
  */
 export function fallbackResult(record: LogRecord): LogRecord {
   switch (record[0]) {

@@ -1,15 +1,17 @@
 /**
- * Tracks the attempts that other processes are executing: HTTP workers (`worker-registry.ts`) and attached apps (`apps.ts`).
+ * Tracks the attempts that other processes are executing: HTTP workers (`worker-registry.ts`) and attached apps
+ * (`apps.ts`).
  *
- * The log decides who holds a run. A lease is granted once the attempt's start has committed, and removed once the log shows that the
- * attempt is over. In between, the table guarantees that:
+ * The log decides who holds a run. A lease is granted once the attempt's start has committed, and removed once the log
+ * shows that the attempt is over. In between, the table guarantees that:
  *
  * - a run has at most one lease, and `verify` accepts only its holder and fencing token;
- * - it proposes at most one result per lease. A worker's own report bypasses the table, so if it races with an expiry, the log decides.
+ * - it proposes at most one result per lease. A worker's own report bypasses the table, so if it races with an expiry,
+ *   the log decides.
  *
- * Deciding when a holder is dead is up to the caller, because the two transports have different evidence. A worker offers nothing but
- * heartbeats, so each of its leases expires on its own deadline. An app has a connection and often a process we can inspect, so it
- * keeps or loses all of its leases together.
+ * Deciding when a holder is dead is up to the caller, because the two transports have different evidence. A worker
+ * offers nothing but heartbeats, so each of its leases expires on its own deadline. An app has a connection and often a
+ * process we can inspect, so it keeps or loses all of its leases together.
  */
 
 import type { AbortReason } from "../../core/model/abort-reasons.ts";
@@ -29,13 +31,19 @@ import type { LostKind, ResultRecorder, ResultReport } from "./result-recorder.t
 /** A holder's right to execute one attempt. Times are monotonic. */
 export interface Lease<Holder, Reason extends AbortReason = AbortReason> {
   readonly holder: Holder;
-  /** A snapshot of the attempt's options, so updating the timer doesn't change the timeout of an attempt that is already running. */
+  /**
+   * A snapshot of the attempt's options, so updating the timer doesn't change the timeout of an attempt that is already
+   * running.
+   */
   readonly spec: RunAttemptSpec;
   readonly startedMs: number;
   renewedMs: number;
   /** Whether a heartbeat has listed the run, which shows that its holder keeps track of what it's executing. */
   isListed: boolean;
-  /** `overdue`: it outlived its grace period and gave up its shared slot. `finishing`: its result is proposed but not yet committed. */
+  /**
+   * `overdue`: it outlived its grace period and gave up its shared slot. `finishing`: its result is proposed but not
+   * yet committed.
+   */
   phase: "executing" | "overdue" | "finishing";
   /** Why the attempt was first asked to stop. */
   stopReason: Reason | undefined;
@@ -107,7 +115,10 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     return lease.spec.fencingToken === token ? lease : "stale-token";
   }
 
-  /** Call for every run that changed. Removes the lease of an attempt that is over, and returns whether the run is running without one. */
+  /**
+   * Call for every run that changed. Removes the lease of an attempt that is over, and returns whether the run is
+   * running without one.
+   */
   reconcile(run: Run): boolean {
     const lease = this.#byRun.get(run.id);
     const isRunning = run.state === "running";
@@ -117,7 +128,9 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     return isRunning;
   }
 
-  /** Leases the current attempt of a run that has no lease. `ageMs` is how long the attempt has been running already. */
+  /**
+   * Leases the current attempt of a run that has no lease. `ageMs` is how long the attempt has been running already.
+   */
   grant(run: Run, holder: Holder, ageMs: number): Lease<Holder, Reason> {
     const nowMs = this.#deps.clock.monotonicMs();
     const lease: Lease<Holder, Reason> = {
@@ -149,7 +162,10 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     }
   }
 
-  /** Gives the attempt at most `withinMs` to stop. The first reason and the earliest deadline win. The caller notifies the holder. */
+  /**
+   * Gives the attempt at most `withinMs` to stop. The first reason and the earliest deadline win. The caller notifies
+   * the holder.
+   */
   stop(lease: Lease<Holder, Reason>, reason: Reason, withinMs: number): void {
     lease.stopReason ??= reason;
     lease.stopByMs = Math.min(lease.stopByMs, this.#deps.clock.monotonicMs() + withinMs);
@@ -165,8 +181,8 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
   }
 
   /**
-   * Records a result without waiting for the holder: as cancelled or timed out if it was asked to stop for that reason, otherwise as
-   * interrupted.
+   * Records a result without waiting for the holder: as cancelled or timed out if it was asked to stop for that reason,
+   * otherwise as interrupted.
    */
   revoke(lease: Lease<Holder, Reason>, error: Error, termination?: Termination): void {
     const durationUs = this.elapsedUs(lease);
@@ -179,7 +195,9 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     });
   }
 
-  /** Requeues a run that its holder never started. This doesn't use up an attempt, so it works even with `retry: false`. */
+  /**
+   * Requeues a run that its holder never started. This doesn't use up an attempt, so it works even with `retry: false`.
+   */
   release(lease: Lease<Holder, Reason>): void {
     const { runNumber, fencingToken } = lease.spec;
     if (this.#markFinishing(lease)) this.#deps.logWriter.propose([Kind.RUN_RELEASED, runNumber, fencingToken]);
@@ -189,7 +207,9 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
     return Math.max(0, Math.round((this.#deps.clock.monotonicMs() - startedMs) * 1_000));
   }
 
-  /** Sets when `takeDue` returns the lease, replacing any earlier deadline. A lease that's finishing never comes due. */
+  /**
+   * Sets when `takeDue` returns the lease, replacing any earlier deadline. A lease that's finishing never comes due.
+   */
   setDeadline(lease: Lease<Holder, Reason>, monotonicMs: number): void {
     this.#clearDeadline(lease);
     if (lease.phase !== "finishing") lease.deadline = this.#deadlines.add(lease, monotonicMs);
@@ -244,8 +264,8 @@ export class LeaseTable<Holder, Reason extends AbortReason = AbortReason> {
 }
 
 /**
- * How long a run's current attempt has been running, according to the log. A recent forward clock step is ignored, so that a new leader
- * with a wrong clock doesn't time out every attempt it inherits.
+ * How long a run's current attempt has been running, according to the log. A recent forward clock step is ignored, so
+ * that a new leader with a wrong clock doesn't time out every attempt it inherits.
  */
 export function attemptAgeMs({ clockHistory, atMs }: State, run: Run, nowMs: number): number {
   return Math.max(0, clockHistory.trustedNowMs(atMs, nowMs) - run.startedAtMs);

@@ -1,7 +1,8 @@
 /**
- * During a deploy, a payload that one release's schema rejects may be valid in the other. So a run only dies of a schema mismatch once
- * every process with its task has rejected it. Until then it's snoozed, which uses up no attempt, and is safe even for a job that must run
- * at most once, because its handler wasn't called. None of this is stored, so a new leader asks every process again.
+ * During a deploy, a payload that one release's schema rejects may be valid in the other. So a run only dies of a
+ * schema mismatch once every process with its task has rejected it. Until then it's snoozed, which uses up no attempt,
+ * and is safe even for a job that must run at most once, because its handler wasn't called. None of this is stored, so
+ * a new leader asks every process again.
  */
 
 import type { LoggedError } from "../../core/model/logged-error.ts";
@@ -37,7 +38,10 @@ export class PayloadRejections {
     return run && this.#byRun.get(run)?.workers;
   }
 
-  /** Call when a run's attempt fails. Returns how many milliseconds to snooze it for, or undefined if the failure stands. */
+  /**
+   * Call when a run's attempt fails. Returns how many milliseconds to snooze it for, or undefined if the failure
+   * stands.
+   */
   onFailed(run: Run, error: LoggedError): number | undefined {
     if (!isSchemaMismatch(error)) return undefined;
 

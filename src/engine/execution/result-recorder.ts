@@ -1,4 +1,7 @@
-/** Builds the records for attempt results, including when to retry, the next due time, and the return value or error for the history. */
+/**
+ * Builds the records for attempt results, including when to retry, the next due time, and the return value or error for
+ * the history.
+ */
 
 import { type AbortReason, isCancellation } from "../../core/model/abort-reasons.ts";
 import { maskValues, summarizeMessage } from "../../core/model/error-fingerprint.ts";
@@ -60,7 +63,9 @@ export interface Failure {
   readonly wasStopped?: boolean | undefined;
 }
 
-/** Builds result records. Each method first proposes the attempt's remaining log lines, which must precede the result. */
+/**
+ * Builds result records. Each method first proposes the attempt's remaining log lines, which must precede the result.
+ */
 export class ResultRecorder {
   readonly #state: State;
   readonly #clock: Clock;
@@ -146,7 +151,10 @@ export class ResultRecorder {
     };
   }
 
-  /** Schedules a retry if the policy allows another attempt, and otherwise marks the run dead. A lost attempt counts as an interruption. */
+  /**
+   * Schedules a retry if the policy allows another attempt, and otherwise marks the run dead. A lost attempt counts as
+   * an interruption.
+   */
   failure(run: Run, failure: Failure): RunFailed {
     const { kind, token, durationUs, termination, isFinal, wasStopped = false } = failure;
     this.#output.write(run);
@@ -204,7 +212,8 @@ export class ResultRecorder {
 
     // Due times must increase, even if the wall clock was set back during the run.
     const { untrustedClock, timers } = this.#state;
-    // Only a provisional due time follows the clock when it's corrected, so any other counts from the last trusted time.
+    // Only a provisional due time follows the clock when it's corrected, so any other counts from the last trusted
+    // time.
     const earliestMs =
       untrustedClock === undefined || untrustedClock.timers.has(run.timerIndex) ? 0 : untrustedClock.untilMs;
 

@@ -1,8 +1,8 @@
 /**
  * Buffers attempts' log lines and progress on their way to the log.
  *
- * Lines are batched for a second, so a chatty handler produces few records. Progress alone isn't worth a write. Both are proposed ahead of
- * the attempt's result, so that they end up in the history.
+ * Lines are batched for a second, so a chatty handler produces few records. Progress alone isn't worth a write. Both
+ * are proposed ahead of the attempt's result, so that they end up in the history.
  */
 
 import { staleCursorError } from "../../core/model/cursor.ts";
@@ -53,7 +53,10 @@ export class RunOutput {
     this.#progressAtMs.set(run, this.#clock.nowMs());
   }
 
-  /** Commits an attempt's cursor, without buffering. Rejects with `KRON_LEASE_LOST` if the attempt has ended, or if the log can't be written. */
+  /**
+   * Commits an attempt's cursor, without buffering. Rejects with `KRON_LEASE_LOST` if the attempt has ended, or if the
+   * log can't be written.
+   */
   async saveCursor(run: Run, token: number, cursor: EncodedValue, sequence?: number): Promise<void> {
     const blocker = this.#logWriter.checkWritable();
     if (blocker !== undefined) throw blocker;

@@ -1,7 +1,7 @@
 /**
- * Finds the attempts that a drain would wait for in vain. An attempt is stranded if its process has stopped taking that work, and its handler
- * is waiting in `finished()` for something that can't start. Interrupting it right away costs it nothing, unless it's at-most-once, so
- * those keep the whole drain timeout.
+ * Finds the attempts that a drain would wait for in vain. An attempt is stranded if its process has stopped taking that
+ * work, and its handler is waiting in `finished()` for something that can't start. Interrupting it right away costs it
+ * nothing, unless it's at-most-once, so those keep the whole drain timeout.
  */
 
 import { maxInterruptionsOf } from "../../core/model/retry.ts";

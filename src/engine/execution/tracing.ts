@@ -1,9 +1,9 @@
 /**
- * OpenTelemetry support. Each attempt gets a span, linked to the span that enqueued its work. The log stores that span as a `traceparent`
- * (W3C Trace Context), so the link survives across processes and restarts.
+ * OpenTelemetry support. Each attempt gets a span, linked to the span that enqueued its work. The log stores that span
+ * as a `traceparent` (W3C Trace Context), so the link survives across processes and restarts.
  *
- * Kron doesn't import `@opentelemetry/api`. That package keeps the app's tracer in a global that all of its 1.x copies share, and we read
- * it from there. There's nothing to install or load, and it works in bundled apps.
+ * Kron doesn't import `@opentelemetry/api`. That package keeps the app's tracer in a global that all of its 1.x copies
+ * share, and we read it from there. There's nothing to install or load, and it works in bundled apps.
  */
 
 import type { Context, ContextManager, Span, SpanContext, TracerProvider } from "@opentelemetry/api";
@@ -62,7 +62,8 @@ type TracedSpec = Pick<
 >;
 
 /**
- * Starts an attempt's span, or returns undefined if the app has no tracer. It's the root of a new trace, since the work may be days old.
+ * Starts an attempt's span, or returns undefined if the app has no tracer. It's the root of a new trace, since the work
+ * may be days old.
  */
 export function startAttemptSpan(spec: TracedSpec): AttemptSpan | undefined {
   const api = otelGlobals();

@@ -1,10 +1,11 @@
 /**
- * Liveness for HTTP workers. Heartbeats renew a worker's leases, and each lease expires separately, because a worker can be alive and still
- * never have received a claim. Only this process's monotonic clock counts, so every lease starts afresh after a restart or failover.
+ * Liveness for HTTP workers. Heartbeats renew a worker's leases, and each lease expires separately, because a worker
+ * can be alive and still never have received a claim. Only this process's monotonic clock counts, so every lease starts
+ * afresh after a restart or failover.
  *
- * Unlike attached apps, workers aren't trusted to enforce timeouts. A worker learns from its next heartbeat that it must stop an attempt,
- * and once the grace period has passed, we record the result without it. As in `attempt.ts`, a timed-out handler is overdue instead, for as
- * long as the worker's heartbeats list its run.
+ * Unlike attached apps, workers aren't trusted to enforce timeouts. A worker learns from its next heartbeat that it
+ * must stop an attempt, and once the grace period has passed, we record the result without it. As in `attempt.ts`, a
+ * timed-out handler is overdue instead, for as long as the worker's heartbeats list its run.
  */
 
 import { type AbortReason, abortError } from "../../core/model/abort-reasons.ts";
@@ -106,7 +107,10 @@ export class WorkerRegistry {
     this.#arm(lease);
   }
 
-  /** Returns the leases whose attempts the worker must stop. The caller is about to notify it, so their grace periods start now. */
+  /**
+   * Returns the leases whose attempts the worker must stop. The caller is about to notify it, so their grace periods
+   * start now.
+   */
   deliverStops(worker: number): WorkerLease[] {
     const stopping: WorkerLease[] = [];
     for (const lease of this.leases.heldBy(worker)) {

@@ -1,6 +1,7 @@
 /**
  * The leader's half of notifications. It writes this process's rules to the log, wakes at the deadlines defined in
- * `core/apply/apply-alerts.ts`, and sends heartbeat pings. It decides nothing itself, because `apply` rechecks every deadline.
+ * `core/apply/apply-alerts.ts`, and sends heartbeat pings. It decides nothing itself, because `apply` rechecks every
+ * deadline.
  */
 
 import type { Applied } from "../../core/apply/applied.ts";
@@ -32,7 +33,9 @@ export interface AlertSchedulerDeps {
   readonly notify?: DeclaredRules | undefined;
   /** Undefined if copies can't be detected. */
   readonly origin?: DataOrigin | undefined;
-  /** Returns the environment variables that a string references as `${env:NAME}` but that aren't set in this process. */
+  /**
+   * Returns the environment variables that a string references as `${env:NAME}` but that aren't set in this process.
+   */
   readonly missingVariables?: ((text: string) => string[]) | undefined;
   /** Sends a heartbeat ping. Must not throw or block. */
   readonly sendHeartbeat?: ((heartbeat: Heartbeat) => void) | undefined;
@@ -40,7 +43,10 @@ export interface AlertSchedulerDeps {
 
 /** The maximum number of timers in one record, and likewise of runs. */
 const maxPerRecord = 1_000;
-/** No run is reported as slow for this long after startup. Its process may be gone, which we won't know until its lease expires. */
+/**
+ * No run is reported as slow for this long after startup. Its process may be gone, which we won't know until its lease
+ * expires.
+ */
 const startupGraceMs = 60_000;
 
 /** Replaces a source's rules, unless they're unchanged. */
@@ -133,7 +139,10 @@ export class AlertScheduler {
     return Math.min(this.#late.peekDueMs(), this.#slow.peekDueMs(), recoveryMs);
   }
 
-  /** Proposes the deadlines that have passed. Call it before starting runs, because a run that has started may no longer count as late. */
+  /**
+   * Proposes the deadlines that have passed. Call it before starting runs, because a run that has started may no longer
+   * count as late.
+   */
   pump(nowMs: number): void {
     while (this.nextWakeMs() <= nowMs) {
       const timerIndexes: number[] = [];

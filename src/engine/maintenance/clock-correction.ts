@@ -1,4 +1,7 @@
-/** Moves timers back after the clock turns out to have been ahead. Otherwise they would wait until that time actually arrived. */
+/**
+ * Moves timers back after the clock turns out to have been ahead. Otherwise they would wait until that time actually
+ * arrived.
+ */
 
 import { Kind, type LogRecord } from "../../core/model/record.ts";
 import { firstToRunMs } from "../../core/plan/misfire.ts";
@@ -15,8 +18,9 @@ interface ResumePoint {
 }
 
 /**
- * Returns the records that correct whatever was scheduled during `erroneousSpan`, the latest span in which the clock was ahead. Recurring
- * timers continue with their first occurrence that hasn't run, and delays keep their remaining time. Safe to call again.
+ * Returns the records that correct whatever was scheduled during `erroneousSpan`, the latest span in which the clock
+ * was ahead. Recurring timers continue with their first occurrence that hasn't run, and delays keep their remaining
+ * time. Safe to call again.
  */
 export function* rewindRecords(
   state: State,
@@ -72,7 +76,8 @@ function resumePointOf(
     return { anchorMs: Math.min(anchorMs, nowMs), nextAtMs, aheadFromMs: 0 };
   }
 
-  // For timers that predate the correction, every occurrence up to this point has an outcome, or the timer resumes from here.
+  // For timers that predate the correction, every occurrence up to this point has an outcome, or the timer resumes from
+  // here.
   const { spans } = state.clockHistory;
   const handledUntilMs = Math.max(...[spans.at(-1)?.fromMs ?? 0, anchorMs, lastMs].filter((ms) => ms <= nowMs));
 
@@ -84,7 +89,10 @@ function resumePointOf(
   return first !== undefined && first.nextAtMs < nextMs ? { anchorMs: rule.anchorMs, ...first } : undefined;
 }
 
-/** Returns the first occurrence after `handledUntilMs` that the clock skipped over, and the first later one that it didn't. */
+/**
+ * Returns the first occurrence after `handledUntilMs` that the clock skipped over, and the first later one that it
+ * didn't.
+ */
 function firstSkippedOccurrence(
   recurrence: Recurrence,
   spans: readonly Span[],

@@ -1,20 +1,22 @@
 /**
  * Watches the wall clock, and decides whether to trust it.
  *
- * A clock that is earlier than the log has two explanations: it's behind now (a board without an RTC, before NTP syncs), or it was ahead
- * when the log was written. We assume the first, because waiting can be undone and running a job can't. While the clock is distrusted,
- * existing due times stay as they are, and new relative deadlines are provisional (see `core/apply/apply-clock.ts`).
+ * A clock that is earlier than the log has two explanations: it's behind now (a board without an RTC, before NTP
+ * syncs), or it was ahead when the log was written. We assume the first, because waiting can be undone and running a
+ * job can't. While the clock is distrusted, existing due times stay as they are, and new relative deadlines are
+ * provisional (see `core/apply/apply-clock.ts`).
  *
  * Trust returns in one of three ways:
  *
  * - The clock reaches the log's time, either by stepping forward or as time passes.
- * - This process saw the mistake happen, and the clock is back where it would have been without it. The time a process starts with is
- *   never such evidence, since a board starts with the same wrong time on every boot.
+ * - This process saw the mistake happen, and the clock is back where it would have been without it. The time a process
+ *   starts with is never such evidence, since a board starts with the same wrong time on every boot.
  * - An operator runs `kron runtime trust-clock`.
  *
  * After the last two, timers that were scheduled in the future are moved back (see `clock-correction.ts`).
  *
- * If a trusted clock is set forward, we assume that it has been behind since the machine booted, and move the delays that started since.
+ * If a trusted clock is set forward, we assume that it has been behind since the machine booted, and move the delays
+ * that started since.
  */
 
 import { type ClockCorrected, Kind, type LogRecord } from "../../core/model/record.ts";
@@ -51,7 +53,10 @@ export class ClockMonitor {
   #pendingStepMs = 0;
   /** Whether the clock has been compared with the log yet. */
   #hasAssessed = false;
-  /** Our view of `State.untrustedClock`, which the log follows one write later. `#untilMs` is undefined while the clock is trusted. */
+  /**
+   * Our view of `State.untrustedClock`, which the log follows one write later. `#untilMs` is undefined while the clock
+   * is trusted.
+   */
   #untilMs: number | undefined;
   #shiftMs = 0;
   #isWriteQueued = false;
@@ -72,7 +77,10 @@ export class ClockMonitor {
     this.#steps = new StepDetector(clock);
   }
 
-  /** Whether the log reflects the current clock. Until it does, provisional deadlines may look overdue, so nothing may start. */
+  /**
+   * Whether the log reflects the current clock. Until it does, provisional deadlines may look overdue, so nothing may
+   * start.
+   */
   get isInSync(): boolean {
     return this.#corrections.length === 0 && this.#isTrustLogged;
   }
@@ -125,7 +133,9 @@ export class ClockMonitor {
     return true;
   }
 
-  /** Returns the record that must open the next entry, so that `apply` knows which clock computed the deadlines in it. */
+  /**
+   * Returns the record that must open the next entry, so that `apply` knows which clock computed the deadlines in it.
+   */
   leadingRecord(): LogRecord | undefined {
     this.#isWriteQueued = false;
     this.#refresh();
@@ -136,8 +146,8 @@ export class ClockMonitor {
   }
 
   /**
-   * If relative deadlines haven't followed the clock's latest step yet, writes an entry that moves them, and resolves once it has been
-   * applied or rejected. Otherwise, returns undefined.
+   * If relative deadlines haven't followed the clock's latest step yet, writes an entry that moves them, and resolves
+   * once it has been applied or rejected. Otherwise, returns undefined.
    */
   shiftProvisional(): Promise<void> | undefined {
     const { untrustedClock } = this.#logWriter.state;
@@ -181,7 +191,10 @@ export class ClockMonitor {
     if (this.#rewind()) this.#rewindAtMonotonicMs = this.#clock.monotonicMs() + stepConfirmMs;
   }
 
-  /** Accepts the clock at an operator's request. Resolves once timers have been moved back, or with false if it was already trusted. */
+  /**
+   * Accepts the clock at an operator's request. Resolves once timers have been moved back, or with false if it was
+   * already trusted.
+   */
   async trust(receipt?: Receipt): Promise<boolean> {
     this.#observe();
     if (this.#untilMs === undefined && this.isInSync) return false;
@@ -198,7 +211,10 @@ export class ClockMonitor {
     else this.#assess();
   }
 
-  /** Compares the clock with the log. We can't tell how long ago the last entry was written, so we assume that no time has passed since. */
+  /**
+   * Compares the clock with the log. We can't tell how long ago the last entry was written, so we assume that no time
+   * has passed since.
+   */
   #assess(): void {
     const { state } = this.#logWriter;
     const { correctionMs } = this.#readStep();
@@ -217,7 +233,10 @@ export class ClockMonitor {
     if (isLogBehind && unloggedMs > clockToleranceMs) this.#addCorrection(unloggedMs);
   }
 
-  /** Returns the size of our last correction if the log doesn't have it, as when a leader whose clock was still behind took it back. */
+  /**
+   * Returns the size of our last correction if the log doesn't have it, as when a leader whose clock was still behind
+   * took it back.
+   */
   #undoneCorrectionMs(): number {
     if (this.#lastCorrection === undefined) return 0;
 
@@ -245,7 +264,10 @@ export class ClockMonitor {
     else this.#logger.warn({ untilMs, hint: untrustedClockHint }, formatUntrustedClockWarning(untilMs));
   }
 
-  /** Moves back timers that were scheduled while the clock was ahead. Returns whether the log has entries from the future. */
+  /**
+   * Moves back timers that were scheduled while the clock was ahead. Returns whether the log has entries from the
+   * future.
+   */
   #rewind(): boolean {
     const { state } = this.#logWriter;
     const nowMs = this.#clock.nowMs();

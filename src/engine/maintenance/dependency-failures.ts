@@ -1,4 +1,7 @@
-/** Records the deaths of jobs whose dependencies have failed. One batch is in flight at a time, so a long chain can't stall the process. */
+/**
+ * Records the deaths of jobs whose dependencies have failed. One batch is in flight at a time, so a long chain can't
+ * stall the process.
+ */
 
 import { canFail } from "../../core/apply/apply-dependencies.ts";
 import { Kind } from "../../core/model/record.ts";

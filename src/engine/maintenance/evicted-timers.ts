@@ -1,7 +1,7 @@
 /**
- * One-time timers that have been evicted, leaving only a tombstone in memory. Everything else about them is in their history rows. A
- * read builds the record that would restore the timer and shows the result, while a change actually writes that record first (see
- * `FinishedTimers.restore`). Either way, the rest of the code sees an ordinary timer.
+ * One-time timers that have been evicted, leaving only a tombstone in memory. Everything else about them is in their
+ * history rows. A read builds the record that would restore the timer and shows the result, while a change actually
+ * writes that record first (see `FinishedTimers.restore`). Either way, the rest of the code sees an ordinary timer.
  */
 
 import { restoreTimer } from "../../core/apply/apply-eviction.ts";
@@ -25,8 +25,8 @@ export interface EvictedTimer {
 }
 
 /**
- * Reconstructs an evicted timer. Returns undefined if `id` has no tombstone, or its last row has been pruned. Rejects with
- * `KRON_SNAPSHOT_CORRUPT` if that row may be damaged, since the job could otherwise run twice.
+ * Reconstructs an evicted timer. Returns undefined if `id` has no tombstone, or its last row has been pruned. Rejects
+ * with `KRON_SNAPSHOT_CORRUPT` if that row may be damaged, since the job could otherwise run twice.
  */
 export async function readEvictedTimer(
   state: State,
@@ -122,7 +122,10 @@ export function createEvictedViewer(maxPayloadBytes?: number): (evicted: Evicted
   };
 }
 
-/** Returns the evicted timer that `createEvictedViewer` built a view from, if any. The view itself has its secrets redacted. */
+/**
+ * Returns the evicted timer that `createEvictedViewer` built a view from, if any. The view itself has its secrets
+ * redacted.
+ */
 export function sourceOfView(row: TimerRow): EvictedTimer | undefined {
   return sources.get(row);
 }

@@ -1,7 +1,7 @@
 /**
- * Retention of finished timers. The most recent ones stay in the state, where reading them is free. Older ones are evicted. An evicted
- * one-time timer leaves a tombstone (`core/state/tombstones.ts`), and is restored from the history before any change to it. We also keep
- * the most recent timers' callbacks, for `trigger` and `retry`.
+ * Retention of finished timers. The most recent ones stay in the state, where reading them is free. Older ones are
+ * evicted. An evicted one-time timer leaves a tombstone (`core/state/tombstones.ts`), and is restored from the history
+ * before any change to it. We also keep the most recent timers' callbacks, for `trigger` and `retry`.
  */
 
 import type { Applied } from "../../core/apply/applied.ts";
@@ -17,9 +17,15 @@ import type { LogWriter } from "../log-writer.ts";
 import { type EvictedTimer, readEvictedTimer, sourceOfView } from "./evicted-timers.ts";
 
 const maxRetainedCallbacks = 1_000;
-/** The limit on the total payload size of retained timers. Dead, missed, cancelled, and other finished timers each get this much. */
+/**
+ * The limit on the total payload size of retained timers. Dead, missed, cancelled, and other finished timers each get
+ * this much.
+ */
 const maxPayloadBytesPerBudget = 4 << 20;
-/** Jobs that died because of a dependency get this many times the usual limits, since retrying it only repairs the ones in the state. */
+/**
+ * Jobs that died because of a dependency get this many times the usual limits, since retrying it only repairs the ones
+ * in the state.
+ */
 const failedDependentFactor = 10;
 const timersPerCheck = 1_000;
 /** A check scans all finished timers, so it gets less frequent if there are many that can't be evicted. */
@@ -106,7 +112,8 @@ export class FinishedTimers {
     this.#nextCheckAtBytes = Math.min(this.#nextCheckAtBytes, this.#finishedBytes + maxPayloadBytesPerBudget);
 
     if ((isTooLarge || size >= this.#nextCheckAtCount) && this.#evicting === undefined) {
-      // Evict more than have just finished, so that any surplus shrinks. Evicting all of it at once would block the event loop.
+      // Evict more than have just finished, so that any surplus shrinks. Evicting all of it at once would block the
+      // event loop.
       if (isTooLarge || !this.#canDefer(applied))
         this.#evict(Math.max(timersPerCheck, this.#newCount) + timersPerCheck);
       this.#newCount = 0;
@@ -128,7 +135,10 @@ export class FinishedTimers {
     );
   }
 
-  /** Due work takes priority as long as the number of timers isn't growing, so that a burst of jobs doesn't wait for eviction. */
+  /**
+   * Due work takes priority as long as the number of timers isn't growing, so that a burst of jobs doesn't wait for
+   * eviction.
+   */
   #canDefer(applied: Applied): boolean {
     const { timers, evictable, limits } = this.#state;
     const hasRoom = timers.size <= this.#remainingCount && evictable.size < deferralFactor * limits.maxEvictable;
@@ -136,8 +146,8 @@ export class FinishedTimers {
   }
 
   /**
-   * Evicts jobs older than `history.age`, and frees the IDs whose rows the history has pruned. Only the leader calls this, and its records
-   * keep all nodes in agreement.
+   * Evicts jobs older than `history.age`, and frees the IDs whose rows the history has pruned. Only the leader calls
+   * this, and its records keep all nodes in agreement.
    */
   syncWithHistory(): void {
     if (!this.#logWriter.isWritable) return;
@@ -168,7 +178,10 @@ export class FinishedTimers {
     return Math.max(this.#nextExpiryAtMs, this.#lastExpiryScanAtMs + minExpiryIntervalMs);
   }
 
-  /** Drops the jobs that have passed their own `history.age`, which may be long before the history is next pruned. Leader only. */
+  /**
+   * Drops the jobs that have passed their own `history.age`, which may be long before the history is next pruned.
+   * Leader only.
+   */
   expire(nowMs: number): void {
     this.#lastExpiryScanAtMs = Math.min(this.#lastExpiryScanAtMs, nowMs);
     if (this.#nextExpiryAtMs > nowMs || this.nextWakeMs() > nowMs) return;
@@ -193,7 +206,10 @@ export class FinishedTimers {
     this.#proposeEviction(expired.filter((index) => !this.#hasFinishTime(index)));
   }
 
-  /** Returns the earliest time at which a finished job may be past its own `history.age`, or Infinity if `expire` must leave it alone. */
+  /**
+   * Returns the earliest time at which a finished job may be past its own `history.age`, or Infinity if `expire` must
+   * leave it alone.
+   */
   #ownExpiryOf(timerIndex: number): number {
     const { evictable } = this.#state;
     const ageMs = evictable.has(timerIndex) ? this.#state.definitionOf(timerIndex).history?.ageMs : undefined;
@@ -213,7 +229,10 @@ export class FinishedTimers {
     );
   }
 
-  /** Whether `lastFinishedAtMs` is when the job finished. It isn't for one that was cancelled or missed before it started. */
+  /**
+   * Whether `lastFinishedAtMs` is when the job finished. It isn't for one that was cancelled or missed before it
+   * started.
+   */
   #hasFinishTime(timerIndex: number): boolean {
     const outcome = this.#state.timers.lastOutcome.get(timerIndex);
     return outcome === outcomeCode("SUCCEEDED") || outcome === outcomeCode("DEAD");
@@ -235,7 +254,8 @@ export class FinishedTimers {
       // `expire` handles these.
       if (this.#ownExpiryOf(timerIndex) !== Number.POSITIVE_INFINITY) continue;
 
-      // This is too early for a job that never ran, which is harmless: it can be restored for as long as the history has its row.
+      // This is too early for a job that never ran, which is harmless: it can be restored for as long as the history
+      // has its row.
       const finishedAtMs = this.#finishedAtMs(timerIndex);
       if (finishedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
 
@@ -246,13 +266,19 @@ export class FinishedTimers {
     return expired;
   }
 
-  /** Whether a finished timer has to stay in the state: it's a declared job, or it has an edit that the history doesn't have. */
+  /**
+   * Whether a finished timer has to stay in the state: it's a declared job, or it has an edit that the history doesn't
+   * have.
+   */
   #mustRetain(timerIndex: number): boolean {
     const { timers, evictable } = this.#state;
     return timers.revision.get(timerIndex) > (evictable.get(timerIndex) ?? 0) || this.#isDeclaredJob(timerIndex);
   }
 
-  /** A declared job is never evicted and never expires, because the next startup would run it again once its ID was free. */
+  /**
+   * A declared job is never evicted and never expires, because the next startup would run it again once its ID was
+   * free.
+   */
   #isDeclaredJob(timerIndex: number): boolean {
     return this.#state.timers.declaredTime.get(timerIndex) !== 0 && this.#state.isJob(timerIndex);
   }
@@ -264,9 +290,9 @@ export class FinishedTimers {
   }
 
   /**
-   * Restores an evicted timer to the state. Call it before any change by ID. Returns undefined in the common case that there's nothing to
-   * do, and resolves to false if the history no longer has the timer. Rejects like `readEvictedTimer`, or if the log isn't accepting
-   * changes.
+   * Restores an evicted timer to the state. Call it before any change by ID. Returns undefined in the common case that
+   * there's nothing to do, and resolves to false if the history no longer has the timer. Rejects like
+   * `readEvictedTimer`, or if the log isn't accepting changes.
    *
    * If you've just read the timer, pass it as `viewed` to avoid a second read.
    */
@@ -348,7 +374,9 @@ export class FinishedTimers {
     this.#evicting = { timers, settled };
   }
 
-  /** Returns the oldest `count` surplus timers. A burst leaves many more than that, so one scan serves several calls. */
+  /**
+   * Returns the oldest `count` surplus timers. A burst leaves many more than that, so one scan serves several calls.
+   */
   #takeSurplus(count: number): number[] {
     const { evictable, recordCount } = this.#state;
     const { timerIndexes, untilRecord } = this.#lastScan;
@@ -367,8 +395,8 @@ export class FinishedTimers {
   }
 
   /**
-   * Returns the indexes of the finished timers beyond the retention limits, oldest last. Dead, missed, and cancelled timers have their own
-   * limits, so that successful jobs don't crowd them out.
+   * Returns the indexes of the finished timers beyond the retention limits, oldest last. Dead, missed, and cancelled
+   * timers have their own limits, so that successful jobs don't crowd them out.
    */
   #findSurplus(): number[] {
     const { timers, evictable, limits } = this.#state;

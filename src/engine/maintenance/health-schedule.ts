@@ -1,6 +1,7 @@
 /**
- * Decides when the leader runs its health checks, which are in `api/health`. They run every 30 seconds while there's activity: a write, a
- * change of handlers, or work coming due. After that, they back off if time alone could still change the verdict, and otherwise they rest.
+ * Decides when the leader runs its health checks, which are in `api/health`. They run every 30 seconds while there's
+ * activity: a write, a change of handlers, or work coming due. After that, they back off if time alone could still
+ * change the verdict, and otherwise they rest.
  */
 
 import type { Clock } from "../../ports.ts";
@@ -16,7 +17,9 @@ export interface HealthOutlook {
 const intervalMs = 30_000;
 /** Without activity, the interval is this share of the time since the last activity. */
 const backoffShare = 0.25;
-/** A disk can fill up without any activity. A virtual clock has no such limits, so that a test can skip a year cheaply. */
+/**
+ * A disk can fill up without any activity. A virtual clock has no such limits, so that a test can skip a year cheaply.
+ */
 const maxIntervalMs = { busy: 60_000, idle: 300_000 };
 
 /** Runs one round of checks at a time. Times are monotonic. */

@@ -1,8 +1,10 @@
 /**
- * Prevents a copy of the data, such as a backup restored on staging, from calling the original's webhooks and heartbeat URLs.
+ * Prevents a copy of the data, such as a backup restored on staging, from calling the original's webhooks and heartbeat
+ * URLs.
  *
- * The copy's first leader removes what it inherited, with ordinary records. Whatever the application or its configuration declares on
- * the copy then counts as new, so production gets its hooks back when it starts from a backup.
+ * The copy's first leader removes what it inherited, with ordinary records. Whatever the application or its
+ * configuration declares on the copy then counts as new, so production gets its hooks back when it starts from a
+ * backup.
  */
 
 import { isEnvReference } from "../../core/model/definition.ts";
@@ -32,7 +34,9 @@ interface RemovalDeps {
 
 const maxLoggedTimers = 20;
 
-/** Proposes the removals, and claims the data once all of them are durable. Call it before the leader starts any run. */
+/**
+ * Proposes the removals, and claims the data once all of them are durable. Call it before the leader starts any run.
+ */
 export function removeInheritedHooks(
   logWriter: LogWriter,
   origin: DataOrigin,

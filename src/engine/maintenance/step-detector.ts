@@ -12,14 +12,20 @@ export interface ClockStep {
 const minStepMs = 1_000;
 const noStep: ClockStep = { stepMs: 0, correctionMs: 0 };
 
-/** Detects clock steps. The uptime counts a suspend and the monotonic clock doesn't, which tells a suspend from a clock that was set. */
+/**
+ * Detects clock steps. The uptime counts a suspend and the monotonic clock doesn't, which tells a suspend from a clock
+ * that was set.
+ */
 export class StepDetector {
   /** Wall time minus monotonic time, as last read. */
   offsetMs: number;
   readonly #clock: Clock;
   /** Uptime minus monotonic time, as of the last step. Reading the uptime is too slow to do on every call. */
   #suspendedMs: number;
-  /** The sum of small steps back. Making up for them isn't a correction, or a clock that wobbles would keep extending delays. */
+  /**
+   * The sum of small steps back. Making up for them isn't a correction, or a clock that wobbles would keep extending
+   * delays.
+   */
   #setBackMs = 0;
 
   constructor(clock: Clock) {

@@ -1,8 +1,8 @@
 /**
  * Chooses the process for a job: this one, or an attached app.
  *
- * The scheduler first picks a lane for all processes together, and only then a process for that lane. A job therefore costs one pass over
- * the routes and one over the processes, rather than a pass over every route of every process.
+ * The scheduler first picks a lane for all processes together, and only then a process for that lane. A job therefore
+ * costs one pass over the routes and one over the processes, rather than a pass over every route of every process.
  */
 
 import type { App } from "../execution/app.ts";

@@ -1,13 +1,15 @@
 /**
  * Keeps a job that crashes its process from using up its neighbors' `maxInterruptions`.
  *
- * A crash interrupts every handler in the process, and nothing says which one caused it. After repeated crashes, those runs are
- * **suspects**, and each process starts them one at a time. The healthy ones finish, and only the culprit is interrupted again.
+ * A crash interrupts every handler in the process, and nothing says which one caused it. After repeated crashes, those
+ * runs are **suspects**, and each process starts them one at a time. The healthy ones finish, and only the culprit is
+ * interrupted again.
  *
- * A suspect's **probation** is how long it keeps the others waiting. It's limited, so that a long job can't block them for good, and it
- * doubles with each crash, so that a culprit that's slow to crash still ends up alone.
+ * A suspect's **probation** is how long it keeps the others waiting. It's limited, so that a long job can't block them
+ * for good, and it doubles with each crash, so that a culprit that's slow to crash still ends up alone.
  *
- * A run that wouldn't survive another crash is also kept apart from those that have only been through one, so they get a probation too.
+ * A run that wouldn't survive another crash is also kept apart from those that have only been through one, so they get
+ * a probation too.
  */
 
 import { isHandlerTarget } from "../../core/model/definition.ts";
@@ -65,8 +67,8 @@ export class CrashSuspects {
   }
 
   /**
-   * Whether a worker (or this process, for 0) has a run on probation, optionally one that matches. One that's waiting for another job, or
-   * hangs, doesn't count.
+   * Whether a worker (or this process, for 0) has a run on probation, optionally one that matches. One that's waiting
+   * for another job, or hangs, doesn't count.
    */
   isRunningIn(worker: number, matches?: (crashes: Crashes) => boolean): boolean {
     if (this.#probations.size === 0) return false;
@@ -78,7 +80,10 @@ export class CrashSuspects {
     return false;
   }
 
-  /** Whether a worker has to leave a lane's first job waiting, because of a probation or so as not to overtake such a job in its group. */
+  /**
+   * Whether a worker has to leave a lane's first job waiting, because of a probation or so as not to overtake such a
+   * job in its group.
+   */
   blocks(lane: Lane, worker: number): boolean {
     if (!this.isRunningIn(worker)) return false;
 
@@ -105,7 +110,9 @@ export class CrashSuspects {
     return firstMs;
   }
 
-  /** Returns undefined unless the run is a handler's, has been through a crash, and had its last attempt interrupted. */
+  /**
+   * Returns undefined unless the run is a handler's, has been through a crash, and had its last attempt interrupted.
+   */
   #crashesOf(run: Run | undefined): Crashes | undefined {
     if (run === undefined || chargedInterruptionsOf(run) === 0 || run.isSnoozed) return undefined;
 

@@ -89,7 +89,10 @@ export function closedProcessGates({ router, slots }: Gates, queue: QueueState, 
   );
 }
 
-/** Returns the queues in which a limit is used up by handlers that are all waiting in `finished()` for jobs that need the same limit. */
+/**
+ * Returns the queues in which a limit is used up by handlers that are all waiting in `finished()` for jobs that need
+ * the same limit.
+ */
 export function findDeadlocks({ router, lanes, slots }: Gates, { timers, runs }: State): Set<QueueState> {
   const waitingCounts = new Map<QueueState | GroupState, number>();
   const isUsedUp = (holder: QueueState | GroupState): boolean => {

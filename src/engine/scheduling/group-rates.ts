@@ -1,6 +1,6 @@
 /**
- * The `groupRate` gate. Each group with a recent start has a `RateWindow`, and one heap says when each window next reopens or can be
- * dropped, so a waiting group takes no CPU and an idle one no memory. All times are monotonic.
+ * The `groupRate` gate. Each group with a recent start has a `RateWindow`, and one heap says when each window next
+ * reopens or can be dropped, so a waiting group takes no CPU and an idle one no memory. All times are monotonic.
  */
 
 import { isSameRate, type Queue, type Rate } from "../../core/policy/queue.ts";

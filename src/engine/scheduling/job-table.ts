@@ -1,4 +1,7 @@
-/** The jobs that are in lanes. A million may be waiting, so each is a row in a set of columns, identified by a positive integer. */
+/**
+ * The jobs that are in lanes. A million may be waiting, so each is a row in a set of columns, identified by a positive
+ * integer.
+ */
 
 import type { Run } from "../../core/model/run.ts";
 import { PairingHeaps } from "../../core/plan/pairing-heaps.ts";

@@ -1,17 +1,17 @@
 /**
  * All due work waits in lanes, and `next` chooses among them.
  *
- * A **lane** holds one group's jobs for one route. A **route** identifies the executors that can run a job: it's a task name, or a
- * reserved name for other targets (see `TaskRouter`). An executor may have only some of a queue's tasks, or serve only one tenant, so lanes
- * are kept in nested heaps, and it never looks at work that it can't run:
+ * A **lane** holds one group's jobs for one route. A **route** identifies the executors that can run a job: it's a task
+ * name, or a reserved name for other targets (see `TaskRouter`). An executor may have only some of a queue's tasks, or
+ * serve only one tenant, so lanes are kept in nested heaps, and it never looks at work that it can't run:
  *
  *     RouteLanes ──▶ TenantLanes ──▶ Lane ──▶ jobs
  *         │                           │
  *         ▼                           ▼
  *     QueueState ◀─────────────── GroupState
  *
- * A lane is **closed** while it's paused or its group is paused, full, or at its rate. It then leaves the heaps, so its jobs delay nobody.
- * The gates that close a whole queue, or depend on the executor, are in `slots.ts`.
+ * A lane is **closed** while it's paused or its group is paused, full, or at its rate. It then leaves the heaps, so its
+ * jobs delay nobody. The gates that close a whole queue, or depend on the executor, are in `slots.ts`.
  *
  * Everything here is derived from the state, and rebuilt by each new leader.
  */
@@ -134,8 +134,8 @@ export class Lanes {
   }
 
   /**
-   * Returns the lane whose first job the executor should start next. Queues take turns, and `#isBefore` decides within a queue. `isOpen`
-   * only sees the best lane of each route in each queue.
+   * Returns the lane whose first job the executor should start next. Queues take turns, and `#isBefore` decides within
+   * a queue. `isOpen` only sees the best lane of each route in each queue.
    */
   next(executor: Executor, isOpen: (lane: Lane, executor: Executor) => boolean): Lane | undefined {
     if (this.#jobs.size === 0) return undefined;
@@ -163,7 +163,10 @@ export class Lanes {
     return queue === other.groupState.queue ? this.#isBefore(lane, other) : queue.turn < other.groupState.queue.turn;
   }
 
-  /** The order within a queue: the lowest priority number, then the group whose turn it is, then the job that was due first. */
+  /**
+   * The order within a queue: the lowest priority number, then the group whose turn it is, then the job that was due
+   * first.
+   */
   readonly #isBefore = (a: Lane, b: Lane): boolean => {
     const order = a.priority - b.priority || a.groupState.turn - b.groupState.turn;
     return order === 0 ? this.#jobs.isBefore(a.root, b.root) : order < 0;
@@ -240,7 +243,10 @@ export class Lanes {
     return !this.#isPaused(tenant, address) && (group === undefined || !isGroupFull(group));
   }
 
-  /** Counts an attempt in its group and queue, until `leave`. If `isNew`, both move to the back of the round-robin order. */
+  /**
+   * Counts an attempt in its group and queue, until `leave`. If `isNew`, both move to the back of the round-robin
+   * order.
+   */
   enter(address: LaneAddress, isNew: boolean): GroupState {
     const group = this.#groupFor(this.queueAt(address), address);
     group.runningCount += 1;
@@ -287,7 +293,10 @@ export class Lanes {
     }
   }
 
-  /** Rereads every queue's settings, moves the jobs whose queue or inherited priority has changed, and sweeps what's empty. */
+  /**
+   * Rereads every queue's settings, moves the jobs whose queue or inherited priority has changed, and sweeps what's
+   * empty.
+   */
   refresh(): void {
     const moved = new Set<TenantLanes>();
     const changed = new Set<QueueState>();

@@ -23,7 +23,9 @@ export interface OccurrenceDeps {
   readonly canRun: (timerIndex: number) => boolean;
 }
 
-/** What `take` did: nothing yet, proposed a record that starts no run, or found an occurrence that the caller must run. */
+/**
+ * What `take` did: nothing yet, proposed a record that starts no run, or found an occurrence that the caller must run.
+ */
 export type TakeResult = "nothing" | "proposed" | DueRun;
 
 /** Applies the misfire and overlap policies to due occurrences. */
@@ -111,8 +113,8 @@ export class Occurrences {
 // The overlap policy: how an unfinished run affects its timer's next occurrence and other runs.
 
 /**
- * Whether an unfinished run delays the timer's next occurrence, due at `dueMs`. An occurrence that was due before the run started doesn't
- * count as overlapping it.
+ * Whether an unfinished run delays the timer's next occurrence, due at `dueMs`. An occurrence that was due before the
+ * run started doesn't count as overlapping it.
  */
 export function isDelayedByRun(state: State, timerIndex: number, definition: TimerDefinition, dueMs: number): boolean {
   const { timers } = state;
@@ -122,7 +124,10 @@ export function isDelayedByRun(state: State, timerIndex: number, definition: Tim
   return !hasTimerCapacity(state, timerIndex, definition);
 }
 
-/** Returns the time up to which occurrences from `dueMs` on overlap another run and are skipped, or an earlier time if none does. */
+/**
+ * Returns the time up to which occurrences from `dueMs` on overlap another run and are skipped, or an earlier time if
+ * none does.
+ */
 function overlapsUntilMs(
   state: State,
   timerIndex: number,
@@ -151,7 +156,10 @@ function busyUntilMs(state: State, timerIndex: number, dueMs: number, nowMs: num
   return dueMs < timers.lastDueAtMs.get(timerIndex) ? -1 : Math.min(nowMs, timers.busyUntilMs.get(timerIndex));
 }
 
-/** Whether the timer's other runs allow a waiting or retrying run to start. `startingCount` is how many of them are about to start. */
+/**
+ * Whether the timer's other runs allow a waiting or retrying run to start. `startingCount` is how many of them are
+ * about to start.
+ */
 export function overlapAllowsStart(state: State, run: Run, startingCount: number): boolean {
   const { timers } = state;
   const { timerIndex } = run;

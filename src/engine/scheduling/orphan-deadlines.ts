@@ -1,6 +1,6 @@
 /**
- * How long a timer with no callback has left to get one before it's orphaned. All timers share one deadline after startup, and an
- * individual timer gets its own when its runner goes away. Times are monotonic.
+ * How long a timer with no callback has left to get one before it's orphaned. All timers share one deadline after
+ * startup, and an individual timer gets its own when its runner goes away. Times are monotonic.
  */
 
 import { DueQueue } from "../../core/plan/due-queue.ts";
@@ -41,7 +41,10 @@ export class OrphanDeadlines {
     this.#deadlines.remove(timerIndex);
   }
 
-  /** Suspends all deadlines while we wait for a process that will execute the timers. Afterward, each gets its full duration again. */
+  /**
+   * Suspends all deadlines while we wait for a process that will execute the timers. Afterward, each gets its full
+   * duration again.
+   */
   suspendOrphaning(isSuspended: boolean): void {
     if (isSuspended) this.#notBeforeMs = Number.POSITIVE_INFINITY;
     else if (this.isSuspended) this.#notBeforeMs = this.#newDeadlineMs();
@@ -58,7 +61,10 @@ export class OrphanDeadlines {
     return Math.max(this.#notBeforeMs, firstMs);
   }
 
-  /** Removes and returns a deadline that has passed at `monotonicMs`: `"all"` or a timer index. Returns undefined if there's none. */
+  /**
+   * Removes and returns a deadline that has passed at `monotonicMs`: `"all"` or a timer index. Returns undefined if
+   * there's none.
+   */
   takeExpired(monotonicMs: number): "all" | number | undefined {
     if (this.nextDeadlineMs() > monotonicMs) return undefined;
     if (this.#sharedDeadlineMs === undefined || this.#sharedDeadlineMs > monotonicMs) return this.#deadlines.pop();

@@ -1,17 +1,20 @@
 /**
  * Prefetching keeps slots busy when jobs finish faster than the log can commit.
  *
- * An attempt can't execute until its start record is durable, so a freed slot would otherwise sit idle for a full log write. The scheduler
- * commits more starts than there are slots, and this module buffers the surplus until a slot frees up.
+ * An attempt can't execute until its start record is durable, so a freed slot would otherwise sit idle for a full log
+ * write. The scheduler commits more starts than there are slots, and this module buffers the surplus until a slot frees
+ * up.
  *
- * The trade-off is that the log already shows a buffered job as running. No other process can claim it, and a crash counts as an
- * interruption even though its handler was never called. To bound the delay, we release the whole buffer back to the queue once its oldest
- * job has waited `maxPrefetchWaitMs`. Releasing a job doesn't use up an attempt.
+ * The trade-off is that the log already shows a buffered job as running. No other process can claim it, and a crash
+ * counts as an interruption even though its handler was never called. To bound the delay, we release the whole buffer
+ * back to the queue once its oldest job has waited `maxPrefetchWaitMs`. Releasing a job doesn't use up an attempt.
  *
- * Each pool of slots has its own buffer and depth, so a full or slow queue with a `concurrency` doesn't affect the others.
+ * Each pool of slots has its own buffer and depth, so a full or slow queue with a `concurrency` doesn't affect the
+ * others.
  *
- * An attached app buffers its own jobs (`runtime/attached/app-slots.ts`), so that a freed slot doesn't wait for a round trip either. We can
- * only ask for those back, and a recalled job counts as running until it's released, because the app may have started it.
+ * An attached app buffers its own jobs (`runtime/attached/app-slots.ts`), so that a freed slot doesn't wait for a round
+ * trip either. We can only ask for those back, and a recalled job counts as running until it's released, because the
+ * app may have started it.
  *
  * In this file, "job" means any run that passes `canPrefetch`.
  */
@@ -28,7 +31,10 @@ import type { LogWriter } from "../log-writer.ts";
 import { maxPrefetchDepth, type Pool, type Pools, type Slot } from "./slot.ts";
 import type { Slots } from "./slots.ts";
 
-/** How much `Pool.maxDepth` recovers with each finished job. It's slow, so that few jobs are released for each one that runs. */
+/**
+ * How much `Pool.maxDepth` recovers with each finished job. It's slow, so that few jobs are released for each one that
+ * runs.
+ */
 const depthPerJob = 1 / 16;
 /** Prefetched jobs tend to finish together, and then one entry copies all of their payloads into the history. */
 export const maxPrefetchBytes = 1 << 20;
@@ -37,8 +43,8 @@ export const dispatchBudgetMs = 5;
 /** How long the oldest job may stay buffered before the whole buffer is released. */
 export const maxPrefetchWaitMs = 100;
 /**
- * Jobs shorter than this tend to finish in bursts, so they get a minimum prefetch depth even on a fast disk. Longer jobs lose little by
- * waiting for a write.
+ * Jobs shorter than this tend to finish in bursts, so they get a minimum prefetch depth even on a fast disk. Longer
+ * jobs lose little by waiting for a write.
  */
 const shortJobMs = 25;
 /** That minimum depth: the fraction of slots that short jobs may free in a single event loop iteration. */
@@ -54,7 +60,10 @@ export function canPrefetch(definition: TimerDefinition): boolean {
   return kind === "task" || (kind === "callback" && (definition.overlap === "allow" || isOneShot(definition)));
 }
 
-/** Like `canPrefetch`, for one job. It must be below `maxInterruptions`, because a crash while it's buffered counts as one. */
+/**
+ * Like `canPrefetch`, for one job. It must be below `maxInterruptions`, because a crash while it's buffered counts as
+ * one.
+ */
 export function canPrefetchJob(definition: TimerDefinition, run: Run | undefined): boolean {
   const interruptions = run === undefined ? 0 : chargedInterruptionsOf(run);
   return canPrefetch(definition) && interruptions < maxInterruptionsOf(definition.retry);
@@ -66,11 +75,16 @@ export interface PrefetchDeps {
   readonly clock: Clock;
   readonly apps: AppRoster;
   readonly slots: () => Slots;
-  /** Checked when a start commits. If prefetching has been disabled since it was proposed, the job is released instead of buffered. */
+  /**
+   * Checked when a start commits. If prefetching has been disabled since it was proposed, the job is released instead
+   * of buffered.
+   */
   readonly canBuffer: () => boolean;
   /** Whether the run's timer is below its own concurrency limit. */
   readonly hasTimerSlot: (run: Run) => boolean;
-  /** Executes the job, which already has its slot. `monotonicMs` is the current time, passed along to save a clock read. */
+  /**
+   * Executes the job, which already has its slot. `monotonicMs` is the current time, passed along to save a clock read.
+   */
   readonly dispatch: (run: Run, monotonicMs: number) => void;
 }
 
@@ -122,8 +136,8 @@ export class PrefetchBuffer {
   }
 
   /**
-   * Returns how many starts to commit on top of `slots` in a pool: enough to keep them busy for one log write, or to refill them after a
-   * burst of short jobs, whichever is more. Jobs already in the buffer are not subtracted.
+   * Returns how many starts to commit on top of `slots` in a pool: enough to keep them busy for one log write, or to
+   * refill them after a burst of short jobs, whichever is more. Jobs already in the buffer are not subtracted.
    */
   targetDepth({ averageJobMs, maxDepth }: Pool, slots: number, app?: App): number {
     // An app that's blocked can't give jobs back, so it only gets those that it should get through quickly.
@@ -138,18 +152,24 @@ export class PrefetchBuffer {
     const { writeMs } = this.#deps.logWriter;
     if (app === undefined) return writeMs;
 
-    // Each hop may have to wait for the previous batch. The margin is spent in the buffer, so it has to stay well below the expiry.
+    // Each hop may have to wait for the previous batch. The margin is spent in the buffer, so it has to stay well below
+    // the expiry.
     const latencyMs = writeMs + app.roundTripMs;
     return latencyMs + Math.min(latencyMs, maxPrefetchWaitMs / 3);
   }
 
-  /** Whether a job should go through the buffer even though these pools have a slot for it, so that it doesn't overtake earlier jobs. */
+  /**
+   * Whether a job should go through the buffer even though these pools have a slot for it, so that it doesn't overtake
+   * earlier jobs.
+   */
   hasJobsAhead({ own, shared }: Pools): boolean {
     const pool = own.limit === Number.POSITIVE_INFINITY ? (shared ?? own) : own;
     return pool.prefetched > 0 && this.#releasing.size === 0 && this.targetDepth(pool, pool.limit) > 0;
   }
 
-  /** Whether these pools can take another job. They can't while jobs are being released, because it would overtake them. */
+  /**
+   * Whether these pools can take another job. They can't while jobs are being released, because it would overtake them.
+   */
   hasCredit({ own, shared }: Pools, app: App | undefined): boolean {
     if (app === undefined && this.#releasing.size > 0) return false;
     return (shared === undefined || this.hasCreditIn(shared, app)) && this.hasCreditIn(own, app);
@@ -184,7 +204,10 @@ export class PrefetchBuffer {
     buffer.set(run.token, { run, slot, pool, bufferedAtMs: this.#entryAppliedAtMs });
   }
 
-  /** Call once the log no longer shows the job as running, either because its release committed or because another record ended it. */
+  /**
+   * Call once the log no longer shows the job as running, either because its release committed or because another
+   * record ended it.
+   */
   remove(run: Run): void {
     const job = this.#find(run);
     if (job !== undefined) this.#take(job);
@@ -204,8 +227,8 @@ export class PrefetchBuffer {
 
   /** Executes buffered jobs until none has a free slot, yielding to the event loop every `dispatchBudgetMs`. */
   dispatch(): void {
-    // A synchronous handler finishes during the call that starts it, which reenters this method. Hundreds of nested calls would overflow
-    // the stack.
+    // A synchronous handler finishes during the call that starts it, which reenters this method. Hundreds of nested
+    // calls would overflow the stack.
     if (this.#isDispatching || this.#isPaused || this.#buffers.size === 0) return;
 
     this.#isDispatching = true;
@@ -216,7 +239,8 @@ export class PrefetchBuffer {
 
       const { run, slot, pool } = job;
       this.#take(job);
-      // A pool's attempts must start in fencing token order. A job that was overtaken goes back to its lane to get a new token.
+      // A pool's attempts must start in fencing token order. A job that was overtaken goes back to its lane to get a
+      // new token.
       if (run.token < pool.lastToken) this.#proposeRelease(run, slot);
       else {
         slot.setPrefetched(false);
@@ -267,11 +291,15 @@ export class PrefetchBuffer {
     }
   }
 
-  /** Call when a job has waited too long. Recalls its whole pool, including the starts that are being written, which would overtake it. */
+  /**
+   * Call when a job has waited too long. Recalls its whole pool, including the starts that are being written, which
+   * would overtake it.
+   */
   onExpired({ pool, shared }: Slot): void {
     if (pool === undefined) return;
 
-    // Jobs have slowed down, so the averages are stale. Discarding them turns prefetching off until the next job finishes.
+    // Jobs have slowed down, so the averages are stale. Discarding them turns prefetching off until the next job
+    // finishes.
     for (const each of new Set([pool, shared?.hasIdleSlot === false ? shared : pool])) {
       each.averageJobMs = Number.POSITIVE_INFINITY;
       each.maxDepth /= 2;
@@ -285,7 +313,10 @@ export class PrefetchBuffer {
     for (const { run } of this.#all()) this.#release(run);
   }
 
-  /** Recalls every job and calls `action`. Until it settles, nothing is prefetched, so a job that counts as waiting is so in the log too. */
+  /**
+   * Recalls every job and calls `action`. Until it settles, nothing is prefetched, so a job that counts as waiting is
+   * so in the log too.
+   */
   async whileDisabled<Result>(action: () => Promise<Result>): Promise<Result> {
     const { logWriter, apps, slots } = this.#deps;
     this.#disabledCount += 1;
@@ -314,7 +345,10 @@ export class PrefetchBuffer {
     this.recall([...this.#deps.slots().values()]);
   }
 
-  /** Sends the prefetched jobs among these back to their lanes, from any process, even if their starts haven't committed yet. */
+  /**
+   * Sends the prefetched jobs among these back to their lanes, from any process, even if their starts haven't committed
+   * yet.
+   */
   recall(slots: readonly Slot[]): void {
     const inApps: Run[] = [];
     for (const slot of slots) {
@@ -368,7 +402,10 @@ export class PrefetchBuffer {
   }
 }
 
-/** Limits how long jobs keep starting. A slice spans calls, because async handlers can start one another without ever yielding. */
+/**
+ * Limits how long jobs keep starting. A slice spans calls, because async handlers can start one another without ever
+ * yielding.
+ */
 export class TimeSlice {
   readonly #clock: Clock;
   readonly #onNext: () => void;

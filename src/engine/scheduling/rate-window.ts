@@ -1,17 +1,23 @@
 /**
- * The recent starts of a queue or a group. They're timed on the monotonic clock, so wall clock changes have no effect. They're also in the
- * log, from which the next leader picks up the count.
+ * The recent starts of a queue or a group. They're timed on the monotonic clock, so wall clock changes have no effect.
+ * They're also in the log, from which the next leader picks up the count.
  *
- * A start counts from when its handler is called, which on a slow disk or in a busy process can be long after it's proposed. Until then,
- * it has a provisional time in the future.
+ * A start counts from when its handler is called, which on a slow disk or in a busy process can be long after it's
+ * proposed. Until then, it has a provisional time in the future.
  */
 
 import type { Rate } from "../../core/policy/queue.ts";
 
-/** An unconfirmed start is assumed to have happened after this long, so that a suspended process can't block a queue forever. */
+/**
+ * An unconfirmed start is assumed to have happened after this long, so that a suspended process can't block a queue
+ * forever.
+ */
 export const unconfirmedMs = 10_000;
 
-/** A start that's confirmed within this long of its claim isn't worth another write, so the next leader counts it from the claim. */
+/**
+ * A start that's confirmed within this long of its claim isn't worth another write, so the next leader counts it from
+ * the claim.
+ */
 export const maxUnloggedDelayMs = 50;
 
 /** Call once, with the monotonic time at which an attempt really started, or undefined if it didn't. */

@@ -49,7 +49,10 @@ export class Recurrences {
     return this.#compile(id, schedule);
   }
 
-  /** Returns undefined for a zone that this process doesn't know, such as one that a node with newer time zone data accepted. */
+  /**
+   * Returns undefined for a zone that this process doesn't know, such as one that a node with newer time zone data
+   * accepted.
+   */
   findZone(name: string): Zone | undefined {
     try {
       return this.#zones.get(name);

@@ -1,4 +1,7 @@
-/** Holds runs that aren't ready for dispatch (see `lanes.ts`), because they're backing off or are behind another run of the same timer. */
+/**
+ * Holds runs that aren't ready for dispatch (see `lanes.ts`), because they're backing off or are behind another run of
+ * the same timer.
+ */
 
 import type { Run } from "../../core/model/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
@@ -38,7 +41,10 @@ export class DueRunQueue {
   }
 }
 
-/** Due runs that their own timer is holding back. Each timer's retries come first, followed by its other runs in creation order. */
+/**
+ * Due runs that their own timer is holding back. Each timer's retries come first, followed by its other runs in
+ * creation order.
+ */
 export class BlockedRuns {
   readonly #byTimer = new ChurnMap<number, DueRunQueue>();
 

@@ -8,8 +8,8 @@
  * - An **executor** starts the first job of its best lane whose gates are all open (`starter.ts` and `slots.ts`).
  * - A **gate** is a condition that can block a start, such as a concurrency limit or a rate limit.
  *
- * A due timer stays a timer until an executor takes it. Its overdue occurrences therefore share one lane entry, and the misfire policy is
- * applied when the work is taken.
+ * A due timer stays a timer until an executor takes it. Its overdue occurrences therefore share one lane entry, and the
+ * misfire policy is applied when the work is taken.
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
@@ -32,7 +32,10 @@ import { WaitReasons } from "./wait-reasons.ts";
 
 const memoryDelay = "retrying jobs are using all of the available memory";
 
-/** Why a timer's runs aren't starting: no process can execute it, or a due run is waiting on a worker, slot, limit, or pause. */
+/**
+ * Why a timer's runs aren't starting: no process can execute it, or a due run is waiting on a worker, slot, limit, or
+ * pause.
+ */
 export type BlockedReason = "orphaned" | "unclaimed" | undefined;
 
 /** Starts due work, for one leader's term. */
@@ -83,8 +86,8 @@ export class Scheduler implements SchedulerParts {
   }
 
   /**
-   * Moves the work that's due at `nowMs` into its lanes, and starts as much as the limits allow. If it yields before it's done,
-   * `nextWakeMs` is in the past.
+   * Moves the work that's due at `nowMs` into its lanes, and starts as much as the limits allow. If it yields before
+   * it's done, `nextWakeMs` is in the past.
    */
   pump(nowMs: number): void {
     if (!this.#canStart()) return;
@@ -108,7 +111,10 @@ export class Scheduler implements SchedulerParts {
     if (!this.timeline.hasNewWork) this.#deferRemaining(nowMs, monotonicMs);
   }
 
-  /** Offers the jobs that are still waiting to the workers, and works out when a rate limit or a probation next allows a start. */
+  /**
+   * Offers the jobs that are still waiting to the workers, and works out when a rate limit or a probation next allows a
+   * start.
+   */
   #deferRemaining(nowMs: number, monotonicMs: number): void {
     this.#gateOpensAtMs = this.slots.suspects.nextDeadlineMs();
     for (const lanes of this.lanes.routes()) {
@@ -119,7 +125,10 @@ export class Scheduler implements SchedulerParts {
     }
   }
 
-  /** Whether runs can start. After a rejected write, the records still missing from the log must go first, especially `RUNTIME_STARTED`. */
+  /**
+   * Whether runs can start. After a rejected write, the records still missing from the log must go first, especially
+   * `RUNTIME_STARTED`.
+   */
   #canStart(): boolean {
     const { logWriter, isClockInSync, isHistoryBehind } = this.#deps;
     return this.#isOpen && logWriter.isWritable && isClockInSync() && !isHistoryBehind();
@@ -184,7 +193,10 @@ export class Scheduler implements SchedulerParts {
     this.#deps.prefetch.recallAll();
   }
 
-  /** Call when a group with this name is paused or resumed. Handlers may do that often, so it doesn't disturb the other groups. */
+  /**
+   * Call when a group with this name is paused or resumed. Handlers may do that often, so it doesn't disturb the other
+   * groups.
+   */
   onGroupPauseChanged(group: string): void {
     this.lanes.onPauseChanged(group);
 
@@ -238,7 +250,10 @@ export class Scheduler implements SchedulerParts {
     return this.timeline.hasNewWork ? 0 : Math.min(this.timeline.nextDueMs, this.#nextResumeAtMs());
   }
 
-  /** Returns the monotonic time at which a rate limit or a probation next lets a job start, or Infinity if none is waiting for that. */
+  /**
+   * Returns the monotonic time at which a rate limit or a probation next lets a job start, or Infinity if none is
+   * waiting for that.
+   */
   nextGateOpensAtMs(): number {
     return this.#canStart() ? Math.min(this.#gateOpensAtMs, this.#groupRates.nextCheckMs) : Number.POSITIVE_INFINITY;
   }
@@ -248,7 +263,10 @@ export class Scheduler implements SchedulerParts {
     return this.#groupRates.bytes;
   }
 
-  /** Describes every closed gate between the timer's due work and its processes. Undefined if there's none, or no such work. */
+  /**
+   * Describes every closed gate between the timer's due work and its processes. Undefined if there's none, or no such
+   * work.
+   */
   delayedBy(timerIndex: number): string | undefined {
     const dependent = this.#state.dependencies.get(timerIndex);
     if (dependent?.phase === "blocked")

@@ -22,7 +22,10 @@ export class Pool {
   /** The payload sizes of the attempts in `used`, and of those in `prefetched`. */
   payloadBytes = 0;
   prefetchedBytes = 0;
-  /** An exponential moving average, for `PrefetchBuffer`. Infinity means there is no sample, which turns prefetching off. */
+  /**
+   * An exponential moving average, for `PrefetchBuffer`. Infinity means there is no sample, which turns prefetching
+   * off.
+   */
   averageJobMs = Number.POSITIVE_INFINITY;
   /** Halves when prefetched jobs expire, and recovers as jobs finish. */
   maxDepth = maxPrefetchDepth;
@@ -47,7 +50,10 @@ export class Pool {
 export interface Pools {
   /** Unlimited if the queue has no `concurrency` in this process. */
   readonly own: Pool;
-  /** Undefined if the queue stays out of the shared pool, and for an HTTP worker, which only asks for work that it has room for. */
+  /**
+   * Undefined if the queue stays out of the shared pool, and for an HTTP worker, which only asks for work that it has
+   * room for.
+   */
   shared: Pool | undefined;
 }
 

@@ -1,11 +1,13 @@
 /**
  * Counts attempts against every limit, and tells the scheduler which limit keeps an executor from starting another.
  *
- * An attempt holds a **slot** from when its start is proposed until it has a result. The slot counts in its group, in its queue, and in
- * two **pools** of its process: the queue's own, and the one that all queues share. A queue with a `concurrency` stays out of the shared
- * pool, unless the process was given a `concurrency` too, which makes that a ceiling.
+ * An attempt holds a **slot** from when its start is proposed until it has a result. The slot counts in its group, in
+ * its queue, and in two **pools** of its process: the queue's own, and the one that all queues share. A queue with a
+ * `concurrency` stays out of the shared pool, unless the process was given a `concurrency` too, which makes that a
+ * ceiling.
  *
- * None of this is stored. A new leader derives the slots from the running runs in the log, so they can't leak or be granted twice.
+ * None of this is stored. A new leader derives the slots from the running runs in the log, so they can't leak or be
+ * granted twice.
  */
 
 import type { LogRecord } from "../../core/model/record.ts";
@@ -23,7 +25,10 @@ import { type ConfirmStart, RateWindow, unconfirmedMs } from "./rate-window.ts";
 import { noTimerIndex, Pool, type Pools, Slot } from "./slot.ts";
 import { isTaskRoute, type LaneAddress, slotlessRoute, type TaskRouter } from "./task-router.ts";
 
-/** A limit that closes a whole queue to an executor. `payloads` is the size of its running jobs, and `slots` is its shared pool. */
+/**
+ * A limit that closes a whole queue to an executor. `payloads` is the size of its running jobs, and `slots` is its
+ * shared pool.
+ */
 export type Gate = "globalConcurrency" | "rate" | "payloads" | "concurrency" | "slots";
 
 /** The dependencies of `Slots`. */
@@ -95,7 +100,10 @@ export class Slots {
     for (const slot of this.#byRunId.values()) if (slot.group !== undefined) yield slot;
   }
 
-  /** Returns the first gate that's closed to a worker (or this process, for 0), or undefined if it can start one of the queue's jobs. */
+  /**
+   * Returns the first gate that's closed to a worker (or this process, for 0), or undefined if it can start one of the
+   * queue's jobs.
+   */
   closedGate(queue: QueueState, worker: number): Gate | undefined {
     const gate = this.#firstClosedGate(queue, worker);
     if (gate !== undefined && gate !== "slots") queue.limitedAtMs = this.#deps.clock.nowMs();
@@ -149,7 +157,10 @@ export class Slots {
     return slot;
   }
 
-  /** Counts a start toward its queue's rate and its group's, as in `RateWindow.reserve`. Returns undefined if there's neither. */
+  /**
+   * Counts a start toward its queue's rate and its group's, as in `RateWindow.reserve`. Returns undefined if there's
+   * neither.
+   */
   #reserveRates({ queue: { config }, key }: GroupState, loggedAtMs?: number): ConfirmStart | undefined {
     const { clock, groupRates } = this.#deps;
     const inQueue = config.rate && this.#rateWindowOf(config.key).reserve(config.rate, clock.monotonicMs(), loggedAtMs);
@@ -160,7 +171,10 @@ export class Slots {
     return inQueue && inGroup ? confirmBoth(inQueue, inGroup) : (inQueue ?? inGroup);
   }
 
-  /** Passes a record's slot on to the run that it started, or frees it if there's none. Returns undefined if the record has no slot. */
+  /**
+   * Passes a record's slot on to the run that it started, or frees it if there's none. Returns undefined if the record
+   * has no slot.
+   */
   settle(record: LogRecord, run: Run | undefined): Slot | undefined {
     const slot = this.#proposed.get(record);
     if (slot === undefined) return undefined;
@@ -179,7 +193,10 @@ export class Slots {
     return slot;
   }
 
-  /** For a run whose start has just committed and counts toward a rate, returns the function to call once it really starts. */
+  /**
+   * For a run whose start has just committed and counts toward a rate, returns the function to call once it really
+   * starts.
+   */
   takeUnconfirmed(run: Run): ConfirmStart | undefined {
     const slot = this.#hasRates ? this.of(run) : undefined;
     const confirm = slot?.confirmStart;
@@ -187,7 +204,10 @@ export class Slots {
     return confirm;
   }
 
-  /** Like `takeUnconfirmed`, for an attempt that the previous leader sent to an app so recently that it may not have started yet. */
+  /**
+   * Like `takeUnconfirmed`, for an attempt that the previous leader sent to an app so recently that it may not have
+   * started yet.
+   */
   inheritUnconfirmed(run: Run): ConfirmStart | undefined {
     const { clock, apps } = this.#deps;
     const group = this.of(run)?.group;
@@ -222,7 +242,10 @@ export class Slots {
     return this.#awaiting;
   }
 
-  /** Sets `Slot.awaitedId`. A handler that stops waiting continues immediately, even if that overfills the shared pool for a while. */
+  /**
+   * Sets `Slot.awaitedId`. A handler that stops waiting continues immediately, even if that overfills the shared pool
+   * for a while.
+   */
   setAwaiting(run: Run, id: string | undefined): void {
     const slot = this.of(run);
     if (slot === undefined) return;
@@ -235,7 +258,10 @@ export class Slots {
     else this.#awaiting.add(slot);
   }
 
-  /** Frees a slot. This may precede the commit of its attempt's result, so that the next start can share an entry with it. */
+  /**
+   * Frees a slot. This may precede the commit of its attempt's result, so that the next start can share an entry with
+   * it.
+   */
   free(slot: Slot | undefined): void {
     if (slot?.group === undefined) return;
 
@@ -259,7 +285,10 @@ export class Slots {
     this.#isStale = true;
   }
 
-  /** Brings the lanes and limits up to date if necessary, and recounts every slot, since a task may have moved to another queue. */
+  /**
+   * Brings the lanes and limits up to date if necessary, and recounts every slot, since a task may have moved to
+   * another queue.
+   */
   refresh(): void {
     if (!this.#isStale && !this.#lanes.needsSweep) return;
 
@@ -296,8 +325,8 @@ export class Slots {
   #createPools(queue: QueueState, worker: number, own: Pool): Pools {
     const { apps, router, isConcurrencyCeiling } = this.#deps;
     const app = apps.byWorker(worker);
-    // The attempts that this process started under an earlier leader belong to an in-process app that takes no new work, so they count
-    // toward this process's pools.
+    // The attempts that this process started under an earlier leader belong to an in-process app that takes no new
+    // work, so they count toward this process's pools.
     if (app?.isOwn === true && app.state !== "ready") return this.poolsOf(queue, 0);
 
     own.limit = router.concurrencyOf(queue.config, worker) || Number.POSITIVE_INFINITY;

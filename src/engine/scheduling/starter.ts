@@ -29,11 +29,17 @@ import type { Timeline } from "./timeline.ts";
 
 /** How many jobs the scheduler may handle without starting them before it yields to the event loop. */
 export const maxStepsPerPump = 500;
-/** A payload uses up a step for each this many bytes, because starting its job decodes it, and missing it copies it into the history. */
+/**
+ * A payload uses up a step for each this many bytes, because starting its job decodes it, and missing it copies it into
+ * the history.
+ */
 const bytesPerStep = 8 * 1024;
 /** The approximate size of a `TIMER_OPTIONS_INHERITED` record. */
 const updateBytes = 256;
-/** After a restart, a prefetched job counts toward its `groupRate` even if it never ran, which would be costly with a longer window. */
+/**
+ * After a restart, a prefetched job counts toward its `groupRate` even if it never ran, which would be costly with a
+ * longer window.
+ */
 const maxPrefetchWindowMs = 60_000;
 
 /** Starts the work in the lanes, for one leader's term. */
@@ -44,14 +50,20 @@ export class Starter {
   readonly #timeline: Timeline;
   readonly #canStart: () => boolean;
   readonly #balancer: Balancer;
-  /** The lanes that no process could take in the current pass. Slots only fill up during a pass, so there's no need to ask again. */
+  /**
+   * The lanes that no process could take in the current pass. Slots only fill up during a pass, so there's no need to
+   * ask again.
+   */
   readonly #closedLanes = new Set<Lane>();
   /** Likewise, the `sharedKey` of each fleet whose shared pools are all full, which closes all of its lanes at once. */
   readonly #fullFleets = new Set<string | undefined>();
   /** The workers that stop prefetching for the current pass, because their next job needs a free slot. */
   readonly #reservedWorkers = new Set<number>();
   #remainingSteps = 0;
-  /** The most recent job that didn't start in the entry that created it, until it commits. Later jobs must not overtake it. */
+  /**
+   * The most recent job that didn't start in the entry that created it, until it commits. Later jobs must not overtake
+   * it.
+   */
   #lastWaitingJob: LogRecord | undefined;
 
   constructor(deps: SchedulerDeps, parts: SchedulerParts, timeline: Timeline, canStart: () => boolean) {
@@ -63,7 +75,10 @@ export class Starter {
     this.#balancer = new Balancer(deps.apps, parts.router, parts.slots);
   }
 
-  /** Starts as many jobs in this process and its apps as the limits allow. Returns false if it yielded before it was done. */
+  /**
+   * Starts as many jobs in this process and its apps as the limits allow. Returns false if it yielded before it was
+   * done.
+   */
   startAll(nowMs: number): boolean {
     this.#remainingSteps = maxStepsPerPump;
     while (this.#remainingSteps > 0 && this.#startNext(nowMs));
@@ -81,7 +96,10 @@ export class Starter {
     if (this.#reservedWorkers.size > 0) this.#reservedWorkers.clear();
   }
 
-  /** Starts and returns a worker's next job, or returns undefined if it has none. Call it inside `LogWriter.inSameEntry`. */
+  /**
+   * Starts and returns a worker's next job, or returns undefined if it has none. Call it inside
+   * `LogWriter.inSameEntry`.
+   */
   claim(worker: Executor, nowMs: number): Job | undefined {
     if (!this.#canStart() || this.#timeline.isArming) return undefined;
 
@@ -142,7 +160,10 @@ export class Starter {
       ? this.#isOpenTo(lane, candidate.executor)
       : lane.isNotification && this.#canOverfill(candidate, lane);
 
-  /** Hung jobs mustn't hold up the alert about them, so one of a queue's notifications at a time may start without a shared slot. */
+  /**
+   * Hung jobs mustn't hold up the alert about them, so one of a queue's notifications at a time may start without a
+   * shared slot.
+   */
   #canOverfill({ executor }: Candidate, { groupState }: Lane): boolean {
     return groupState.runningCount === 0 && this.#parts.slots.closedGate(groupState.queue, executor.worker) === "slots";
   }
@@ -177,7 +198,10 @@ export class Starter {
     return this.#balancer.fleetOf(route, groupState.queue).candidates;
   }
 
-  /** Chooses the process for a lane's first job. One that has rejected the job's payload is the last resort, so the lane keeps moving. */
+  /**
+   * Chooses the process for a lane's first job. One that has rejected the job's payload is the last resort, so the lane
+   * keeps moving.
+   */
   #candidateFor(lane: Lane): Candidate | undefined {
     const candidates = this.#candidatesOf(lane);
     if (candidates.length === 1) return candidates[0];
@@ -188,7 +212,10 @@ export class Starter {
     return (untried && this.#balancer.leastBusy(untried, canStart)) ?? this.#balancer.leastBusy(candidates, canStart);
   }
 
-  /** Starts the best job that a process has prefetch credit for, before it has a slot. Returns false if there's none. See `PrefetchBuffer`. */
+  /**
+   * Starts the best job that a process has prefetch credit for, before it has a slot. Returns false if there's none.
+   * See `PrefetchBuffer`.
+   */
   #prefetchNext(nowMs: number): boolean {
     const lane = this.#parts.lanes.next(this.#balancer.anyProcess, this.#hasCreditSomewhere);
     if (lane === undefined) return false;
@@ -216,12 +243,16 @@ export class Starter {
     const { app, executor } = candidate;
     if (!this.#deps.prefetch.hasCredit(candidate, app) || this.#reservedWorkers.has(executor.worker)) return false;
 
-    // A job that's only waiting for a shared slot is never passed over, or prefetched jobs would keep it from ever getting one.
+    // A job that's only waiting for a shared slot is never passed over, or prefetched jobs would keep it from ever
+    // getting one.
     const gate = this.#parts.slots.closedGate(lane.groupState.queue, executor.worker);
     return gate === "slots" || (gate === "concurrency" && this.#canPrefetchFirst(lane));
   };
 
-  /** Supervised apps share their slots with each other and this process, so none of them can tell on its own when one is free. */
+  /**
+   * Supervised apps share their slots with each other and this process, so none of them can tell on its own when one is
+   * free.
+   */
   #canPrefetchIn({ app, executor }: Candidate, lane: Lane): boolean {
     const sharesSlots = app?.isOwn ?? this.#candidatesOf(lane).some((other) => other.app?.isOwn);
     return !sharesSlots && !this.#parts.slots.suspects.isRunningIn(executor.worker);
@@ -236,7 +267,10 @@ export class Starter {
     return canPrefetchJob(this.#deps.defaults.of(timerIndex).definition, run);
   }
 
-  /** Takes a lane's first job. Returns whether an attempt is starting, which it isn't if the job was missed or its timer holds it back. */
+  /**
+   * Takes a lane's first job. Returns whether an attempt is starting, which it isn't if the job was missed or its timer
+   * holds it back.
+   */
   #start(lane: Lane, executor: Executor, nowMs: number, { isPrefetched }: { isPrefetched: boolean }): boolean {
     const { timerIndex, run } = this.#parts.lanes.peek(lane);
     this.#parts.lanes.remove(timerIndex, run);
@@ -354,7 +388,10 @@ export class Starter {
     return true;
   }
 
-  /** Returns the process in which a new run of the timer can start immediately, or undefined if it has to wait or targets a task. */
+  /**
+   * Returns the process in which a new run of the timer can start immediately, or undefined if it has to wait or
+   * targets a task.
+   */
   pickExecutorForNewRun(timerIndex: number): Executor | undefined {
     if (!this.#canStart() || !this.#deps.canRun(timerIndex) || this.#parts.router.taskOf(timerIndex) !== undefined)
       return undefined;
@@ -385,7 +422,9 @@ export class Starter {
     );
   }
 
-  /** Takes a slot for a start that the caller is about to propose, in the process that `pickExecutorForNewRun` returned. */
+  /**
+   * Takes a slot for a start that the caller is about to propose, in the process that `pickExecutorForNewRun` returned.
+   */
   reserveSlot(record: LogRecord, timerIndex: number, worker: number): void {
     const payloadBytes = payloadBytesOf(record) || this.#state.payloadBytesOf(timerIndex);
     this.#parts.slots.reserve(record, this.#parts.router.addressOf(timerIndex), timerIndex, worker, payloadBytes);

@@ -1,8 +1,10 @@
 /**
- * Works out where due work belongs: its queue, its group, and its **route**, which identifies the executors that can run it.
+ * Works out where due work belongs: its queue, its group, and its **route**, which identifies the executors that can
+ * run it.
  *
- * A task's route is its name. Other routes start with a null character, which no task name can: those for the callbacks that attached apps
- * have (see `callback-groups.ts`), `localRoute`, and `slotlessRoute`. All but the last share one unnamed queue.
+ * A task's route is its name. Other routes start with a null character, which no task name can: those for the callbacks
+ * that attached apps have (see `callback-groups.ts`), `localRoute`, and `slotlessRoute`. All but the last share one
+ * unnamed queue.
  */
 
 import type { GroupAddress } from "../../core/model/group.ts";
@@ -185,7 +187,10 @@ export class TaskRouter {
     return [...processes.map(({ worker }) => worker), ...workers];
   }
 
-  /** Whether no process has the timer's task, and no worker could provide it because this runtime doesn't accept workers. */
+  /**
+   * Whether no process has the timer's task, and no worker could provide it because this runtime doesn't accept
+   * workers.
+   */
   isOrphaned(timerIndex: number): boolean {
     if (this.#deps.signals.acceptsWorkers) return false;
     const task = this.taskOf(timerIndex);
@@ -196,8 +201,8 @@ export class TaskRouter {
 const noop = (): void => undefined;
 
 /**
- * Relays engine changes to the worker API, and outlives any one scheduler. Each signal has a single listener, which must not change
- * anything synchronously, because the engine may be mid-update.
+ * Relays engine changes to the worker API, and outlives any one scheduler. Each signal has a single listener, which
+ * must not change anything synchronously, because the engine may be mid-update.
  */
 export class WorkerSignals {
   /** The task has due jobs that neither this process nor an app has taken. */
@@ -208,7 +213,10 @@ export class WorkerSignals {
     return this.onJobsWaiting !== noop;
   }
 
-  /** One of the worker's leases expired. The worker counts as gone, even though a suspended process keeps its connections open. */
+  /**
+   * One of the worker's leases expired. The worker counts as gone, even though a suspended process keeps its
+   * connections open.
+   */
   onUnresponsive: (worker: number) => void = noop;
   /** This engine is no longer the leader. */
   onStepDown: () => void = noop;

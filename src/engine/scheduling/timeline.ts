@@ -1,8 +1,8 @@
 /**
  * Holds each timer and pending run on the timeline until it's due, and then moves it to a lane.
  *
- * Work that its own timer holds back is in neither place: the timer is paused or blocked, has no callback, is being changed, or is waiting
- * for one of its other runs. Whatever changes that must call `arm`.
+ * Work that its own timer holds back is in neither place: the timer is paused or blocked, has no callback, is being
+ * changed, or is waiting for one of its other runs. Whatever changes that must call `arm`.
  */
 
 import type { Outcome } from "../../core/apply/applied.ts";
@@ -26,10 +26,16 @@ import { localRoute } from "./task-router.ts";
 
 /** The smallest forward clock step that holds back one-time timers. See `onClockStep`. */
 const minSuspectStepMs = 3_600_000;
-/** Added to a run's ID to get its rank. Runs go before occurrences with the same due time, since they were taken from the lane earlier. */
+/**
+ * Added to a run's ID to get its rank. Runs go before occurrences with the same due time, since they were taken from
+ * the lane earlier.
+ */
 const runRankOffset = -(2 ** 53);
 
-/** Held jobs are let go once `BackPressure.runPressure` drops to this. Rearming them is slow, so it mustn't happen after every run. */
+/**
+ * Held jobs are let go once `BackPressure.runPressure` drops to this. Rearming them is slow, so it mustn't happen after
+ * every run.
+ */
 const resumePressure = 0.9;
 
 /** The largest backlog that `startArming` arms itself. */
@@ -83,7 +89,10 @@ export class Timeline {
     return this.#unarmed.from < this.#unarmed.to;
   }
 
-  /** The earliest due time on the timeline, or Infinity if it's empty. A timer that isn't armed yet could be due at any time. */
+  /**
+   * The earliest due time on the timeline, or Infinity if it's empty. A timer that isn't armed yet could be due at any
+   * time.
+   */
   get nextDueMs(): number {
     if (this.isArming) return 0;
     return Math.min(this.#timers.peekDueMs(), this.#retries.peekDueMs());
@@ -114,7 +123,10 @@ export class Timeline {
     for (let timerIndex = 0; timerIndex < this.#state.timers.indexCount; timerIndex++) this.arm(timerIndex);
   }
 
-  /** Like `armAll`, but leaves a large backlog to `advance`. Changes are accepted in the meantime, but nothing may start. */
+  /**
+   * Like `armAll`, but leaves a large backlog to `advance`. Changes are accepted in the meantime, but nothing may
+   * start.
+   */
   startArming(): void {
     this.#unarmed = { from: 0, to: this.#state.timers.indexCount };
     if (this.#unarmed.to <= maxTimersArmedAtOnce) this.#armNext(this.#unarmed.to);
@@ -124,7 +136,10 @@ export class Timeline {
     for (let armed = 0; armed < count && this.isArming; armed++) this.arm(this.#unarmed.from++);
   }
 
-  /** Holds back jobs that haven't started while live runs fill the heap, because a job that fails takes several times as much memory. */
+  /**
+   * Holds back jobs that haven't started while live runs fill the heap, because a job that fails takes several times as
+   * much memory.
+   */
   checkMemory(): void {
     const isFull = this.#deps.backPressure.runPressure > (this.#isMemoryFull ? resumePressure : 1);
     if (isFull === this.#isMemoryFull) return;
@@ -141,7 +156,10 @@ export class Timeline {
     return this.#state.isJob(timerIndex) && this.#state.definitionOf(timerIndex).notification === undefined;
   }
 
-  /** Stops proposing records for a timer until `endChange`. Changes to the same timer never overlap. With `holdsRuns`, its runs wait too. */
+  /**
+   * Stops proposing records for a timer until `endChange`. Changes to the same timer never overlap. With `holdsRuns`,
+   * its runs wait too.
+   */
   beginChange(timerIndex: number, { holdsRuns = false } = {}): void {
     this.#inFlight.set(timerIndex, this.#inFlight.get(timerIndex) | InFlight.CHANGE | (holdsRuns ? InFlight.MOVE : 0));
     this.#timers.remove(timerIndex);
@@ -186,7 +204,10 @@ export class Timeline {
     else if (this.#state.pauseOf(timerIndex) === undefined) this.#queueOccurrence(timerIndex, nowMs);
   }
 
-  /** Handles an occurrence that can't start: it's missed, skipped, or becomes a run that waits for the timer's other runs. */
+  /**
+   * Handles an occurrence that can't start: it's missed, skipped, or becomes a run that waits for the timer's other
+   * runs.
+   */
   #queueOccurrence(timerIndex: number, nowMs: number): void {
     const due = this.takeOccurrences(timerIndex, nowMs);
     if (due === undefined) return;
@@ -203,7 +224,10 @@ export class Timeline {
     return typeof taken === "string" ? undefined : taken;
   }
 
-  /** Call when the log settles an occurrence's record. If it was applied, the entry rearms the timer. Otherwise we do it here. */
+  /**
+   * Call when the log settles an occurrence's record. If it was applied, the entry rearms the timer. Otherwise we do it
+   * here.
+   */
   onOccurrenceSettled(timer: number, outcome: Outcome | undefined): void {
     const timerIndex = this.#state.timers.resolve(timer);
     if (timerIndex === undefined) return;
@@ -234,8 +258,8 @@ export class Timeline {
   }
 
   /**
-   * Call when the set of processes with the timer's callback changes. If none is left, its runs wait for `onCallbackRegistered`, and its
-   * occurrences are treated like those of any timer with no callback.
+   * Call when the set of processes with the timer's callback changes. If none is left, its runs wait for
+   * `onCallbackRegistered`, and its occurrences are treated like those of any timer with no callback.
    */
   onRunnersChanged(timerIndex: number): void {
     if (!this.#state.timers.has(timerIndex)) return;
@@ -251,8 +275,8 @@ export class Timeline {
   }
 
   /**
-   * Call when the wall clock steps from `beforeMs` to `nowMs`. One-time timers that fall due because of a large step wait until it has
-   * persisted, since running them can't be undone.
+   * Call when the wall clock steps from `beforeMs` to `nowMs`. One-time timers that fall due because of a large step
+   * wait until it has persisted, since running them can't be undone.
    */
   onClockStep(beforeMs: number, nowMs: number): void {
     const stepMs = nowMs - beforeMs;
@@ -268,7 +292,8 @@ export class Timeline {
   }
 
   /**
-   * Handles expired orphan deadlines. A timer that still has no callback is orphaned, and if it's recurring, its occurrences are missed.
+   * Handles expired orphan deadlines. A timer that still has no callback is orphaned, and if it's recurring, its
+   * occurrences are missed.
    */
   expireOrphanDeadlines(monotonicMs: number): void {
     const { orphanDeadlines } = this.#deps;
@@ -316,7 +341,10 @@ export class Timeline {
     }
   }
 
-  /** Updates the place of a job's pending run, since a change to the job may pause it, or give it another priority or group. */
+  /**
+   * Updates the place of a job's pending run, since a change to the job may pause it, or give it another priority or
+   * group.
+   */
   #moveRunOf(timerIndex: number): void {
     const { liveRuns, runningRuns } = this.#state.timers;
     if (liveRuns.get(timerIndex) !== 1 || runningRuns.get(timerIndex) !== 0) return;
@@ -350,7 +378,10 @@ export class Timeline {
     return this.#state.timers.rank.get(timerIndex);
   }
 
-  /** Whether the occurrence would start immediately, given a slot. An overlapping one is skipped, queued, or replaces a run instead. */
+  /**
+   * Whether the occurrence would start immediately, given a slot. An overlapping one is skipped, queued, or replaces a
+   * run instead.
+   */
   #needsSlot(timerIndex: number): boolean {
     const isAlone = this.#state.timers.liveRuns.get(timerIndex) === 0;
     return (isAlone || this.#state.definitionOf(timerIndex).overlap === "allow") && this.#deps.canRun(timerIndex);

@@ -69,7 +69,9 @@ export class WaitReasons {
     return recorded === slotCode && isFirstOpportunity ? 0 : recorded;
   }
 
-  /** Infers a reason from timestamps. Downtime or an earlier run only counts if it explains at least half of the wait. */
+  /**
+   * Infers a reason from timestamps. Downtime or an earlier run only counts if it explains at least half of the wait.
+   */
   #mainReason(timerIndex: number, dueMs: number, recorded: number, { groupState }: Lane): WaitReason | undefined {
     const halfMs = (this.#nowMs - dueMs) / 2;
     if ((this.#downUntilMs ?? 0) - Math.max(dueMs, this.#downFromMs) >= halfMs) return "runtime";

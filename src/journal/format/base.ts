@@ -1,6 +1,6 @@
 /**
- * A journal's base is the snapshot it continues from. The snapshot covers every entry up to some index, so the journal can drop those
- * entries. The journal knows only the snapshot's position, not its contents.
+ * A journal's base is the snapshot it continues from. The snapshot covers every entry up to some index, so the journal
+ * can drop those entries. The journal knows only the snapshot's position, not its contents.
  */
 
 import type { State } from "../../core/state/state.ts";
@@ -25,13 +25,16 @@ export interface JournalInfo {
   /** The last synced index according to the sync marker, or 0 if there's no marker. The journal may extend past it. */
   readonly durableIndex: number;
   readonly hasSegments: boolean;
-  /** The state this process built up as a standby, from a snapshot and later entries. Recovery resumes after its last entry. */
+  /**
+   * The state this process built up as a standby, from a snapshot and later entries. Recovery resumes after its last
+   * entry.
+   */
   readonly state?: State | undefined;
 }
 
 /**
- * Returns a base at index 0 for reading without a snapshot, or undefined if the journal's ID is unknown. Passing it lets a reader detect
- * that a writer has dropped the start of the journal.
+ * Returns a base at index 0 for reading without a snapshot, or undefined if the journal's ID is unknown. Passing it
+ * lets a reader detect that a writer has dropped the start of the journal.
  */
 export function emptyBase({ uuid }: JournalInfo): Base | undefined {
   return uuid === undefined ? undefined : { index: 0, term: 0, uuid };

@@ -1,6 +1,6 @@
 /**
- * Encodes and decodes entries as msgpack, using msgpackr. Bytes are validated by `scanMsgpack` in both directions, so we never acknowledge
- * an entry that recovery would reject.
+ * Encodes and decodes entries as msgpack, using msgpackr. Bytes are validated by `scanMsgpack` in both directions, so
+ * we never acknowledge an entry that recovery would reject.
  */
 
 import type { Entry } from "../../core/model/record.ts";
@@ -20,11 +20,11 @@ export interface PackedBytes {
 const packed = { bytes: new Uint8Array(0) as Uint8Array, start: 0, end: 0 };
 
 /**
- * Encodes a value. The result is valid until the next call. Lone surrogates become U+FFFD. `undefined` becomes null unless `allowUndefined`
- * is set, in which case the reader must set it too.
+ * Encodes a value. The result is valid until the next call. Lone surrogates become U+FFFD. `undefined` becomes null
+ * unless `allowUndefined` is set, in which case the reader must set it too.
  *
- * Throws `KRON_PAYLOAD_INVALID` if the value can't be encoded, exceeds `maxBytes` (a frame's 16 MiB), or would be rejected by a reader
- * with the same `maxContainers` (see `msgpack-scan.ts`).
+ * Throws `KRON_PAYLOAD_INVALID` if the value can't be encoded, exceeds `maxBytes` (a frame's 16 MiB), or would be
+ * rejected by a reader with the same `maxContainers` (see `msgpack-scan.ts`).
  */
 export function packValue(
   value: unknown,
@@ -86,8 +86,8 @@ export function packCopy(value: unknown, allowUndefined = false, maxBytes = maxB
 }
 
 /**
- * Validates and decodes the untrusted value in `bytes[start, end)`, allowing up to `maxContainers` arrays and maps. Throws
- * `KRON_FRAME_INVALID`.
+ * Validates and decodes the untrusted value in `bytes[start, end)`, allowing up to `maxContainers` arrays and maps.
+ * Throws `KRON_FRAME_INVALID`.
  */
 export function unpackValue(
   bytes: Uint8Array,
@@ -115,7 +115,10 @@ export function unpackUuidAndNumber(bytes: Uint8Array, start: number, end: numbe
   return [value[0], value[1] as number];
 }
 
-/** Decodes the entry in `bytes[start, end)`, which has the shape `[atMs, [kind, …], …]`. Returns an error message if it's invalid. */
+/**
+ * Decodes the entry in `bytes[start, end)`, which has the shape `[atMs, [kind, …], …]`. Returns an error message if
+ * it's invalid.
+ */
 export function tryUnpackEntry(bytes: Uint8Array, start: number, end: number): Entry | string {
   const fault = scanMsgpack(bytes, start, end);
   if (fault !== undefined) return `Invalid msgpack: ${fault}`;
@@ -141,8 +144,8 @@ export function isEntry(value: unknown): value is Entry {
   return true;
 }
 
-// The rest is used only by replica journals: the hard state frame that starts each write, and entries with no records. See
-// docs/internals/journal-format.md for the encoding.
+// The rest is used only by replica journals: the hard state frame that starts each write, and entries with no records.
+// See docs/internals/journal-format.md for the encoding.
 
 /** An entry with no records. Stands in for a new leader's no-op entry or a membership change. */
 export const blankEntry: Entry = [0];

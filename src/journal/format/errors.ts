@@ -5,9 +5,14 @@ import type { SkippedDamage } from "./base.ts";
 
 /** A non-fatal problem to be logged. */
 export type JournalNotice =
-  /** The file system doesn't support owners or permissions, so other local users may be able to read and modify the directory. */
+  /**
+   * The file system doesn't support owners or permissions, so other local users may be able to read and modify the
+   * directory.
+   */
   | { readonly kind: "permissions-unsupported"; readonly directory: string }
-  /** A torn write at the end of the journal was moved to a separate file. None of it had been acknowledged as synced. */
+  /**
+   * A torn write at the end of the journal was moved to a separate file. None of it had been acknowledged as synced.
+   */
   | {
       readonly kind: "torn-tail-truncated";
       readonly segment: string;
@@ -21,7 +26,10 @@ export type JournalNotice =
     }
   /** Damaged bytes were skipped, because they held no entries or the snapshot covers them. */
   | ({ readonly kind: "damage-skipped" } & SkippedDamage)
-  /** The sync marker was missing or unreadable and has been recreated. Without it, recovery couldn't prove that the journal is complete. */
+  /**
+   * The sync marker was missing or unreadable and has been recreated. Without it, recovery couldn't prove that the
+   * journal is complete.
+   */
   | { readonly kind: "sync-marker-rebuilt"; readonly path: string }
   /** The sync marker couldn't be written. Not reported again until a write has succeeded. */
   | { readonly kind: "sync-marker-stale"; readonly path: string; readonly cause: unknown }
@@ -29,11 +37,17 @@ export type JournalNotice =
   | { readonly kind: "tail-rewritten"; readonly segment: string; readonly offset: number; readonly bytes: number }
   /** A batch couldn't be written. Not reported again until a write has succeeded. */
   | { readonly kind: "write-failed"; readonly entries: number; readonly error: KronError }
-  /** The next segment is smaller than planned because the disk is nearly full. Not reported again until a segment reaches its full size. */
+  /**
+   * The next segment is smaller than planned because the disk is nearly full. Not reported again until a segment
+   * reaches its full size.
+   */
   | { readonly kind: "low-disk-space"; readonly path: string }
   /** The next segment couldn't be preallocated. Not reported again until the journal has rotated. */
   | { readonly kind: "next-segment-failed"; readonly cause: unknown }
-  /** An old segment couldn't be deleted, and the next drop will retry. Not reported again until a deletion has succeeded. */
+  /**
+   * An old segment couldn't be deleted, and the next drop will retry. Not reported again until a deletion has
+   * succeeded.
+   */
   | { readonly kind: "drop-failed"; readonly file: string; readonly cause: unknown };
 
 /** Receives notices. Must not throw. */

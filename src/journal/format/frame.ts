@@ -1,6 +1,6 @@
 /**
- * The checksummed frame format shared by the journal, IPC sockets, and the Raft transport. docs/internals/journal-format.md has an
- * annotated example. All fields are little-endian:
+ * The checksummed frame format shared by the journal, IPC sockets, and the Raft transport.
+ * docs/internals/journal-format.md has an annotated example. All fields are little-endian:
  *
  *      0   2  magic 0x4E4B ("KN")        20   6  durable
  *      2   1  version                    26   2  stream
@@ -120,8 +120,8 @@ export function frameBytes(bodyBytes: number): number {
 }
 
 /**
- * Writes the header at `at`, stores its CRC in `header`, and returns the CRC. `bodyCrc` must already be set. `salt` is the segment's salt,
- * or 0 outside a segment and for the segment header itself.
+ * Writes the header at `at`, stores its CRC in `header`, and returns the CRC. `bodyCrc` must already be set. `salt` is
+ * the segment's salt, or 0 outside a segment and for the segment header itself.
  */
 export function writeHeader(bytes: Uint8Array, at: number, header: FrameHeader, salt: number): number {
   const view = viewOf(bytes);
@@ -148,8 +148,8 @@ export function writeHeader(bytes: Uint8Array, at: number, header: FrameHeader, 
 }
 
 /**
- * Decodes the 40 bytes at `at` into `header`, and returns the fault, if any. The "version" and "length" faults imply a valid checksum, so
- * the fields can still be trusted. Doesn't check the body.
+ * Decodes the 40 bytes at `at` into `header`, and returns the fault, if any. The "version" and "length" faults imply a
+ * valid checksum, so the fields can still be trusted. Doesn't check the body.
  */
 export function readHeader(bytes: Uint8Array, at: number, header: FrameHeader, salt: number): HeaderFault | undefined {
   if (bytes[at] !== 0x4b || bytes[at + 1] !== 0x4e) return "magic";
@@ -180,7 +180,10 @@ export function bodyChecksum(bytes: Uint8Array, at: number, bodyBytes: number): 
   return crc32(bytes, at, at + paddedBytes(bodyBytes));
 }
 
-/** Writes a complete frame containing `body` at `at`, and returns its size. Fills in the length and checksums in `header`. */
+/**
+ * Writes a complete frame containing `body` at `at`, and returns its size. Fills in the length and checksums in
+ * `header`.
+ */
 export function writeFrame(bytes: Uint8Array, at: number, header: FrameHeader, body: Uint8Array, salt = 0): number {
   const bodyAt = at + frameHeaderBytes;
   const end = bodyAt + paddedBytes(body.length);
@@ -206,7 +209,8 @@ function getU48(bytes: Uint8Array, at: number): number {
   return getU32(bytes, at) + getU16(bytes, at + 4) * 0x1_0000_0000;
 }
 
-// Small files alternate their writes between two slots (A/B), so a torn write can damage only one copy. Each slot holds one unsalted frame.
+// Small files alternate their writes between two slots (A/B), so a torn write can damage only one copy. Each slot holds
+// one unsalted frame.
 
 /** Size of each A/B slot. */
 export const slotBytes = 4096;
@@ -219,8 +223,8 @@ export interface Slot {
 }
 
 /**
- * Decodes the slot at `at`, or returns undefined if it's damaged. Throws `KRON_DATA_VERSION` for an unknown kind or version, because
- * falling back to the other slot would ignore what a newer version of Kron wrote.
+ * Decodes the slot at `at`, or returns undefined if it's damaged. Throws `KRON_DATA_VERSION` for an unknown kind or
+ * version, because falling back to the other slot would ignore what a newer version of Kron wrote.
  */
 export function readSlot(
   bytes: Uint8Array,
@@ -239,8 +243,8 @@ export function readSlot(
   return { header, bodyAt, bodyEnd: bodyAt + header.bodyBytes };
 }
 
-// CRC-32, with the polynomial used by zlib, PNG, and Ethernet. `zlib.crc32` is much faster on long ranges, but has about 200 ns of overhead
-// per call. Most frames are short, so we use slicing-by-8 for those.
+// CRC-32, with the polynomial used by zlib, PNG, and Ethernet. `zlib.crc32` is much faster on long ranges, but has
+// about 200 ns of overhead per call. Most frames are short, so we use slicing-by-8 for those.
 
 // A named import would fail at load time on older Node.js versions, before we could report that they're unsupported.
 const nativeCrc32 = zlib.crc32;
@@ -301,7 +305,10 @@ export function crc32(bytes: Uint8Array, start: number, end: number): number {
   return (crc ^ -1) >>> 0;
 }
 
-/** Computes the CRC-32 of a short array one byte at a time. That's faster than creating a view if the array is used only once. */
+/**
+ * Computes the CRC-32 of a short array one byte at a time. That's faster than creating a view if the array is used only
+ * once.
+ */
 export function crc32Bytewise(bytes: Uint8Array): number {
   let crc = -1;
   for (let index = 0; index < bytes.length; index += 1) {

@@ -40,7 +40,10 @@ export const profileLimits = {
 const batchBytesFloor = 32 * kibi;
 const segmentBytesFloor = 2 * sectorBytes;
 
-/** Returns a profile's limits, overridden by `overrides`. Lowering `maxSegmentBytes` scales the segment and batch sizes to fit. */
+/**
+ * Returns a profile's limits, overridden by `overrides`. Lowering `maxSegmentBytes` scales the segment and batch sizes
+ * to fit.
+ */
 export function journalLimits(
   profile: keyof typeof profileLimits,
   overrides: Partial<JournalLimits> = {},

@@ -1,8 +1,8 @@
 /**
  * The segment header is the first frame of every segment, and holds the journal's ID and the segment's salt.
  *
- * The salt is random and is mixed into the header checksum of every later frame. That way, a frame from another file or bytes inside a
- * payload can't be mistaken for one of this segment's frames.
+ * The salt is random and is mixed into the header checksum of every later frame. That way, a frame from another file or
+ * bytes inside a payload can't be mistaken for one of this segment's frames.
  */
 
 import type { Random } from "../../ports.ts";
@@ -69,8 +69,8 @@ export function unpackSegmentHeader(bytes: Uint8Array, at: number): SegmentHeade
 }
 
 /**
- * Recovers the salt of a segment whose header is damaged, or returns undefined if no frame has a valid body. Every frame's header checksum
- * includes the salt. Frame headers can be damaged too, so the most common value wins.
+ * Recovers the salt of a segment whose header is damaged, or returns undefined if no frame has a valid body. Every
+ * frame's header checksum includes the salt. Frame headers can be damaged too, so the most common value wins.
  */
 export function findSalt(window: FileWindow): number | undefined {
   const header = emptyHeader();

@@ -1,9 +1,9 @@
 /**
- * The sync marker, `kron.sync`, records how much of the journal is known to be synced. It lets recovery tell a damaged last batch from a
- * torn write.
+ * The sync marker, `kron.sync`, records how much of the journal is known to be synced. It lets recovery tell a damaged
+ * last batch from a torn write.
  *
- * Writes alternate between two 4 KiB slots, so a torn write destroys at most one. The marker may lag behind the journal, but is never ahead
- * of it. See docs/internals/journal-format.md for the encoding.
+ * Writes alternate between two 4 KiB slots, so a torn write destroys at most one. The marker may lag behind the
+ * journal, but is never ahead of it. See docs/internals/journal-format.md for the encoding.
  */
 
 import type { CancelWait, Clock, Disk, FileHandle } from "../../ports.ts";
@@ -117,7 +117,10 @@ export class SyncMarker {
     this.#writes = writes;
   }
 
-  /** Records that everything up to `durable` is synced. This won't survive a power loss until the marker itself is synced. */
+  /**
+   * Records that everything up to `durable` is synced. This won't survive a power loss until the marker itself is
+   * synced.
+   */
   write(durable: number, syncFailed = false): void {
     const serial = this.#serial + 1;
     this.#header.seq = serial;
@@ -143,8 +146,8 @@ export class SyncMarker {
   }
 }
 
-// Rewriting the marker takes microseconds, so we do it after every journal sync. It's synced only when the journal goes idle, drops
-// segments, or closes, and during recovery.
+// Rewriting the marker takes microseconds, so we do it after every journal sync. It's synced only when the journal goes
+// idle, drops segments, or closes, and during recovery.
 //
 // Syncs of the marker never overlap, because the OS might report a failure to only one of them.
 
@@ -183,8 +186,8 @@ export class SyncMarkerWriter {
   }
 
   /**
-   * Records that everything up to index `durable` (and, in a cluster, write number `writes`) is synced. A failure isn't fatal, and is
-   * reported once.
+   * Records that everything up to index `durable` (and, in a cluster, write number `writes`) is synced. A failure isn't
+   * fatal, and is reported once.
    */
   recordSynced(durable: number, writes = 0): void {
     try {
@@ -212,8 +215,8 @@ export class SyncMarkerWriter {
   }
 
   /**
-   * Records that the journal now starts at `firstIndex`, and calls `done` with the result of the sync. If the write itself fails, throws
-   * and changes nothing.
+   * Records that the journal now starts at `firstIndex`, and calls `done` with the result of the sync. If the write
+   * itself fails, throws and changes nothing.
    */
   advanceFirstIndex(firstIndex: number, durable: number, done: (error: Error | null) => void): void {
     const { syncMarker } = this.#context;

@@ -1,6 +1,7 @@
 /**
- * Keeps the data directory out of build output, where the next build would silently delete every timer. It's easy to end up there by
- * accident: a Next.js standalone server changes into `.next/standalone` before it runs any application code.
+ * Keeps the data directory out of build output, where the next build would silently delete every timer. It's easy to
+ * end up there by accident: a Next.js standalone server changes into `.next/standalone` before it runs any application
+ * code.
  */
 
 import { basename, dirname, join, sep } from "node:path";
@@ -8,7 +9,9 @@ import type { Disk } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 
 const frameworkOutputs = [".next", ".open-next", ".nuxt", ".output", ".svelte-kit", ".vercel", ".netlify"];
-/** These names have other uses too, so they only count next to a package.json, and only for the default data directory. */
+/**
+ * These names have other uses too, so they only count next to a package.json, and only for the default data directory.
+ */
 const genericOutputs = ["dist", "build", "out"];
 
 /** Throws `KRON_DIR_UNUSABLE` if `dataDir` is inside a directory that a build replaces. */

@@ -1,6 +1,6 @@
 /**
- * Prepares the data directory. A directory that's empty or already has a journal is made private. Any other directory that other users can
- * access is rejected.
+ * Prepares the data directory. A directory that's empty or already has a journal is made private. Any other directory
+ * that other users can access is rejected.
  */
 
 import { dirname, join } from "node:path";
@@ -12,8 +12,8 @@ import { createFile, ignoreErrors } from "./files.ts";
 import { canRestrictAccess, checkPrivate, currentUid, restrictAccess, supportsModes } from "./ownership.ts";
 
 /**
- * Ensures that `directory` is owned by the current user and inaccessible to everyone else, creating it with mode 0700 if needed. An
- * existing directory's mode is changed only if it's empty or contains this user's journal.
+ * Ensures that `directory` is owned by the current user and inaccessible to everyone else, creating it with mode 0700
+ * if needed. An existing directory's mode is changed only if it's empty or contains this user's journal.
  *
  * Reports `permissions-unsupported` if the file system doesn't support permissions. Throws `KRON_DIR_UNUSABLE`.
  */

@@ -1,6 +1,6 @@
 /**
- * A sliding window over a file, so a segment of any size can be read through one buffer. Each `ensure` may overwrite the bytes from the
- * previous call.
+ * A sliding window over a file, so a segment of any size can be read through one buffer. Each `ensure` may overwrite
+ * the bytes from the previous call.
  */
 
 import type { Disk, FileHandle } from "../../ports.ts";
@@ -26,7 +26,10 @@ export class FileWindow {
     this.bytes = Buffer.allocUnsafeSlow(Math.max(64, Math.min(windowBytes, this.size)));
   }
 
-  /** Loads `count` bytes starting at file offset `position`. Returns where they are in `bytes`, or -1 if the file is too short. */
+  /**
+   * Loads `count` bytes starting at file offset `position`. Returns where they are in `bytes`, or -1 if the file is too
+   * short.
+   */
   ensure(position: number, count: number): number {
     if (position >= this.#start && position + count <= this.#end) return position - this.#start;
     if (position + count > this.size) return -1;
@@ -37,7 +40,10 @@ export class FileWindow {
     return position + count <= this.#end ? 0 : -1;
   }
 
-  /** Returns how many bytes are buffered from `position` on, loading more if there are none. Returns 0 at the end of the file. */
+  /**
+   * Returns how many bytes are buffered from `position` on, loading more if there are none. Returns 0 at the end of the
+   * file.
+   */
   available(position: number): number {
     if (position >= this.size) return 0;
     if (position < this.#start || position >= this.#end) this.ensure(position, 1);

@@ -37,8 +37,8 @@ export function roundToSectors(bytes: number): number {
 /**
  * Returns the file name for a sealed segment that starts at `firstIndex` and follows the segment `last`.
  *
- * Names sort in segment order. In a cluster, a new leader can replace entries, which makes indexes repeat. When that happens we increment a
- * generation number in the first four digits.
+ * Names sort in segment order. In a cluster, a new leader can replace entries, which makes indexes repeat. When that
+ * happens we increment a generation number in the first four digits.
  */
 export function sealedName(firstIndex: number, last?: SealedSegment): string {
   let generation = last === undefined ? 0 : generationOf(last);

@@ -1,10 +1,11 @@
 /**
- * Ensures that a data directory has a single writer, by holding an exclusive lock on `kron.lock`. The OS releases the lock when the process
- * exits, so it can never go stale. We never delete the file, because two processes could then each lock a different file with that name.
+ * Ensures that a data directory has a single writer, by holding an exclusive lock on `kron.lock`. The OS releases the
+ * lock when the process exits, so it can never go stale. We never delete the file, because two processes could then
+ * each lock a different file with that name.
  *
- * Node has no file locking API. On macOS, the BSDs, and Windows, we lock the file as we open it. Elsewhere we pass the descriptor to the
- * `flock` command (util-linux or BusyBox). That lock belongs to the open file description, so it outlives the command. Other child
- * processes don't inherit the descriptor, because Node opens files with O_CLOEXEC.
+ * Node has no file locking API. On macOS, the BSDs, and Windows, we lock the file as we open it. Elsewhere we pass the
+ * descriptor to the `flock` command (util-linux or BusyBox). That lock belongs to the open file description, so it
+ * outlives the command. Other child processes don't inherit the descriptor, because Node opens files with O_CLOEXEC.
  */
 
 import { type SpawnSyncReturns, spawnSync } from "node:child_process";
@@ -88,8 +89,9 @@ export function acquireLock(
 }
 
 /**
- * Opens and locks the file at `path`, creating it if needed. The lock lasts until the file is closed or the process exits. Returns
- * undefined, without waiting, if another process holds it. Throws `KRON_DIR_UNUSABLE` if locking isn't supported.
+ * Opens and locks the file at `path`, creating it if needed. The lock lasts until the file is closed or the process
+ * exits. Returns undefined, without waiting, if another process holds it. Throws `KRON_DIR_UNUSABLE` if locking isn't
+ * supported.
  */
 export function openLocked(path: string, system = nodeLockSystem): number | undefined {
   const locking = lockOnOpen[system.platform];
@@ -128,7 +130,8 @@ function lockOpenFile(path: string, file: number, { flock }: LockSystem): boolea
   }
 
   if (status === 0) return true;
-  // Both implementations exit silently with 1 if the file is locked. BusyBox also exits with 1 on errors, but prints a message.
+  // Both implementations exit silently with 1 if the file is locked. BusyBox also exits with 1 on errors, but prints a
+  // message.
   if (status === 1 && stderr === "") return false;
   throw cannotLockError(path, stderr.trim() || `flock exited with code ${status}`);
 }

@@ -1,6 +1,6 @@
 /**
- * Implements `Disk` with `node:fs`. Calls are synchronous, because a round trip through the thread pool takes longer than the write itself.
- * Only `syncData` uses the pool.
+ * Implements `Disk` with `node:fs`. Calls are synchronous, because a round trip through the thread pool takes longer
+ * than the write itself. Only `syncData` uses the pool.
  */
 
 import {
@@ -62,8 +62,8 @@ export function isInUse(error: unknown): boolean {
 const inUseRetryDelaysMs = [5, 15, 30, 50, 100, 200, 400, 600, 600];
 
 /**
- * Calls `work`. On Windows, retries while the file is in use, because antivirus software and indexers briefly open every new file. Blocks
- * the thread for up to two seconds, then throws.
+ * Calls `work`. On Windows, retries while the file is in use, because antivirus software and indexers briefly open
+ * every new file. Blocks the thread for up to two seconds, then throws.
  */
 export function retryWhileInUse<Result>(
   work: () => Result,
@@ -95,7 +95,10 @@ function exists(path: string): boolean {
   }
 }
 
-/** Creates parent directories too. Node's `recursive` option hangs where directories can't be created, such as under `/proc`. */
+/**
+ * Creates parent directories too. Node's `recursive` option hangs where directories can't be created, such as under
+ * `/proc`.
+ */
 function createDirectory(path: string): void {
   const parent = dirname(path);
   if (parent !== path && !existsSync(parent)) createDirectory(parent);

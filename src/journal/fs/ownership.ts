@@ -1,6 +1,6 @@
 /**
- * Checks who can access a data directory. If it's shared, like a root-owned volume or the app's own directory, Kron uses a private
- * subdirectory instead.
+ * Checks who can access a data directory. If it's shared, like a root-owned volume or the app's own directory, Kron
+ * uses a private subdirectory instead.
  */
 
 import { chmodSync, closeSync, fstatSync, lstatSync, openSync, readdirSync, rmSync } from "node:fs";
@@ -21,7 +21,9 @@ export interface Access {
   readonly mode: number;
 }
 
-/** Describes why users other than `uid` can access a file (its owner or its mode), or returns undefined if they can't. */
+/**
+ * Describes why users other than `uid` can access a file (its owner or its mode), or returns undefined if they can't.
+ */
 export function checkPrivate(stats: Access, uid: number | undefined): string | undefined {
   if (uid === undefined) return undefined;
   if (stats.uid !== uid) return `it's owned by user ${stats.uid}, but this process is running as user ${uid}`;
@@ -30,8 +32,9 @@ export function checkPrivate(stats: Access, uid: number | undefined): string | u
 }
 
 /**
- * Resolves the configured data directory (default: `KRON_HOME`, then `.kron`) to an absolute path. Uses a `kron` subdirectory if the
- * directory has no journal yet and either has another owner, or is accessible to others and not empty.
+ * Resolves the configured data directory (default: `KRON_HOME`, then `.kron`) to an absolute path. Uses a `kron`
+ * subdirectory if the directory has no journal yet and either has another owner, or is accessible to others and not
+ * empty.
  */
 export function dataDirectory(configuredPath: string | undefined, uid = currentUid()): string {
   // Treat an empty KRON_HOME as unset, not as the working directory.
@@ -49,7 +52,10 @@ export function dataDirectory(configuredPath: string | undefined, uid = currentU
   }
 }
 
-/** Whether Kron may restrict the permissions of a directory containing `names`: it already has a journal, or it's ours and empty. */
+/**
+ * Whether Kron may restrict the permissions of a directory containing `names`: it already has a journal, or it's ours
+ * and empty.
+ */
 export function canRestrictAccess(names: readonly string[], isOurs: boolean): boolean {
   // A fresh ext4 volume contains `lost+found`.
   const isEmpty = names.every((name) => name === "lost+found");
@@ -65,8 +71,8 @@ export function restrictAccess(directory: string, names: readonly string[]): voi
 }
 
 /**
- * Whether the file system containing `directory` supports owners and modes. NTFS, exFAT, and some container mounts don't. Also returns true
- * if the directory isn't writable.
+ * Whether the file system containing `directory` supports owners and modes. NTFS, exFAT, and some container mounts
+ * don't. Also returns true if the directory isn't writable.
  */
 export function supportsModes(directory: string): boolean {
   const path = join(directory, `${probeName}-${process.pid}`);

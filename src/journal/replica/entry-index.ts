@@ -1,6 +1,6 @@
 /**
- * A sparse index of a replica's journal, so that any entry can be read back for a peer that's missing it. Stores one position per 64 KiB or
- * so, and the first index of each term.
+ * A sparse index of a replica's journal, so that any entry can be read back for a peer that's missing it. Stores one
+ * position per 64 KiB or so, and the first index of each term.
  */
 
 import { join } from "node:path";
@@ -171,7 +171,10 @@ interface Cursor {
   index: number;
 }
 
-/** Reads a replica's entries by index, even while the journal is being written. Sequential reads resume where the last one stopped. */
+/**
+ * Reads a replica's entries by index, even while the journal is being written. Sequential reads resume where the last
+ * one stopped.
+ */
 export class EntryReader {
   readonly #directory: string;
   readonly #disk: Disk;

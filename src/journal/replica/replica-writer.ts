@@ -1,9 +1,9 @@
 /**
- * Writes to a replica's journal. Each write contains a hard state and its entries. Only one write is in flight at a time, and the node
- * collects the next batch while it syncs.
+ * Writes to a replica's journal. Each write contains a hard state and its entries. Only one write is in flight at a
+ * time, and the node collects the next batch while it syncs.
  *
- * A failed write is retried until it succeeds, because a node can't take back an entry it has accepted. A failed sync is fatal, as in
- * `group-commit.ts`.
+ * A failed write is retried until it succeeds, because a node can't take back an entry it has accepted. A failed sync
+ * is fatal, as in `group-commit.ts`.
  */
 
 import type { CancelWait, ReplicaEntry, ReplicaState } from "../../ports.ts";
@@ -271,8 +271,8 @@ const initialBufferBytes = 64 * 1024;
 const maxPreambleBytes = 128;
 
 /**
- * Builds the frames for one write: a hard state, a truncation if entries are being replaced, and then the entries. Writes never share a
- * sector.
+ * Builds the frames for one write: a hard state, a truncation if entries are being replaced, and then the entries.
+ * Writes never share a sector.
  */
 class ReplicaBatch {
   readonly #header = emptyHeader();
@@ -288,7 +288,8 @@ class ReplicaBatch {
   }
 
   /**
-   * Encodes a write and advances `stamp`. The result is valid until the next call. `lastTerm` is the term of the entry before `entries`.
+   * Encodes a write and advances `stamp`. The result is valid until the next call. `lastTerm` is the term of the entry
+   * before `entries`.
    */
   build(
     state: ReplicaState,

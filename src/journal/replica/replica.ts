@@ -1,7 +1,7 @@
 /**
- * A cluster node's journal. It uses the same files as a standalone journal, but uncommitted entries can be replaced, and it also stores the
- * Raft term and vote. Read `journal.ts` first. The differences are in `replica-writer.ts`, `entry-index.ts` (random access to entries), and
- * `vote-file.ts`.
+ * A cluster node's journal. It uses the same files as a standalone journal, but uncommitted entries can be replaced,
+ * and it also stores the Raft term and vote. Read `journal.ts` first. The differences are in `replica-writer.ts`,
+ * `entry-index.ts` (random access to entries), and `vote-file.ts`.
  *
  * A standalone journal can be upgraded to a replica. Its existing entries have term 0 and are all committed.
  */
@@ -47,8 +47,9 @@ export function createReplica(
 }
 
 /**
- * Like `lockJournal`, for a replica. Only entries known to be committed are passed to `replay`. Also throws `KRON_DIR_UNUSABLE` if the
- * directory doesn't belong to a node and `bootstrapNode` isn't set, or `KRON_JOURNAL_CORRUPT` if the node's journal is missing.
+ * Like `lockJournal`, for a replica. Only entries known to be committed are passed to `replay`. Also throws
+ * `KRON_DIR_UNUSABLE` if the directory doesn't belong to a node and `bootstrapNode` isn't set, or
+ * `KRON_JOURNAL_CORRUPT` if the node's journal is missing.
  */
 export function lockReplica(options: ReplicaOptions): LockedFiles<FileReplicaJournal> {
   const opening = new JournalOpening({ ...options, isReplica: true });
@@ -198,7 +199,10 @@ export class FileReplicaJournal implements ReplicaJournal {
     if (this.#closing === undefined) this.#writer.write(state, entries, done);
   }
 
-  /** Resolves once everything up to `index` is synced. Never has to wait, because entries are synced before they're applied. */
+  /**
+   * Resolves once everything up to `index` is synced. Never has to wait, because entries are synced before they're
+   * applied.
+   */
   async synced(index: number): Promise<void> {
     const { failure } = this.#writer;
     if (failure !== undefined) throw failure;

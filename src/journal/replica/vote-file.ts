@@ -1,9 +1,9 @@
 /**
  * `kron.vote` stores the identity of the node that owns a directory, along with its term and vote.
  *
- * The term and vote are also in the journal. This file preserves them if the journal is damaged, since a node that forgot its vote could
- * help elect two leaders. Writes alternate between two 4 KiB copies, so a torn write destroys at most one. See
- * docs/internals/journal-format.md for the encoding.
+ * The term and vote are also in the journal. This file preserves them if the journal is damaged, since a node that
+ * forgot its vote could help elect two leaders. Writes alternate between two 4 KiB copies, so a torn write destroys at
+ * most one. See docs/internals/journal-format.md for the encoding.
  */
 
 import { join } from "node:path";
@@ -20,8 +20,8 @@ export interface NodeIdentity {
   /** The node ID, starting at 1. Never reused. */
   readonly id: number;
   /**
-   * 16 random bytes that identify this data directory. A node that loses its files gets a new incarnation, so it can't pose as its old
-   * self.
+   * 16 random bytes that identify this data directory. A node that loses its files gets a new incarnation, so it can't
+   * pose as its old self.
    */
   readonly incarnation: Uint8Array;
 }
@@ -36,8 +36,8 @@ export interface VoteState {
 }
 
 /**
- * Reads the newest valid copy in `directory`'s vote file, or returns undefined if there's no file. Throws `KRON_DIR_UNUSABLE` if both
- * copies are damaged, or `KRON_DATA_VERSION`.
+ * Reads the newest valid copy in `directory`'s vote file, or returns undefined if there's no file. Throws
+ * `KRON_DIR_UNUSABLE` if both copies are damaged, or `KRON_DATA_VERSION`.
  */
 export function readVote(directory: string, disk: Disk): VoteState | undefined {
   const path = join(directory, voteName);

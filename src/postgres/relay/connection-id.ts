@@ -1,4 +1,7 @@
-/** A connection's ID names its client's process, so that a leader on the same machine notices right away when that's killed. */
+/**
+ * A connection's ID names its client's process, so that a leader on the same machine notices right away when that's
+ * killed.
+ */
 
 import { createHash } from "node:crypto";
 import { pidNamespaceId } from "../../ipc/pid-namespace.ts";

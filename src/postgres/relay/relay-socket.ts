@@ -5,8 +5,8 @@ import type { Chunk, Cursor } from "../tables/relay-tables.ts";
 export const windowBytes = 1024 * 1024;
 
 /**
- * One end of a connection through the database. It turns writes into numbered chunks and back, and leaves the I/O to a `Relay`. There's no
- * half-open state: ending either side closes both.
+ * One end of a connection through the database. It turns writes into numbered chunks and back, and leaves the I/O to a
+ * `Relay`. There's no half-open state: ending either side closes both.
  */
 export class RelaySocket extends Duplex {
   readonly id: string;

@@ -1,11 +1,13 @@
 /**
- * Carries connections to the leader through the database, so that processes never have to reach each other. Sending anything takes an
- * insert, which makes PostgreSQL's privileges the only authentication.
+ * Carries connections to the leader through the database, so that processes never have to reach each other. Sending
+ * anything takes an insert, which makes PostgreSQL's privileges the only authentication.
  *
- * Each side has one **exchange** in flight: a statement that sends the output of all its connections and reads their input. Whatever is
- * written in the meantime goes with the next one, so batches grow with the load. A failed exchange is repeated, and costs no connection.
+ * Each side has one **exchange** in flight: a statement that sends the output of all its connections and reads their
+ * input. Whatever is written in the meantime goes with the next one, so batches grow with the load. A failed exchange
+ * is repeated, and costs no connection.
  *
- * `NOTIFY` wakes the other side. Where that doesn't work, it polls: quickly after any traffic, and then less and less often.
+ * `NOTIFY` wakes the other side. Where that doesn't work, it polls: quickly after any traffic, and then less and less
+ * often.
  */
 
 import type { CancelWait, Clock } from "../../ports.ts";
@@ -33,7 +35,10 @@ export interface RelayOptions {
   readonly onExchanged: (events: readonly RelayEvent[] | undefined) => void;
 }
 
-/** Opens a connection to the leader. The socket emits `accept` once the leader has responded. Rejects with the driver's error. */
+/**
+ * Opens a connection to the leader. The socket emits `accept` once the leader has responded. Rejects with the driver's
+ * error.
+ */
 export async function openRelaySocket(tables: RelayTables, clock: Clock): Promise<RelaySocket> {
   const connection = createConnectionId();
   await tables.open(connection);
@@ -63,7 +68,10 @@ export class Relay implements SocketOwner {
   #shouldRepeat = false;
   /** Whether a notification has arrived since the latest exchange began. */
   #isNotified = false;
-  /** Whether input has arrived unannounced. It takes a while to notice that the network has dropped the listening connection. */
+  /**
+   * Whether input has arrived unannounced. It takes a while to notice that the network has dropped the listening
+   * connection.
+   */
   #hasMissedNotification = false;
   #pollMs = minPollMs;
   #cancelPoll: CancelWait | undefined;

@@ -1,10 +1,13 @@
 /**
- * The history archive in PostgreSQL. Each block is a row in the `history` table, with its summary and search terms in separate columns.
+ * The history archive in PostgreSQL. Each block is a row in the `history` table, with its summary and search terms in
+ * separate columns.
  *
- * The terms are an unindexed Bloom filter. A GIN index would retain every job's term forever, even after its block was pruned.
+ * The terms are an unindexed Bloom filter. A GIN index would retain every job's term forever, even after its block was
+ * pruned.
  *
- * A block is inserted after its entries commit, and before the snapshot that replaces them. Any backup of the database therefore has the
- * complete history, either as blocks or as entries. A new leader doesn't read any blocks before it starts.
+ * A block is inserted after its entries commit, and before the snapshot that replaces them. Any backup of the database
+ * therefore has the complete history, either as blocks or as entries. A new leader doesn't read any blocks before it
+ * starts.
  */
 
 import type { Archive, ScannedBlock } from "../../history/archive.ts";

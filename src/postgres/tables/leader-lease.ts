@@ -25,10 +25,16 @@ export interface SharedLease {
   readonly times: Float64Array;
 }
 
-/** `threadOutcome` is the outcome of the heartbeat thread's last renewal during the stall. A suspended process has "none". */
+/**
+ * `threadOutcome` is the outcome of the heartbeat thread's last renewal during the stall. A suspended process has
+ * "none".
+ */
 export type StallListener = (blockedMs: number, threadOutcome: "renewed" | "failed" | "none") => void;
 
-/** The leader's lease on the log. It renews itself, and gives up shortly before it would expire if the database doesn't respond. */
+/**
+ * The leader's lease on the log. It renews itself, and gives up shortly before it would expire if the database doesn't
+ * respond.
+ */
 export class LeaderLease {
   readonly epoch: number;
   readonly #table: LogTable;
@@ -115,8 +121,8 @@ export class LeaderLease {
     this.#reportStall(nowMs);
 
     const ageMs = nowMs - Math.max(this.#times[RenewalTime.main] ?? 0, this.#times[RenewalTime.thread] ?? 0);
-    // Another node can become the leader as soon as the lease expires, so we step down before then. If this process was suspended, we
-    // try a renewal first, since it may still be the leader.
+    // Another node can become the leader as soon as the lease expires, so we step down before then. If this process was
+    // suspended, we try a renewal first, since it may still be the leader.
     const wasNearExpiry = this.#isNearExpiry;
     // No listeners means the state is still loading, so no run depends on the lease yet.
     const hasListeners = this.#listeners.length > 0;

@@ -1,9 +1,9 @@
 /**
  * The log table, and the fencing that decides who may write to it.
  *
- * The log is a chain of rows with consecutive, unique positions. A new leader appends a marker row that has its epoch and no entries, and a
- * leader only ever appends directly after one of its own rows. A process that was suspended or partitioned therefore can't do any harm. The
- * lease only tells followers when to attempt a failover.
+ * The log is a chain of rows with consecutive, unique positions. A new leader appends a marker row that has its epoch
+ * and no entries, and a leader only ever appends directly after one of its own rows. A process that was suspended or
+ * partitioned therefore can't do any harm. The lease only tells followers when to attempt a failover.
  *
  *   position   4        5        6        7        8
  *   epoch      A        A        B        B        B
@@ -15,7 +15,10 @@ import { formatInstant } from "../../core/time/instant.ts";
 import { codeOf, KronError } from "../../primitives/errors.ts";
 import { type Database, type Prepared, prepare, type Query, throwStoreError } from "../database.ts";
 
-/** A plan cached for a nearly empty table keeps doing a full scan after the table has grown, so the first appends aren't prepared. */
+/**
+ * A plan cached for a nearly empty table keeps doing a full scan after the table has grown, so the first appends aren't
+ * prepared.
+ */
 const unpreparedAppends = 100;
 const epochsPerTerm = 1_000_000;
 const nowUsSql = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
@@ -65,7 +68,10 @@ export class LogTable {
   /** The last row of the log, as a subquery. */
   readonly #tailSql: string;
   readonly #leaseSequence: string;
-  /** Tests whether the `witness` row is the one a leader wrote. A crash empties that table, and a restored row has a different `xmin`. */
+  /**
+   * Tests whether the `witness` row is the one a leader wrote. A crash empties that table, and a restored row has a
+   * different `xmin`.
+   */
   readonly #isWitnessIntactSql: string;
   readonly #append: Prepared;
   #appendCount = 0;
@@ -119,7 +125,10 @@ export class LogTable {
     };
   }
 
-  /** Returns the last entry's index. Rejects with `KRON_STORE_FAILED`, or with `KRON_JOURNAL_CORRUPT` if the end of the log is missing. */
+  /**
+   * Returns the last entry's index. Rejects with `KRON_STORE_FAILED`, or with `KRON_JOURNAL_CORRUPT` if the end of the
+   * log is missing.
+   */
   async lastSeq(query: Query = (text) => this.database.query(text)): Promise<number> {
     const text = `select seq, last, tail.epoch = head.epoch and last >= seq as whole
       from "${this.schema}".head left join ${this.#tailSql} on true`;
@@ -129,8 +138,8 @@ export class LogTable {
   }
 
   /**
-   * Makes this process the leader and publishes `address`. Resolves to undefined if another leader holds the lease, unless its epoch is
-   * `exitedEpoch`. Rejects like `lastSeq`.
+   * Makes this process the leader and publishes `address`. Resolves to undefined if another leader holds the lease,
+   * unless its epoch is `exitedEpoch`. Rejects like `lastSeq`.
    */
   async acquire(exitedEpoch = 0, address: string | null = null): Promise<LeaderTerm | undefined> {
     const { schema } = this;
@@ -165,8 +174,8 @@ export class LogTable {
   }
 
   /**
-   * Makes an empty log continue after entry `seq` of term `term`, as part of the transaction that stores that entry's snapshot. Its marker
-   * row blocks `acquire` until the transaction ends.
+   * Makes an empty log continue after entry `seq` of term `term`, as part of the transaction that stores that entry's
+   * snapshot. Its marker row blocks `acquire` until the transaction ends.
    *
    * Resolves to the new epoch, or to undefined if the log has entries or a leader. Rejects with the driver's error.
    */
@@ -193,8 +202,8 @@ export class LogTable {
   }
 
   /**
-   * Extends the lease. Resolves to false if another node is the leader or the database has lost entry `seq`. Rejects with the driver's
-   * error.
+   * Extends the lease. Resolves to false if another node is the leader or the database has lost entry `seq`. Rejects
+   * with the driver's error.
    */
   async renew(epoch: number, seq: number): Promise<boolean> {
     return (await this.database.query(this.renewSql, [epoch, seq])).rowCount === 1;
@@ -208,8 +217,9 @@ export class LogTable {
   }
 
   /**
-   * Writes entries `seq + 1` through `last`. Writes nothing and resolves to false unless the log ends at `seq` in `epoch`. `isSynced`
-   * forces a synchronous commit regardless of the server's settings. Rejects with the driver's error, in which case the outcome is unknown.
+   * Writes entries `seq + 1` through `last`. Writes nothing and resolves to false unless the log ends at `seq` in
+   * `epoch`. `isSynced` forces a synchronous commit regardless of the server's settings. Rejects with the driver's
+   * error, in which case the outcome is unknown.
    */
   async append(seq: number, last: number, epoch: number, frames: Uint8Array, isSynced = true): Promise<boolean> {
     const values = [seq, last, epoch, Buffer.from(frames.buffer, frames.byteOffset, frames.byteLength), isSynced];
@@ -231,7 +241,10 @@ export class LogTable {
     if (confirmed?.epoch === epoch) confirmed.seq = seq;
   }
 
-  /** Finds where a leader's term ends. This is always possible, because marker rows are never deleted. Rejects with the driver's error. */
+  /**
+   * Finds where a leader's term ends. This is always possible, because marker rows are never deleted. Rejects with the
+   * driver's error.
+   */
   async findTermEnd(epoch: number): Promise<TermEnd> {
     const { schema } = this;
     const markerRows = `from "${schema}".log where frames is null`;
@@ -254,8 +267,8 @@ export class LogTable {
   }
 
   /**
-   * Call after becoming the leader or attaching to one. If the database has lost entries or may have, returns `KRON_CHANGES_LOST`, once.
-   * Rejects with the driver's error, in which case the next call checks again.
+   * Call after becoming the leader or attaching to one. If the database has lost entries or may have, returns
+   * `KRON_CHANGES_LOST`, once. Rejects with the driver's error, in which case the next call checks again.
    */
   async findLoss(isLeader: boolean): Promise<KronError | undefined> {
     let loss: KronError | undefined;

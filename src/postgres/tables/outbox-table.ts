@@ -58,8 +58,8 @@ export function outboxTriggerStatements(schema: string): readonly string[] {
 }
 
 /**
- * Builds the statement that inserts `jobs`, each of which is ASCII-only JSON. It takes no parameters, because every database library passes
- * them differently. Base64 encoding makes the values safe to inline.
+ * Builds the statement that inserts `jobs`, each of which is ASCII-only JSON. It takes no parameters, because every
+ * database library passes them differently. Base64 encoding makes the values safe to inline.
  */
 export function insertIntoOutbox(schema: string, jobs: readonly string[]): string {
   const rows = jobs.map((job) => {
@@ -70,8 +70,8 @@ export function insertIntoOutbox(schema: string, jobs: readonly string[]): strin
 }
 
 /**
- * Inserts `jobs` atomically, and resolves to the last row's ID. Rejects with `KRON_OUTCOME_UNKNOWN` if they may have been committed, and
- * with `KRON_STORE_FAILED` otherwise.
+ * Inserts `jobs` atomically, and resolves to the last row's ID. Rejects with `KRON_OUTCOME_UNKNOWN` if they may have
+ * been committed, and with `KRON_STORE_FAILED` otherwise.
  */
 export async function commitToOutbox(database: Database, schema: string, jobs: readonly string[]): Promise<string> {
   let isCommitting = false;
@@ -89,9 +89,9 @@ export async function commitToOutbox(database: Database, schema: string, jobs: r
 }
 
 /**
- * Passes the jobs to `consume`, oldest first, and deletes the ones it accepts. Waits briefly for another reader, then skips
- * the jobs that it has locked. Delivery is at-least-once: jobs are passed again if the process or connection fails midway. Resolves to
- * the number accepted. Rejects with errors from `consume` or the database.
+ * Passes the jobs to `consume`, oldest first, and deletes the ones it accepts. Waits briefly for another reader, then
+ * skips the jobs that it has locked. Delivery is at-least-once: jobs are passed again if the process or connection
+ * fails midway. Resolves to the number accepted. Rejects with errors from `consume` or the database.
  */
 export async function drainOutbox(database: Database, schema: string, consume: OutboxConsumer): Promise<number> {
   const table = `"${schema}".outbox`;
@@ -162,7 +162,10 @@ async function drainBatches(
   return count;
 }
 
-/** Rejects rows containing bytes that are invalid in the database's encoding. A single such row fails every statement that reads it. */
+/**
+ * Rejects rows containing bytes that are invalid in the database's encoding. A single such row fails every statement
+ * that reads it.
+ */
 async function rejectUnreadable(database: Database, table: string): Promise<void> {
   const query: Query = (text, values) => database.query(text, values);
   const { rows } = await query(`select id from ${table} where error is null order by id limit ${batchSize}`);
@@ -183,7 +186,10 @@ function rejectRow(query: Query, table: string, id: unknown, reason: string): Pr
   return query(`update ${table} set error = $2 where id = $1`, [id, escapeNonAscii(reason.replaceAll("…", "..."))]);
 }
 
-/** Escapes non-ASCII characters the way JSON does. A character missing from the database's encoding would fail the whole transaction. */
+/**
+ * Escapes non-ASCII characters the way JSON does. A character missing from the database's encoding would fail the whole
+ * transaction.
+ */
 export function escapeNonAscii(text: string): string {
   return text.replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
@@ -207,14 +213,19 @@ export async function readOutboxFacts(database: Database, schema: string): Promi
   };
 }
 
-/** Returns the ID of the newest waiting row, up to `maxId`, or undefined if there's none. Rejects with database errors. */
+/**
+ * Returns the ID of the newest waiting row, up to `maxId`, or undefined if there's none. Rejects with database errors.
+ */
 export async function findLastWaiting(database: Database, schema: string, maxId: string): Promise<string | undefined> {
   const text = `select max(id)::text as last from "${schema}".outbox where error is null and id <= $1`;
   const { rows } = await database.query(text, [maxId]);
   return (rows[0]?.last as string | null) ?? undefined;
 }
 
-/** Resolves once the jobs currently in the table have been processed, or after about a second. Rejects with database errors. */
+/**
+ * Resolves once the jobs currently in the table have been processed, or after about a second. Rejects with database
+ * errors.
+ */
 export async function waitUntilDrained(database: Database, schema: string, clock: Clock): Promise<void> {
   let last: string | undefined = "9223372036854775807";
   for (let waitMs = 10; waitMs < 1_000; waitMs *= 2) {

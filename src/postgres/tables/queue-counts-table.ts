@@ -1,4 +1,7 @@
-/** The `queue_counts` table, where the leader publishes each queue's counts for SQL clients, such as autoscalers. Kron never reads it. */
+/**
+ * The `queue_counts` table, where the leader publishes each queue's counts for SQL clients, such as autoscalers. Kron
+ * never reads it.
+ */
 
 import type { Database } from "../database.ts";
 
@@ -24,7 +27,10 @@ export function queueCountsStatement(schema: string): string {
     with (vacuum_truncate = false)`;
 }
 
-/** Makes the table match `rows`, unless the leader of `epoch` has been replaced. Only writes those that differ. Rejects with database errors. */
+/**
+ * Makes the table match `rows`, unless the leader of `epoch` has been replaced. Only writes those that differ. Rejects
+ * with database errors.
+ */
 export async function replaceQueueRows(
   { database, schema }: { readonly database: Database; readonly schema: string },
   epoch: number,

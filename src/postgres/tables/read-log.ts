@@ -49,8 +49,8 @@ export interface ReadLogResult {
 const maxPageRows = 5_000;
 
 /**
- * Reads at least up to the log's current last entry. Rejects with `KRON_STORE_FAILED`, with `KRON_JOURNAL_CORRUPT` if an entry is damaged
- * or missing, with `KRON_DATA_VERSION` if it's in a newer format, or with an error from `onEntry`.
+ * Reads at least up to the log's current last entry. Rejects with `KRON_STORE_FAILED`, with `KRON_JOURNAL_CORRUPT` if
+ * an entry is damaged or missing, with `KRON_DATA_VERSION` if it's in a newer format, or with an error from `onEntry`.
  */
 export async function readLog(table: LogTable, onEntry: OnEntry, options: ReadLogOptions = {}): Promise<ReadLogResult> {
   const {

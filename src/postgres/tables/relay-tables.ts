@@ -1,8 +1,9 @@
 /**
- * The tables that carry connections to the leader (see `relay/relay.ts`). They're unlogged, so a write doesn't wait for the disk.
+ * The tables that carry connections to the leader (see `relay/relay.ts`). They're unlogged, so a write doesn't wait for
+ * the disk.
  *
- * Chunks are deleted as fast as they're inserted, and a long transaction keeps vacuum from removing them. Every read therefore starts
- * after the last chunk received, and never visits a dead row. `reclaim` frees the space.
+ * Chunks are deleted as fast as they're inserted, and a long transaction keeps vacuum from removing them. Every read
+ * therefore starts after the last chunk received, and never visits a dead row. `reclaim` frees the space.
  */
 
 import { type Database, type Prepared, prepare } from "../database.ts";
@@ -18,14 +19,19 @@ export interface Chunk {
   readonly bytes: Buffer | null;
 }
 
-/** A reader's position. The chunks from `first` up to, but not including, `next` have been received and can be deleted. */
+/**
+ * A reader's position. The chunks from `first` up to, but not including, `next` have been received and can be deleted.
+ */
 export interface Cursor {
   readonly connection: string;
   readonly first: number;
   readonly next: number;
 }
 
-/** What an exchange found. A connection is `opened` if the leader has no cursor for it, and `removed` if its row is gone. */
+/**
+ * What an exchange found. A connection is `opened` if the leader has no cursor for it, and `removed` if its row is
+ * gone.
+ */
 export type RelayEvent =
   | ({ readonly kind: "chunk" } & Chunk)
   | { readonly kind: "opened" | "removed"; readonly connection: string };
@@ -49,7 +55,10 @@ export class RelayTables {
     this.#exchange = prepare(`select * from "${schema}".relay_exchange($1, $2, $3, $4, $5)`);
   }
 
-  /** Calls `wake` when there's news for a connection's client, or else for the leader. Returns a function that unsubscribes. */
+  /**
+   * Calls `wake` when there's news for a connection's client, or else for the leader. Returns a function that
+   * unsubscribes.
+   */
   listen(connection: string | undefined, wake: () => void): () => void {
     return this.database.notifications.listen(`kron_${connection ?? this.epoch}`, wake);
   }
@@ -87,8 +96,8 @@ export class RelayTables {
   }
 
   /**
-   * Frees the space of deleted chunks if vacuum hasn't kept up. It leaves the table alone while a dump is using it, or could be: the lock
-   * would cancel a dump on a standby, which needs `hot_standby_feedback`.
+   * Frees the space of deleted chunks if vacuum hasn't kept up. It leaves the table alone while a dump is using it, or
+   * could be: the lock would cancel a dump on a standby, which needs `hot_standby_feedback`.
    */
   async reclaim(maxBytes = maxTableBytes): Promise<void> {
     const chunks = this.#chunks;
@@ -119,8 +128,8 @@ export function relayStatements(schema: string): readonly string[] {
       consumed bigint not null, bytes bytea, primary key (connection, to_leader, number))
       with (toast_tuple_target = 8160, vacuum_truncate = false, toast.vacuum_truncate = false)`,
     `alter table ${chunks} alter column bytes set storage external`,
-    // A function keeps its plans even behind a pooler, and can rule out the full scans that look best for a table with no live rows. It
-    // runs with the caller's privileges.
+    // A function keeps its plans even behind a pooler, and can rule out the full scans that look best for a table with
+    // no live rows. It runs with the caller's privileges.
     `create or replace function "${schema}".relay_exchange(leader_epoch bigint, is_leader boolean, cursors jsonb, headers jsonb, data bytea)
       returns table (kind text, connection text, number bigint, consumed bigint, bytes bytea) language plpgsql
       set enable_seqscan = off set enable_bitmapscan = off set jit = off set plan_cache_mode = force_generic_plan as $$

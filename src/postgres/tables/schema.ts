@@ -12,8 +12,8 @@
  *   queue_counts  each queue's counts, for SQL clients (see `queue-counts-table.ts`)
  *   relay_*     connections to the leader (see `relay-tables.ts`)
  *
- * No row is updated frequently, because its old versions would slow down every reader during any long transaction. No durable table is
- * truncated, because it would appear empty to a dump already in progress.
+ * No row is updated frequently, because its old versions would slow down every reader during any long transaction. No
+ * durable table is truncated, because it would appear empty to a dump already in progress.
  */
 
 import { type OutboxSettings, ownSchemaHint } from "../../config/store-options.ts";
@@ -41,8 +41,8 @@ const maxAttempts = 10;
 const retryDelayMs = 100;
 
 /**
- * Returns the version of the tables, or undefined if the `store` table is missing or empty. Rejects with `KRON_DATA_VERSION` if they're
- * from a later version.
+ * Returns the version of the tables, or undefined if the `store` table is missing or empty. Rejects with
+ * `KRON_DATA_VERSION` if they're from a later version.
  */
 export async function readSchemaVersion(database: Database, schema: string): Promise<number | undefined> {
   try {
@@ -97,7 +97,10 @@ export async function migrate(
   await findOrCreate(database, schema, clock, find, create);
 }
 
-/** Creates the outbox table and its trigger if they don't exist. Rejects with `KRON_STORE_FAILED` or `KRON_STORE_UNUSABLE`. */
+/**
+ * Creates the outbox table and its trigger if they don't exist. Rejects with `KRON_STORE_FAILED` or
+ * `KRON_STORE_UNUSABLE`.
+ */
 export async function createOutbox(database: Database, options: SchemaOptions, clock: Clock): Promise<void> {
   const { schema } = options;
   const find = async (): Promise<true | undefined> => {
@@ -137,7 +140,10 @@ async function addOutboxTrigger(database: Database, schema: string): Promise<voi
   });
 }
 
-/** Creates the schema if it doesn't exist. Rejects with `KRON_STORE_UNUSABLE` if it contains other tables and sharing isn't allowed. */
+/**
+ * Creates the schema if it doesn't exist. Rejects with `KRON_STORE_UNUSABLE` if it contains other tables and sharing
+ * isn't allowed.
+ */
 async function createSchema(query: Query, { schema, mayShareSchema }: SchemaOptions): Promise<void> {
   const { rows } = await query(
     `select (select min(relname::text) from pg_class where relnamespace = s.oid and relkind in ('r', 'p') and relname !~ $2) as other

@@ -1,8 +1,9 @@
 /**
  * Snapshots of the state in the database. A new leader loads the latest snapshot and replays only the entries after it.
  *
- * A snapshot file is stored as compressed parts. It's complete once its manifest row exists, and only then do we delete earlier entries and
- * snapshots. Any backup of the database therefore contains either a snapshot and every entry after it, or the entire log.
+ * A snapshot file is stored as compressed parts. It's complete once its manifest row exists, and only then do we delete
+ * earlier entries and snapshots. Any backup of the database therefore contains either a snapshot and every entry after
+ * it, or the entire log.
  */
 
 import { promisify } from "node:util";
@@ -43,7 +44,10 @@ export async function findSnapshot(table: LogTable, query = queryOf(table)): Pro
   return row === undefined ? undefined : (JSON.parse(String(row.bytes)) as StoredSnapshot);
 }
 
-/** Downloads a snapshot to `path`. Rejects with `KRON_STORE_FAILED`, or with `KRON_SNAPSHOT_CORRUPT` if a part is missing or damaged. */
+/**
+ * Downloads a snapshot to `path`. Rejects with `KRON_STORE_FAILED`, or with `KRON_SNAPSHOT_CORRUPT` if a part is
+ * missing or damaged.
+ */
 export async function downloadSnapshot(
   table: LogTable,
   snapshot: StoredSnapshot,
@@ -77,7 +81,8 @@ export async function downloadSnapshot(
 
 /**
  * Uploads the file at `path`, which holds the state as of `snapshot.seq`. Rejects with driver or disk errors, or with
- * `KRON_NOT_LEADER` if `shouldContinue` returns false, another process has become the leader, or the database has lost entries or parts.
+ * `KRON_NOT_LEADER` if `shouldContinue` returns false, another process has become the leader, or the database has lost
+ * entries or parts.
  */
 export async function uploadSnapshot(
   table: LogTable,
@@ -128,15 +133,16 @@ export async function uploadSnapshot(
 }
 
 /**
- * Deletes the snapshots and entries that `snapshot` supersedes. Does nothing once another process is the leader, since it may be reading
- * them. Rejects with the driver's error.
+ * Deletes the snapshots and entries that `snapshot` supersedes. Does nothing once another process is the leader, since
+ * it may be reading them. Rejects with the driver's error.
  */
 export async function deleteBefore({ database, schema }: LogTable, snapshot: StoredSnapshot): Promise<void> {
   const { epoch, number, position } = snapshot;
   const isAllowed = `exists (select from "${schema}".head where epoch = $1 for share)
     and exists (select from "${schema}".snapshot where epoch = $1 and number = $2 and part = ${manifestPart})`;
 
-  // Snapshots are deleted last, so the oldest one shows where the previous call left off. Searching the log would scan all its dead rows.
+  // Snapshots are deleted last, so the oldest one shows where the previous call left off. Searching the log would scan
+  // all its dead rows.
   const selectOldest = `select bytes from "${schema}".snapshot where part = ${manifestPart}
     and (epoch, number) < ($1, $2) order by epoch, number limit 1`;
   const { rows } = await database.query(selectOldest, [epoch, number]);

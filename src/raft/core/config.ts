@@ -5,14 +5,20 @@ import type { ConfState, Entry, HardState, Snapshot } from "./entry.ts";
 export interface Config {
   /** The node ID, starting at 1. It must never be reused, not even by the same machine with an empty disk. */
   readonly id: number;
-  /** How many ticks a follower waits for the leader before campaigning. The actual timeout is randomized between one and two times this. */
+  /**
+   * How many ticks a follower waits for the leader before campaigning. The actual timeout is randomized between one and
+   * two times this.
+   */
   readonly electionTick: number;
   /** Ticks between the leader's heartbeats. Should be well below `electionTick`. */
   readonly heartbeatTick: number;
   readonly storage: Storage;
   /** Returns a random number in [0, 1) for each election timeout. Each node must get a different sequence. */
   readonly random: () => number;
-  /** When restarting, the last applied index. Later entries are handed out again. Defaults to `storage.firstIndex() - 1`. */
+  /**
+   * When restarting, the last applied index. Later entries are handed out again. Defaults to
+   * `storage.firstIndex() - 1`.
+   */
   readonly applied?: number;
   /** Maximum size in bytes of the entries in one `MsgApp`. A single entry may exceed it. */
   readonly maxSizePerMsg?: number;
@@ -27,8 +33,8 @@ export interface Config {
   /** Check whether an election is winnable before incrementing the term (dissertation, 9.6). */
   readonly preVote?: boolean;
   /**
-   * Make a leader step down if it hasn't heard from a majority within an election timeout. Also stops nodes that have a live leader from
-   * voting for another.
+   * Make a leader step down if it hasn't heard from a majority within an election timeout. Also stops nodes that have a
+   * live leader from voting for another.
    */
   readonly checkQuorum?: boolean;
 }
@@ -68,15 +74,15 @@ export interface InitialState {
 /**
  * The stable part of a node's log. The core only reads it. The application writes it, as described in `Ready`.
  *
- * The core only requests entries from `firstIndex()` to `lastIndex()`, and terms from `firstIndex() - 1` to `lastIndex()`. Errors propagate
- * through the core, and the node must then stop.
+ * The core only requests entries from `firstIndex()` to `lastIndex()`, and terms from `firstIndex() - 1` to
+ * `lastIndex()`. Errors propagate through the core, and the node must then stop.
  */
 export interface Storage {
   /** Called only while the node is being created. */
   initialState(): InitialState;
   /**
-   * Returns a prefix of the entries in `[lo, hi)`, limited to `maxBytes` (see `limitBytes`) but always at least one. Neither side may
-   * modify the array afterward.
+   * Returns a prefix of the entries in `[lo, hi)`, limited to `maxBytes` (see `limitBytes`) but always at least one.
+   * Neither side may modify the array afterward.
    */
   entries(lo: number, hi: number, maxBytes: number): readonly Entry[];
   /** Returns the term of the entry at `index`. Also works for `firstIndex() - 1`, and returns 0 for index 0. */

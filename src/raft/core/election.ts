@@ -18,7 +18,10 @@ export function campaign(raft: Raft, { isTransfer = false } = {}): void {
   requestVotes(raft, isTransfer ? TRANSFER_CONTEXT : NO_BYTES);
 }
 
-/** Whether we've heard from a leader within the election timeout, in which case we must not help depose it (dissertation, 4.2.3). */
+/**
+ * Whether we've heard from a leader within the election timeout, in which case we must not help depose it
+ * (dissertation, 4.2.3).
+ */
 export function isInLease({ config, lead, electionElapsed }: Raft): boolean {
   return config.checkQuorum && lead !== 0 && electionElapsed < config.electionTick;
 }
@@ -31,7 +34,8 @@ export function handleVoteRequest(raft: Raft, message: Message): void {
   const isGranted = canVote && raft.log.isUpToDate(index, logTerm);
 
   const response = isPreVote ? "MsgPreVoteResp" : "MsgVoteResp";
-  // A grant echoes the requested term. A rejection carries our own term, which the candidate may not know about (bug 11).
+  // A grant echoes the requested term. A rejection carries our own term, which the candidate may not know about (bug
+  // 11).
   if (isGranted) raft.sendAfterAppend({ type: response, to: from, term });
   else raft.sendAfterAppend({ type: response, to: from, reject: true, ...commitPosition(raft) });
 
@@ -42,17 +46,17 @@ export function handleVoteRequest(raft: Raft, message: Message): void {
 }
 
 /**
- * Learns the commit index from a vote request or rejection, whatever its term. Without this, nodes that missed the commit of a leader's
- * removal would keep counting it as a voter, and might never elect a new one.
+ * Learns the commit index from a vote request or rejection, whatever its term. Without this, nodes that missed the
+ * commit of a leader's removal would keep counting it as a voter, and might never elect a new one.
  */
 export function learnCommitIndex({ log }: Raft, { commit, commitTerm }: Message): void {
   if (commitTerm > 0 && log.matches(commit, commitTerm)) log.commitTo(commit);
 }
 
 /**
- * Sends our commit index to the voters when there's no leader and we can't campaign. We may be the only node that knows a removal has
- * committed, and without it the others would wait for votes from nodes that are gone. The message is a pre-vote in form only: nodes with a
- * leader ignore it, and we don't count the responses.
+ * Sends our commit index to the voters when there's no leader and we can't campaign. We may be the only node that knows
+ * a removal has committed, and without it the others would wait for votes from nodes that are gone. The message is a
+ * pre-vote in form only: nodes with a leader ignore it, and we don't count the responses.
  */
 export function broadcastCommitIndex(raft: Raft): void {
   const { log, group, id, term } = raft;
@@ -127,8 +131,8 @@ function becomeCandidate(raft: Raft): void {
 }
 
 /**
- * Becomes the leader and appends an empty entry. Entries from earlier terms commit along with that entry, never by counting their replicas
- * (5.4.2).
+ * Becomes the leader and appends an empty entry. Entries from earlier terms commit along with that entry, never by
+ * counting their replicas (5.4.2).
  */
 function becomeLeader(raft: Raft): void {
   assert(raft.state === "candidate", "Only a candidate becomes the leader");

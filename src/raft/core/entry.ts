@@ -1,6 +1,6 @@
 /**
- * The Raft log's data types. Names and fields follow etcd-io/raft, in camel case. IDs, terms, and indexes are integers starting at 1, and 0
- * means none.
+ * The Raft log's data types. Names and fields follow etcd-io/raft, in camel case. IDs, terms, and indexes are integers
+ * starting at 1, and 0 means none.
  */
 
 type EntryType = "EntryNormal" | "EntryConfChange";
@@ -13,7 +13,9 @@ export interface Entry {
   readonly data: Uint8Array;
 }
 
-/** The state that a node persists along with its log. It must be on disk before any message that depends on it is sent. */
+/**
+ * The state that a node persists along with its log. It must be on disk before any message that depends on it is sent.
+ */
 export interface HardState {
   readonly term: number;
   /** The candidate this node voted for in `term`, or 0. */
@@ -58,8 +60,8 @@ export function bytesOf(entries: readonly Entry[]): number {
 }
 
 /**
- * Returns the longest prefix of `entries` that fits in `maxBytes`. It always includes the first entry, so one large entry can't stall the
- * log.
+ * Returns the longest prefix of `entries` that fits in `maxBytes`. It always includes the first entry, so one large
+ * entry can't stall the log.
  */
 export function limitBytes(entries: readonly Entry[], maxBytes: number): readonly Entry[] {
   if (maxBytes === Number.POSITIVE_INFINITY) return entries;

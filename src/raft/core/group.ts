@@ -3,7 +3,8 @@ import { memberIds, NO_MEMBERS } from "./membership.ts";
 import { Inflights, Progress } from "./progress.ts";
 
 /**
- * Tracks the membership as of the last applied change, along with each member's progress and vote. Corresponds to etcd's `ProgressTracker`.
+ * Tracks the membership as of the last applied change, along with each member's progress and vote. Corresponds to
+ * etcd's `ProgressTracker`.
  */
 export class Group {
   readonly #maxInflightMsgs: number;
@@ -98,7 +99,10 @@ export class Group {
 /** An election's result so far. */
 export type VoteResult = "won" | "lost" | "pending";
 
-/** Returns the highest value that a quorum has reached, or Infinity if there are no voters. `valueFor` returns a voter's value. */
+/**
+ * Returns the highest value that a quorum has reached, or Infinity if there are no voters. `valueFor` returns a voter's
+ * value.
+ */
 export function quorumValue(voters: readonly number[], valueFor: (id: number) => number): number {
   if (voters.length === 0) return Number.POSITIVE_INFINITY;
 

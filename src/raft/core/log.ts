@@ -6,8 +6,8 @@ import { type Entry, limitBytes, type Snapshot } from "./entry.ts";
 const noEntries: readonly Entry[] = [];
 
 /**
- * A node's complete log: the stable entries in storage, the unstable ones that aren't there yet, and the commit index. Invariants: `applied
- * ≤ committed ≤ lastIndex`, and committed entries never change.
+ * A node's complete log: the stable entries in storage, the unstable ones that aren't there yet, and the commit index.
+ * Invariants: `applied ≤ committed ≤ lastIndex`, and committed entries never change.
  */
 export class RaftLog {
   readonly unstable: Unstable;
@@ -42,7 +42,10 @@ export class RaftLog {
     return this.term(this.lastIndex) ?? 0;
   }
 
-  /** The highest index that's both committed and known to be on the local disk. The hard state's `commit` must not exceed it. */
+  /**
+   * The highest index that's both committed and known to be on the local disk. The hard state's `commit` must not
+   * exceed it.
+   */
   get committedStable(): number {
     if (this.unstable.snapshot !== undefined) return this.#committedBeforeSnapshot;
     return Math.min(this.#committed, this.unstable.offset - 1);
@@ -59,7 +62,10 @@ export class RaftLog {
     return this.term(index) === term;
   }
 
-  /** Whether a log with this last entry is at least as up to date as ours, comparing terms first and then indexes (5.4.1). */
+  /**
+   * Whether a log with this last entry is at least as up to date as ours, comparing terms first and then indexes
+   * (5.4.1).
+   */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     const ownTerm = this.lastTerm;
     return lastTerm > ownTerm || (lastTerm === ownTerm && lastIndex >= this.lastIndex);
@@ -72,9 +78,9 @@ export class RaftLog {
   }
 
   /**
-   * Appends the leader's entries after `index`. Returns the last index known to match the leader's log, or undefined if the entry at
-   * `index` is missing or has a different term. The log is truncated only at an actual conflict, because the message may be an old one (bug
-   * 29).
+   * Appends the leader's entries after `index`. Returns the last index known to match the leader's log, or undefined if
+   * the entry at `index` is missing or has a different term. The log is truncated only at an actual conflict, because
+   * the message may be an old one (bug 29).
    */
   maybeAppend(index: number, term: number, entries: readonly Entry[]): number | undefined {
     if (!this.matches(index, term)) return undefined;
@@ -90,8 +96,9 @@ export class RaftLog {
   }
 
   /**
-   * Finds the last entry at or before `index` whose term is at most `term`. Diverged logs can't match beyond that point, so one round trip
-   * skips a whole term (end of 5.3). Uses binary search, since terms never decrease along the log. The returned term is 0 if it's unknown.
+   * Finds the last entry at or before `index` whose term is at most `term`. Diverged logs can't match beyond that
+   * point, so one round trip skips a whole term (end of 5.3). Uses binary search, since terms never decrease along the
+   * log. The returned term is 0 if it's unknown.
    */
   findConflictByTerm(index: number, term: number): { readonly index: number; readonly term: number } {
     let low = this.firstIndex - 1;
@@ -161,8 +168,9 @@ function lostEntriesError(committed: number, last: number): KronError {
 /**
  * The tail of the log that isn't in storage yet: possibly a received snapshot, and then entries.
  *
- * Some of it may be in progress, meaning that it was handed out in a `Ready` but the write hasn't been acknowledged. If those entries are
- * replaced in the meantime, the new ones must be handed out too, and the old acknowledgment must not apply to them (bug 28).
+ * Some of it may be in progress, meaning that it was handed out in a `Ready` but the write hasn't been acknowledged. If
+ * those entries are replaced in the meantime, the new ones must be handed out too, and the old acknowledgment must not
+ * apply to them (bug 28).
  */
 class Unstable {
   #snapshot: Snapshot | undefined;

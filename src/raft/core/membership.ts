@@ -46,7 +46,9 @@ function sorted(ids: readonly number[]): readonly number[] {
   return [...new Set(ids)].sort((a, b) => a - b);
 }
 
-/** The kind of change. `ConfChangeUpdateNode` doesn't affect the membership, but its `context` can carry a new address. */
+/**
+ * The kind of change. `ConfChangeUpdateNode` doesn't affect the membership, but its `context` can carry a new address.
+ */
 export type ConfChangeType =
   | "ConfChangeAddNode"
   | "ConfChangeRemoveNode"

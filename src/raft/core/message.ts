@@ -3,8 +3,8 @@
 import type { Entry, HardState, Snapshot } from "./entry.ts";
 
 /**
- * `MsgHup`, `MsgBeat`, `MsgCheckQuorum`, `MsgUnreachable`, `MsgSnapStatus`, and `MsgForgetLeader` are local, and never go over the network.
- * The four `MsgStorage…` types pass between a node and its own storage (see `Ready`).
+ * `MsgHup`, `MsgBeat`, `MsgCheckQuorum`, `MsgUnreachable`, `MsgSnapStatus`, and `MsgForgetLeader` are local, and never
+ * go over the network. The four `MsgStorage…` types pass between a node and its own storage (see `Ready`).
  */
 export type MessageType =
   | "MsgHup"
@@ -41,23 +41,29 @@ export interface Message {
   /** In `MsgApp`, the term of the entry at `index`. In vote requests, the term of the candidate's last entry. */
   readonly logTerm: number;
   /**
-   * In `MsgApp`, the index just before `entries`. In `MsgAppResp`, the last accepted index or the rejected one. In heartbeats, the round.
+   * In `MsgApp`, the index just before `entries`. In `MsgAppResp`, the last accepted index or the rejected one. In
+   * heartbeats, the round.
    */
   readonly index: number;
   readonly entries: readonly Entry[];
   readonly commit: number;
-  /** In vote messages, the term of the entry at `commit`. A recipient that has that entry learns that it's committed. */
+  /**
+   * In vote messages, the term of the entry at `commit`. A recipient that has that entry learns that it's committed.
+   */
   readonly commitTerm: number;
   /** In `MsgStorageAppend`, the vote to persist. */
   readonly vote: number;
   readonly snapshot: Snapshot | undefined;
   readonly reject: boolean;
   /**
-   * In a rejecting `MsgAppResp`, the highest index at which the logs might match, with `logTerm` as its term. In `MsgHeartbeatResp`, the
-   * sender's wall time, which is filled in outside the core.
+   * In a rejecting `MsgAppResp`, the highest index at which the logs might match, with `logTerm` as its term. In
+   * `MsgHeartbeatResp`, the sender's wall time, which is filled in outside the core.
    */
   readonly rejectHint: number;
-  /** In `MsgReadIndex` and its response, identifies the request. In vote requests, `TRANSFER_CONTEXT` for a leadership transfer. */
+  /**
+   * In `MsgReadIndex` and its response, identifies the request. In vote requests, `TRANSFER_CONTEXT` for a leadership
+   * transfer.
+   */
   readonly context: Uint8Array;
   /** In `MsgStorageAppend` and `MsgStorageApply`, the messages to deliver once the operation completes. */
   readonly responses: readonly Message[];
@@ -121,13 +127,13 @@ export interface ReadState {
 }
 
 /**
- * The work that a node needs its caller to do, which is to send `messages`. Those addressed to a local thread are storage requests. Each
- * thread handles its requests in order and then delivers their `responses`, using `step` for the ones addressed to this node. That lets the
- * node keep running during disk I/O.
+ * The work that a node needs its caller to do, which is to send `messages`. Those addressed to a local thread are
+ * storage requests. Each thread handles its requests in order and then delivers their `responses`, using `step` for the
+ * ones addressed to this node. That lets the node keep running during disk I/O.
  *
- * - `LOCAL_APPEND_THREAD` writes the hard state (unless `term` is 0), then `snapshot` or `entries`. A snapshot replaces the whole log and
- *   state. Entries replace the log from their first index on. A new term, vote, entry, or snapshot must be durable before the responses are
- *   delivered.
+ * - `LOCAL_APPEND_THREAD` writes the hard state (unless `term` is 0), then `snapshot` or `entries`. A snapshot replaces
+ *   the whole log and state. Entries replace the log from their first index on. A new term, vote, entry, or snapshot
+ *   must be durable before the responses are delivered.
  * - `LOCAL_APPLY_THREAD` applies the committed `entries`, and calls `applyConfChange` for each membership change.
  */
 export interface Ready {

@@ -102,8 +102,8 @@ export class Progress {
   }
 
   /**
-   * Handles a rejection of the entries after `rejected`, with a `hint` about where the logs might match. Returns whether `next` moved back.
-   * It doesn't for a stale rejection that a later response has superseded (bug 33).
+   * Handles a rejection of the entries after `rejected`, with a `hint` about where the logs might match. Returns
+   * whether `next` moved back. It doesn't for a stale rejection that a later response has superseded (bug 33).
    */
   maybeDecrTo(rejected: number, hint: number): boolean {
     if (this.state === "replicate") {
@@ -131,7 +131,10 @@ export class Progress {
   }
 }
 
-/** The sliding window of unacknowledged `MsgApp` messages to one follower. Stores each one's last index and size, oldest first. */
+/**
+ * The sliding window of unacknowledged `MsgApp` messages to one follower. Stores each one's last index and size, oldest
+ * first.
+ */
 export class Inflights {
   readonly #maxCount: number;
   readonly #maxBytes: number;

@@ -7,7 +7,10 @@ import { decodeConfChange, nextConfState, normalizeConfState, votersOf } from ".
 import { createMessage, type Message, type MessageFields, type RaftState, type ReadState } from "./message.ts";
 import { ReadOnlyQueue } from "./reads.ts";
 
-/** A node's Raft state and outgoing messages. The logic that acts on it is in `step.ts`, `election.ts`, and `replication.ts`. */
+/**
+ * A node's Raft state and outgoing messages. The logic that acts on it is in `step.ts`, `election.ts`, and
+ * `replication.ts`.
+ */
 export class Raft {
   readonly config: Required<Config>;
   readonly id: number;
@@ -26,17 +29,23 @@ export class Raft {
   transferee = 0;
   /** Leader only: no membership change may be proposed until this index has been applied. */
   pendingConfIndex = 0;
-  /** The index of the last membership change that took effect. It can be ahead of `applying.applied` while its batch is being applied. */
+  /**
+   * The index of the last membership change that took effect. It can be ahead of `applying.applied` while its batch is
+   * being applied.
+   */
   membersIndex = 0;
   /** Leader only: the size of the data in this term's entries that haven't been applied. */
   uncommittedBytes = 0;
 
-  /** Ticks since we last heard from the leader, voted, or started an election. On the leader, ticks since the last quorum check. */
+  /**
+   * Ticks since we last heard from the leader, voted, or started an election. On the leader, ticks since the last
+   * quorum check.
+   */
   electionElapsed = 0;
   heartbeatElapsed = 0;
   /**
-   * The randomized election timeout in ticks, before the backoff in `raw-node.ts`. It's redrawn on every change of term or role, except
-   * when a pre-vote starts.
+   * The randomized election timeout in ticks, before the backoff in `raw-node.ts`. It's redrawn on every change of term
+   * or role, except when a pre-vote starts.
    */
   electionTimeout = 0;
   /** The last term known to have had a leader, or else the term this node started in. */
@@ -62,8 +71,9 @@ export class Raft {
 
     this.term = hardState.term;
     this.vote = hardState.vote;
-    // A crash may have preserved a term's entries but lost the hard state written with them. In that case we never sent a vote in that
-    // term, so there's none to restore. The term itself is persisted by the first `Ready`, before any response goes out.
+    // A crash may have preserved a term's entries but lost the hard state written with them. In that case we never sent
+    // a vote in that term, so there's none to restore. The term itself is persisted by the first `Ready`, before any
+    // response goes out.
     if (this.log.lastTerm > this.term) {
       this.term = this.log.lastTerm;
       this.vote = 0;
@@ -77,7 +87,10 @@ export class Raft {
     return { term: this.term, vote: this.vote, commit: this.log.committedStable };
   }
 
-  /** Whether an entry from this leader's own term has committed. Until then, it can't know the true commit index (5.4.2, 8). */
+  /**
+   * Whether an entry from this leader's own term has committed. Until then, it can't know the true commit index (5.4.2,
+   * 8).
+   */
   get hasCommittedInTerm(): boolean {
     return this.log.term(this.log.committed) === this.term;
   }
@@ -124,8 +137,8 @@ export class Raft {
 const noEntries: readonly Entry[] = [];
 
 /**
- * Hands out committed entries to be applied, in batches, in order, and exactly once. Only entries that are stable on this node qualify (bug
- * 18).
+ * Hands out committed entries to be applied, in batches, in order, and exactly once. Only entries that are stable on
+ * this node qualify (bug 18).
  */
 class ApplyQueue {
   readonly #log: RaftLog;
@@ -207,9 +220,9 @@ export function nextConfChange(log: RaftLog, from: number, last: number): Entry 
 }
 
 /**
- * Returns the applied membership, followed by the membership after each later change in the log. After a crash, a node may not know that
- * those changes committed, so it has to win an election in every one of them. Otherwise it could become leader alongside one elected by the
- * new members.
+ * Returns the applied membership, followed by the membership after each later change in the log. After a crash, a node
+ * may not know that those changes committed, so it has to win an election in every one of them. Otherwise it could
+ * become leader alongside one elected by the new members.
  */
 export function pendingMemberships({ log, applying, membersIndex, group }: Raft): readonly ConfState[] {
   const all = [group.members];
@@ -225,11 +238,11 @@ export function pendingMemberships({ log, applying, membersIndex, group }: Raft)
 }
 
 /**
- * Whether this node is eligible to campaign and lead: it's a voter in the applied membership or a later one in its log, and it has no
- * pending snapshot.
+ * Whether this node is eligible to campaign and lead: it's a voter in the applied membership or a later one in its log,
+ * and it has no pending snapshot.
  *
- * A later membership counts because it may have committed without our knowing. A majority could then need our vote, which we'd deny to
- * candidates with shorter logs, so we'd be the only node that can win.
+ * A later membership counts because it may have committed without our knowing. A majority could then need our vote,
+ * which we'd deny to candidates with shorter logs, so we'd be the only node that can win.
  */
 export function isPromotable(raft: Raft): boolean {
   const { group, id, log } = raft;

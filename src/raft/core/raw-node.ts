@@ -1,10 +1,10 @@
 /**
- * A Raft node as a pure state machine: it has no I/O, timers, clock, or randomness of its own. The caller invokes `tick` at regular
- * intervals and `step` for each incoming message, and then does whatever `ready` returns.
+ * A Raft node as a pure state machine: it has no I/O, timers, clock, or randomness of its own. The caller invokes
+ * `tick` at regular intervals and `step` for each incoming message, and then does whatever `ready` returns.
  *
- * The interface follows etcd-io/raft. In this directory's comments, bare section numbers refer to the paper "In Search of an Understandable
- * Consensus Algorithm", and "dissertation" means "Consensus: Bridging Theory and Practice". References like "bug 5" are to bugs found in
- * other implementations, which are listed in test/raft/core/known-bugs.ts.
+ * The interface follows etcd-io/raft. In this directory's comments, bare section numbers refer to the paper "In Search
+ * of an Understandable Consensus Algorithm", and "dissertation" means "Consensus: Bridging Theory and Practice".
+ * References like "bug 5" are to bugs found in other implementations, which are listed in test/raft/core/known-bugs.ts.
  */
 
 import { assert } from "../../primitives/assert.ts";
@@ -61,7 +61,10 @@ export class RawNode {
     this.#hardState = config.storage.initialState().hardState;
   }
 
-  /** Advances the logical clock by one tick. A leader that was suspended must catch up on missed ticks before anything else. */
+  /**
+   * Advances the logical clock by one tick. A leader that was suspended must catch up on missed ticks before anything
+   * else.
+   */
   tick(): void {
     tick(this.#raft);
   }
@@ -77,8 +80,9 @@ export class RawNode {
   }
 
   /**
-   * Handles a message from a peer or from one of this node's storage threads. Stale messages are ignored. Throws `KRON_FRAME_INVALID` if a
-   * peer sent a local-only type. Throws `KRON_JOURNAL_CORRUPT` if this node has lost entries it acknowledged, in which case it must stop.
+   * Handles a message from a peer or from one of this node's storage threads. Stale messages are ignored. Throws
+   * `KRON_FRAME_INVALID` if a peer sent a local-only type. Throws `KRON_JOURNAL_CORRUPT` if this node has lost entries
+   * it acknowledged, in which case it must stop.
    */
   step(message: MessageFields): void {
     const full = createMessage(message);
@@ -88,14 +92,18 @@ export class RawNode {
     step(this.#raft, full);
   }
 
-  /** Proposes `data` on the leader. An array becomes consecutive entries. Throws `KRON_PROPOSAL_DROPPED`, including on a follower. */
+  /**
+   * Proposes `data` on the leader. An array becomes consecutive entries. Throws `KRON_PROPOSAL_DROPPED`, including on a
+   * follower.
+   */
   propose(data: Uint8Array | readonly Uint8Array[]): void {
     const payloads = data instanceof Uint8Array ? [data] : data;
     this.#propose(payloads.map((payload) => ({ term: 0, index: 0, type: "EntryNormal", data: payload })));
   }
 
   /**
-   * Proposes a membership change. If it isn't allowed right now, an empty entry is committed in its place. Throws `KRON_PROPOSAL_DROPPED`.
+   * Proposes a membership change. If it isn't allowed right now, an empty entry is committed in its place. Throws
+   * `KRON_PROPOSAL_DROPPED`.
    */
   proposeConfChange(change: ConfChange): void {
     const data = encodeConfChange(change);
@@ -103,8 +111,8 @@ export class RawNode {
   }
 
   /**
-   * Applies the change in a committed `EntryConfChange`, and returns the membership to store with the state. Throws `KRON_CONFLICT` for an
-   * invalid change, which no leader would commit.
+   * Applies the change in a committed `EntryConfChange`, and returns the membership to store with the state. Throws
+   * `KRON_CONFLICT` for an invalid change, which no leader would commit.
    */
   applyConfChange(change: ConfChange): ConfState {
     return applyConfChange(this.#raft, change);
@@ -159,7 +167,10 @@ export class RawNode {
     return statusOf(this.#raft);
   }
 
-  /** Starts transferring leadership to `transferee`, which must be a voter. The transfer is abandoned after an election timeout. */
+  /**
+   * Starts transferring leadership to `transferee`, which must be a voter. The transfer is abandoned after an election
+   * timeout.
+   */
   transferLeader(transferee: number): void {
     this.#stepLocal({ type: "MsgTransferLeader", from: transferee });
   }
@@ -174,14 +185,17 @@ export class RawNode {
     this.#stepLocal({ type: "MsgUnreachable", from: id });
   }
 
-  /** Reports the outcome of sending a snapshot to `id`. Replication to that node is paused until this is called or the node responds. */
+  /**
+   * Reports the outcome of sending a snapshot to `id`. Replication to that node is paused until this is called or the
+   * node responds.
+   */
   reportSnapshot(id: number, status: SnapshotStatus): void {
     this.#stepLocal({ type: "MsgSnapStatus", from: id, reject: status === "SnapshotFailure" });
   }
 
   /**
-   * Requests a read index, which later appears in `readStates` along with `requestCtx`. A read is linearizable once that index has been
-   * applied. The request can be lost silently, so the caller has to retry.
+   * Requests a read index, which later appears in `readStates` along with `requestCtx`. A read is linearizable once
+   * that index has been applied. The request can be lost silently, so the caller has to retry.
    */
   readIndex(requestCtx: Uint8Array): void {
     this.#stepLocal({ type: "MsgReadIndex", context: requestCtx });
@@ -218,8 +232,8 @@ function softStateOf({ lead, state }: Raft): SoftState {
 }
 
 /**
- * Builds a `MsgStorageAppend`, with the responses to deliver once it's durable. The last response acknowledges the end of the log. It's
- * tied to the current term, because the entries may be replaced in a later one (bug 28).
+ * Builds a `MsgStorageAppend`, with the responses to deliver once it's durable. The last response acknowledges the end
+ * of the log. It's tied to the current term, because the entries may be replaced in a later one (bug 28).
  */
 function newStorageAppendMsg(
   { id, term, log, msgsAfterAppend }: Raft,
@@ -295,8 +309,8 @@ function tick(raft: Raft): void {
 }
 
 /**
- * Returns the election timeout's backoff factor, which doubles with each leaderless term. If disks or the network are slower than the
- * timeout, votes arrive after the candidate has given up, and every term would fail the same way.
+ * Returns the election timeout's backoff factor, which doubles with each leaderless term. If disks or the network are
+ * slower than the timeout, votes arrive after the candidate has given up, and every term would fail the same way.
  */
 function timeoutFactor({ term, lastTermWithLeader }: Raft): number {
   return Math.min(maxTimeoutFactor, 2 ** Math.max(0, term - lastTermWithLeader - termsBeforeBackoff));

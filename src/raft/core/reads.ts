@@ -16,8 +16,9 @@ interface WaitingRead extends ReadRequest {
 const maxPendingReads = 10_000;
 
 /**
- * A leader's pending reads (dissertation, 6.4). A read can proceed once a quorum acknowledges a heartbeat round that was sent after it
- * arrived, which proves there was no newer leader at the time. Rounds are numbered from 1 in each term, and many reads can share one.
+ * A leader's pending reads (dissertation, 6.4). A read can proceed once a quorum acknowledges a heartbeat round that
+ * was sent after it arrived, which proves there was no newer leader at the time. Rounds are numbered from 1 in each
+ * term, and many reads can share one.
  */
 export class ReadOnlyQueue {
   /** Reads that arrived before the leader knew the commit index. */

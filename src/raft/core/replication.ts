@@ -1,4 +1,7 @@
-/** The leader's side of replication: appending to its own log, and sending entries, snapshots, and heartbeats to followers (5.3, 7). */
+/**
+ * The leader's side of replication: appending to its own log, and sending entries, snapshots, and heartbeats to
+ * followers (5.3, 7).
+ */
 
 import { bytesOf, type Entry } from "./entry.ts";
 import type { Message } from "./message.ts";
@@ -19,8 +22,8 @@ function fillInflights(raft: Raft, to: number): void {
 }
 
 /**
- * Sends `to` its next entries, or a snapshot if they've been compacted. If there are no entries to send and `sendIfEmpty` is set, sends
- * just the commit index. Returns whether it sent anything.
+ * Sends `to` its next entries, or a snapshot if they've been compacted. If there are no entries to send and
+ * `sendIfEmpty` is set, sends just the commit index. Returns whether it sent anything.
  */
 export function sendAppend(raft: Raft, to: number, { sendIfEmpty = true } = {}): boolean {
   const progress = raft.group.progressOf(to);
@@ -71,8 +74,8 @@ function sendSnapshot(raft: Raft, to: number, progress: Progress): boolean {
 export type Proposal = Pick<Entry, "type" | "data">;
 
 /**
- * Appends proposals to the leader's log. Returns false, appending nothing, if they would exceed `maxUncommittedEntriesSize`. Proposals
- * always fit if nothing is uncommitted.
+ * Appends proposals to the leader's log. Returns false, appending nothing, if they would exceed
+ * `maxUncommittedEntriesSize`. Proposals always fit if nothing is uncommitted.
  */
 export function appendEntries(raft: Raft, proposals: readonly Proposal[]): boolean {
   const { log, term, id } = raft;
@@ -119,8 +122,8 @@ export function handleHeartbeatResponse(raft: Raft, progress: Progress, { from, 
 }
 
 /**
- * Commits the highest index that a quorum has, provided it's from the current term (5.3, 5.4.2; figure 8). Returns whether the commit index
- * advanced.
+ * Commits the highest index that a quorum has, provided it's from the current term (5.3, 5.4.2; figure 8). Returns
+ * whether the commit index advanced.
  */
 export function maybeCommit(raft: Raft): boolean {
   const { log } = raft;
@@ -131,8 +134,8 @@ export function maybeCommit(raft: Raft): boolean {
   if (allowed <= log.committed) return false;
 
   log.commitTo(allowed);
-  // With a membership change pending, the commit may have stopped short of this term, so earlier leaders may have committed more than we
-  // know.
+  // With a membership change pending, the commit may have stopped short of this term, so earlier leaders may have
+  // committed more than we know.
   if (raft.hasCommittedInTerm) releaseDeferredReads(raft);
   return true;
 }
@@ -144,7 +147,8 @@ function capAtConfChange({ log, applying, pendingConfIndex }: Raft, index: numbe
 }
 
 function handleAppendRejected(raft: Raft, progress: Progress, { from, index, rejectHint, logTerm }: Message): void {
-  // The follower reports where the logs might match, and its term at that index. We skip back over our entries from later terms.
+  // The follower reports where the logs might match, and its term at that index. We skip back over our entries from
+  // later terms.
   const hint = logTerm > 0 ? raft.log.findConflictByTerm(rejectHint, logTerm).index : rejectHint;
   if (!progress.maybeDecrTo(index, hint)) return;
 

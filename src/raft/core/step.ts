@@ -70,7 +70,9 @@ function stepRole(raft: Raft, message: Message): boolean {
   return raft.state === "follower" ? stepFollower(raft, message) : stepCandidate(raft, message);
 }
 
-/** Handles a message from a later term, usually by moving to that term. Returns false if the message must be ignored. */
+/**
+ * Handles a message from a later term, usually by moving to that term. Returns false if the message must be ignored.
+ */
 function handleHigherTerm(raft: Raft, message: Message): boolean {
   const { type, from, term, reject, context } = message;
   switch (type) {
@@ -98,8 +100,8 @@ function handleStaleMessage(raft: Raft, message: Message): void {
   const { type, from } = message;
   const { checkQuorum, preVote } = raft.config;
   if ((type === "MsgApp" || type === "MsgHeartbeat") && (checkQuorum || preVote || !isPromotable(raft))) {
-    // We can't follow a leader from an earlier term, and with pre-vote or as a learner we can't depose it by campaigning either. Responding
-    // with our term makes it step down.
+    // We can't follow a leader from an earlier term, and with pre-vote or as a learner we can't depose it by
+    // campaigning either. Responding with our term makes it step down.
     raft.sendAfterAppend({ type: "MsgAppResp", to: from });
   } else if (type === "MsgPreVote") {
     raft.sendAfterAppend({ type: "MsgPreVoteResp", to: from, reject: true });
@@ -110,8 +112,8 @@ function handleStaleMessage(raft: Raft, message: Message): void {
 }
 
 /**
- * Handles a snapshot becoming stable. Its membership takes effect only now, because earlier membership changes may have been about to be
- * applied when it arrived (bug 39).
+ * Handles a snapshot becoming stable. Its membership takes effect only now, because earlier membership changes may have
+ * been about to be applied when it arrived (bug 39).
  */
 function onSnapshotStable(raft: Raft, { snapshot }: Message): void {
   if (snapshot === undefined) return;
@@ -168,7 +170,9 @@ function stepLeader(raft: Raft, message: Message): boolean {
   }
 }
 
-/** Starts a leadership transfer (dissertation, 3.10). It's abandoned if `to` isn't elected within an election timeout. */
+/**
+ * Starts a leadership transfer (dissertation, 3.10). It's abandoned if `to` isn't elected within an election timeout.
+ */
 function beginTransfer(raft: Raft, to: number): void {
   const progress = raft.group.progressOf(to);
   if (progress === undefined || !raft.group.isVoter(to) || raft.transferee === to) return;
@@ -201,8 +205,8 @@ function propose(raft: Raft, message: Message): boolean {
 const emptyProposal: Proposal = { type: "EntryNormal", data: new Uint8Array(0) };
 
 /**
- * Returns the proposals to append for `entries`. A membership change that isn't allowed right now becomes an empty entry, so the rest of
- * the message is still appended together.
+ * Returns the proposals to append for `entries`. A membership change that isn't allowed right now becomes an empty
+ * entry, so the rest of the message is still appended together.
  */
 function filterProposals(raft: Raft, entries: readonly Entry[]): readonly Proposal[] {
   const first = raft.log.lastIndex + 1;
@@ -219,8 +223,8 @@ function filterProposals(raft: Raft, entries: readonly Entry[]): readonly Propos
 }
 
 /**
- * Allows only one change at a time, and none until an entry from this term has been applied. Otherwise two leaders could each have a
- * majority of the membership they know about (Ongaro's single-server change bug; bugs 47 and 48).
+ * Allows only one change at a time, and none until an entry from this term has been applied. Otherwise two leaders
+ * could each have a majority of the membership they know about (Ongaro's single-server change bug; bugs 47 and 48).
  */
 function canChangeMembers(raft: Raft, data: Uint8Array): boolean {
   if (raft.applying.applied < raft.pendingConfIndex) return false;

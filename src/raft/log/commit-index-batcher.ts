@@ -2,12 +2,16 @@ import type { CancelWait, Clock } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import type { Message } from "../core/message.ts";
 
-/** Longer than a typical commit, so the next entries can carry the index. Reads aren't delayed, because heartbeats carry it too. */
+/**
+ * Longer than a typical commit, so the next entries can carry the index. Reads aren't delayed, because heartbeats carry
+ * it too.
+ */
 export const commitIndexDelayMs = 5;
 
 /**
- * Defers appends that carry nothing but a new commit index, since the next entries will include it anyway. With back-to-back changes,
- * this halves the messages to and from each follower. Only the latest deferred message per follower is retained.
+ * Defers appends that carry nothing but a new commit index, since the next entries will include it anyway. With
+ * back-to-back changes, this halves the messages to and from each follower. Only the latest deferred message per
+ * follower is retained.
  */
 export class CommitIndexBatcher {
   readonly #clock: Clock;
@@ -20,7 +24,9 @@ export class CommitIndexBatcher {
     this.#send = send;
   }
 
-  /** Returns whether `message` was deferred. If so, it's sent later, unless entries for the same follower supersede it. */
+  /**
+   * Returns whether `message` was deferred. If so, it's sent later, unless entries for the same follower supersede it.
+   */
   defer(message: Message): boolean {
     if (message.type !== "MsgApp") return false;
     if (message.entries.length > 0) {

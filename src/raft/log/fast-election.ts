@@ -1,7 +1,8 @@
 /**
  * Starts an election as soon as nothing is listening at the leader's address, rather than after an election timeout.
  *
- * A false alarm is harmless: the leader's next message ends the attempt, and nodes that still hear from it won't vote against it.
+ * A false alarm is harmless: the leader's next message ends the attempt, and nodes that still hear from it won't vote
+ * against it.
  */
 
 import type { CancelWait, Clock } from "../../ports.ts";
@@ -44,8 +45,8 @@ export class FastElection {
   }
 
   /**
-   * The delay gives the other nodes time to notice too, since they won't vote until they have. It's randomized to avoid a split vote, and
-   * doubles with each retry.
+   * The delay gives the other nodes time to notice too, since they won't vote until they have. It's randomized to avoid
+   * a split vote, and doubles with each retry.
    */
   #scheduleCampaign(retries: number): void {
     const { raw, clock, random, heartbeatMs, processReady, isVoting } = this.#deps;

@@ -1,6 +1,6 @@
 /**
- * Cluster membership and node addresses as of a log index. They change only through committed entries and are included in snapshots, so
- * every node agrees on them.
+ * Cluster membership and node addresses as of a log index. They change only through committed entries and are included
+ * in snapshots, so every node agrees on them.
  */
 
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
@@ -42,7 +42,8 @@ export const initialMembers: Members = {
 };
 
 /**
- * Returns the membership as of `journal.state.commit`, by applying the journal's later changes to `members`, the membership as of `index`.
+ * Returns the membership as of `journal.state.commit`, by applying the journal's later changes to `members`, the
+ * membership as of `index`.
  */
 export function loadMembers(journal: ReplicaJournal, index = 0, members = initialMembers): Members {
   const changes = journal.membershipChanges.filter((at) => at > index && at <= journal.state.commit);
@@ -106,7 +107,10 @@ export function decodeMembers(bytes: Uint8Array): Members {
   return { confState, nodes: new Map(nodes.map((node) => [node.id, node])), lastId: lastId as number };
 }
 
-/** Returns the `ConfState` fields used in snapshots and messages. The format has three more fields, which are always empty. */
+/**
+ * Returns the `ConfState` fields used in snapshots and messages. The format has three more fields, which are always
+ * empty.
+ */
 export function confStateToFields({ voters, learners }: ConfState): readonly unknown[] {
   return [voters, learners, [], [], false];
 }

@@ -1,9 +1,9 @@
 /**
  * Drives the Raft core with a real clock, journal, and transport.
  *
- * Messages, proposals, and ticks go into the `RawNode`. Votes and append responses are held until earlier writes are synced. Other
- * outgoing messages, such as heartbeats, don't wait for the disk. One write is in flight at a time, and the next one accumulates behind
- * it. Committed entries go to the listener in order.
+ * Messages, proposals, and ticks go into the `RawNode`. Votes and append responses are held until earlier writes are
+ * synced. Other outgoing messages, such as heartbeats, don't wait for the disk. One write is in flight at a time, and
+ * the next one accumulates behind it. Committed entries go to the listener in order.
  */
 
 import type { CancelWait, Clock, ReplicaJournal, ReplicaState } from "../../ports.ts";
@@ -29,8 +29,9 @@ export interface Timing {
 }
 
 /**
- * `standard` is for nodes in one data center. `edge` is for small boards, and wakes up a quarter as often. Failover normally takes up to
- * twice `electionMs`, plus the time to sync the votes. Election timeouts back off if elections keep failing.
+ * `standard` is for nodes in one data center. `edge` is for small boards, and wakes up a quarter as often. Failover
+ * normally takes up to twice `electionMs`, plus the time to sync the votes. Election timeouts back off if elections
+ * keep failing.
  */
 export const timings = {
   standard: { heartbeatMs: 100, electionMs: 1_000 },
@@ -48,8 +49,8 @@ export interface NodeListener {
   /** This node has stopped leading, or the leader has changed. `leader` is 0 if it's unknown. */
   following(leader: number): void;
   /**
-   * The leader sent a snapshot because it has compacted the entries we need. The node has stopped, and the listener must restore the
-   * snapshot.
+   * The leader sent a snapshot because it has compacted the entries we need. The node has stopped, and the listener
+   * must restore the snapshot.
    */
   replaced(snapshot: Snapshot): void;
 }
@@ -64,7 +65,10 @@ export interface NodeOptions {
   readonly timing: Timing;
   /** The membership as of `journal.state.commit`. Everything up to that index must already be applied. */
   readonly members: Members;
-  /** Sends messages to peers. Delivery can be unreliable, since Raft retries. Must not call back into the node synchronously. */
+  /**
+   * Sends messages to peers. Delivery can be unreliable, since Raft retries. Must not call back into the node
+   * synchronously.
+   */
   readonly send: (messages: readonly Message[]) => void;
   readonly listener: NodeListener;
   /** Returns a snapshot for followers that need compacted entries, or undefined if there is none. */
@@ -78,8 +82,8 @@ export interface NodeOptions {
 /** Maximum size of uncommitted entries. The engine's own limit is lower. */
 const maxUncommittedBytes = 128 * 1024 * 1024;
 /**
- * Maximum bytes in flight to one follower. A returning follower can be arbitrarily far behind, so it catches up in chunks of this size,
- * which keeps it from delaying heartbeats or other nodes.
+ * Maximum bytes in flight to one follower. A returning follower can be arbitrarily far behind, so it catches up in
+ * chunks of this size, which keeps it from delaying heartbeats or other nodes.
  */
 const maxInflightBytes = 512 * 1024;
 const maxMessageBytes = maxInflightBytes / 4;
@@ -168,7 +172,10 @@ export class ClusterNode {
     return this.#hasNotifiedLeadership;
   }
 
-  /** On the leader, the best candidate for a leadership transfer: the most up-to-date voter that's active and has a good clock. */
+  /**
+   * On the leader, the best candidate for a leadership transfer: the most up-to-date voter that's active and has a good
+   * clock.
+   */
   get bestTransferee(): number | undefined {
     const { progress, config, id } = this.status();
     const [best] = config.voters
@@ -217,7 +224,10 @@ export class ClusterNode {
     this.#scheduleProcessReady();
   }
 
-  /** Resolves once everything committed before this call has been applied locally. Rejects with `KRON_DEADLINE` after `timeoutMs`. */
+  /**
+   * Resolves once everything committed before this call has been applied locally. Rejects with `KRON_DEADLINE` after
+   * `timeoutMs`.
+   */
   readIndex(timeoutMs: number): Promise<void> {
     const read = this.#reads.add(timeoutMs);
     this.#scheduleProcessReady();
@@ -257,7 +267,9 @@ export class ClusterNode {
     this.#scheduleProcessReady();
   }
 
-  /** Stays in the cluster, but declines to lead. If this node is elected before it stops, it transfers leadership away. */
+  /**
+   * Stays in the cluster, but declines to lead. If this node is elected before it stops, it transfers leadership away.
+   */
   retire(): void {
     this.#isRetiring = true;
   }
@@ -298,8 +310,9 @@ export class ClusterNode {
   }
 
   /**
-   * Runs overdue ticks. A leader that was suspended replays its missed ticks before doing anything else, so it notices that it has lost
-   * contact with its followers. A follower runs at most one, or it would needlessly challenge a healthy leader.
+   * Runs overdue ticks. A leader that was suspended replays its missed ticks before doing anything else, so it notices
+   * that it has lost contact with its followers. A follower runs at most one, or it would needlessly challenge a
+   * healthy leader.
    */
   #runDueTicks(): void {
     const { clock, timing } = this.#options;
@@ -314,8 +327,9 @@ export class ClusterNode {
   }
 
   /**
-   * Whether a vote may still be on its way to disk. We pause the election timer during that time. Otherwise a candidate could time out and
-   * need a new vote before the first was even sent, and two nodes whose syncs finish together could split the vote forever.
+   * Whether a vote may still be on its way to disk. We pause the election timer during that time. Otherwise a candidate
+   * could time out and need a new vote before the first was even sent, and two nodes whose syncs finish together could
+   * split the vote forever.
    */
   get #isVoting(): boolean {
     return this.#writing !== undefined && this.#softState.lead === 0;
@@ -366,14 +380,17 @@ export class ClusterNode {
     this.#reads.advance(readStates, this.#appliedIndex);
   }
 
-  /** Whether another node should lead, because this one is shutting down or its clock is skewed. A sole voter always has to lead. */
+  /**
+   * Whether another node should lead, because this one is shutting down or its clock is skewed. A sole voter always has
+   * to lead.
+   */
   get #shouldYieldLeadership(): boolean {
     return this.#members.confState.voters.length > 1 && (this.#isRetiring || this.peers.isOwnClockSkewed);
   }
 
   /**
-   * Returns whether we've heard enough to judge our own clock: a quorum agrees with it, or every voter has responded. If a voter is down,
-   * we settle for a quorum of responses after an election timeout.
+   * Returns whether we've heard enough to judge our own clock: a quorum agrees with it, or every voter has responded.
+   * If a voter is down, we settle for a quorum of responses after an election timeout.
    */
   #compareClocks(): boolean {
     const { id, timing, clock, logTimeMs, unsetBeforeMs } = this.#options;
@@ -391,7 +408,9 @@ export class ClusterNode {
     return agreeingCount >= quorum || comparedCount > others.length || (hasWaited && comparedCount >= quorum);
   }
 
-  /** Transfers leadership away, because this node is shutting down, has a skewed clock, or can't write to its journal. */
+  /**
+   * Transfers leadership away, because this node is shutting down, has a skewed clock, or can't write to its journal.
+   */
   #stepDown(): void {
     const best = this.bestTransferee;
     if (best !== undefined) this.transferLeader(best);
@@ -445,7 +464,10 @@ export class ClusterNode {
     this.#processReady();
   }
 
-  /** Persists the term first, because a node must never go back to an older one. The listener restores the snapshot itself. */
+  /**
+   * Persists the term first, because a node must never go back to an older one. The listener restores the snapshot
+   * itself.
+   */
   #installSnapshot({ state }: PendingWrite, snapshot: Snapshot): void {
     this.#options.journal.write({ ...state, commit: this.#written.commit }, [], () => {
       this.stop();
@@ -479,8 +501,8 @@ export class ClusterNode {
   }
 
   /**
-   * Reports leadership once our first entry is applied, since it follows everything earlier leaders committed, and once our clock has been
-   * checked, since it decides what is due.
+   * Reports leadership once our first entry is applied, since it follows everything earlier leaders committed, and once
+   * our clock has been checked, since it decides what is due.
    */
   #notifyLeadership(): void {
     if (this.#hasNotifiedLeadership || this.#isStopped || this.#softState.raftState !== "leader") return;
@@ -538,7 +560,10 @@ function mergeAppends(appends: readonly Message[], written: ReplicaState): Pendi
   };
 }
 
-/** Decodes a committed entry's data with `decode`. Any error becomes `KRON_JOURNAL_CORRUPT`, because a node can't skip the entry. */
+/**
+ * Decodes a committed entry's data with `decode`. Any error becomes `KRON_JOURNAL_CORRUPT`, because a node can't skip
+ * the entry.
+ */
 export function decodeCommitted<Value>({ index, data }: Entry, decode: (data: Uint8Array) => Value): Value {
   try {
     return decode(data);

@@ -1,8 +1,8 @@
 /**
  * Tracks when we last heard from each peer and, on the leader, how far each peer's clock is from ours.
  *
- * Every heartbeat response carries the sender's wall time. That reading was taken at some point during the round trip, which bounds the
- * measurement error.
+ * Every heartbeat response carries the sender's wall time. That reading was taken at some point during the round trip,
+ * which bounds the measurement error.
  */
 
 import type { Clock } from "../../ports.ts";
@@ -45,8 +45,8 @@ export class Peers {
   }
 
   /**
-   * Call on outgoing messages. Records heartbeat rounds and timestamps heartbeat responses. Sets `reject` on heartbeats to nodes with a
-   * skewed clock, so that such a node knows about its skew even if it later becomes the leader.
+   * Call on outgoing messages. Records heartbeat rounds and timestamps heartbeat responses. Sets `reject` on heartbeats
+   * to nodes with a skewed clock, so that such a node knows about its skew even if it later becomes the leader.
    */
   prepareOutgoing(messages: readonly Message[]): readonly Message[] {
     for (const { type, term, index } of messages) if (type === "MsgHeartbeat") this.#recordRound(term, index);
@@ -77,8 +77,8 @@ export class Peers {
   }
 
   /**
-   * Whether the node has responded to a heartbeat sent after `sinceMs`, which proves that it was up after that time. Any other message
-   * could have been sent earlier.
+   * Whether the node has responded to a heartbeat sent after `sinceMs`, which proves that it was up after that time.
+   * Any other message could have been sent earlier.
    */
   hasRespondedSince(id: number, sinceMs: number): boolean {
     return (this.#respondedMs.get(id) ?? Number.NEGATIVE_INFINITY) > sinceMs;
@@ -90,8 +90,9 @@ export class Peers {
   }
 
   /**
-   * Compares our clock with those of `others` that were heard from within `withinMs`. Only a leader has measurements. `logTimeMs` is the
-   * time of the last applied entry that had records. A clock before `unsetBeforeMs` counts as skewed and gets no vote, unless they all are.
+   * Compares our clock with those of `others` that were heard from within `withinMs`. Only a leader has measurements.
+   * `logTimeMs` is the time of the last applied entry that had records. A clock before `unsetBeforeMs` counts as skewed
+   * and gets no vote, unless they all are.
    */
   compareClocks(others: readonly number[], withinMs: number, logTimeMs: number, unsetBeforeMs = 0): ClockComparison {
     const clocks = new Map([[0, { offsetMs: 0, errorMs: 0 }]]);
@@ -111,7 +112,10 @@ export class Peers {
     return { comparedCount: clocks.size, agreeingCount: [...plausible.values()].filter(agreesWithOurs).length };
   }
 
-  /** Whether our clock is too skewed for us to lead. Uses our own measurement if we have one, and the leader's otherwise. */
+  /**
+   * Whether our clock is too skewed for us to lead. Uses our own measurement if we have one, and the leader's
+   * otherwise.
+   */
   get isOwnClockSkewed(): boolean {
     return this.#skewedIds?.has(0) ?? this.#isSkewedPerLeader;
   }
@@ -164,11 +168,11 @@ function agreesWithOurs({ offsetMs, errorMs }: ClockOffset): boolean {
 }
 
 /**
- * Returns the keys of the clocks that differ from the median by more than `maxClockSkewMs`, or undefined if we only have our own. With an
- * even number of clocks, the median is the whole range between the middle two.
+ * Returns the keys of the clocks that differ from the median by more than `maxClockSkewMs`, or undefined if we only
+ * have our own. With an even number of clocks, the median is the whole range between the middle two.
  *
- * Two clocks have no useful median. If they disagree we prefer the earlier one, since it can't run anything early, unless it's also earlier
- * than the log. `logOffsetMs` is the log's time relative to our clock.
+ * Two clocks have no useful median. If they disagree we prefer the earlier one, since it can't run anything early,
+ * unless it's also earlier than the log. `logOffsetMs` is the log's time relative to our clock.
  */
 export function findSkewedClocks(
   clocks: ReadonlyMap<number, ClockOffset>,

@@ -1,4 +1,7 @@
-/** Linearizable reads with Raft's ReadIndex: the leader confirms its commit index, and the read proceeds once we've applied that far. */
+/**
+ * Linearizable reads with Raft's ReadIndex: the leader confirms its commit index, and the read proceeds once we've
+ * applied that far.
+ */
 
 import type { CancelWait, Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";

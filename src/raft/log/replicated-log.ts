@@ -1,9 +1,9 @@
 /**
- * Adapts a Raft node to the engine's `Log` interface. The leader accepts entries, and every node receives the committed ones in order.
- * Proposals made in the same event loop iteration are sent together.
+ * Adapts a Raft node to the engine's `Log` interface. The leader accepts entries, and every node receives the committed
+ * ones in order. Proposals made in the same event loop iteration are sent together.
  *
- * We learn a proposal's outcome when its index commits, or when an entry from a later term does. A deposed leader that can't
- * reach a majority never finds out, and eventually reports `KRON_OUTCOME_UNKNOWN`.
+ * We learn a proposal's outcome when its index commits, or when an entry from a later term does. A deposed leader that
+ * can't reach a majority never finds out, and eventually reports `KRON_OUTCOME_UNKNOWN`.
  */
 
 import type { Entry } from "../../core/model/record.ts";
@@ -145,7 +145,9 @@ export class ReplicatedLog implements Log, NodeListener {
     this.#options.roles.replaced(snapshot);
   }
 
-  /** Stops accepting proposals, and waits up to `outcomeTimeoutMs` for pending ones while this node is still the leader. */
+  /**
+   * Stops accepting proposals, and waits up to `outcomeTimeoutMs` for pending ones while this node is still the leader.
+   */
   async close(): Promise<void> {
     this.#isClosed = true;
 
@@ -286,7 +288,10 @@ class PendingProposals {
     if (next > 0) this.#unappended = this.#unappended.slice(next);
   }
 
-  /** Returns our proposal if it's the one that committed at `index`. If another leader's entry replaced it, adds it to `lost` instead. */
+  /**
+   * Returns our proposal if it's the one that committed at `index`. If another leader's entry replaced it, adds it to
+   * `lost` instead.
+   */
   take(index: number, term: number, lost: Entry[]): Entry | undefined {
     const appended = this.#appended.get(index);
     if (appended === undefined) return undefined;
@@ -299,8 +304,8 @@ class PendingProposals {
   }
 
   /**
-   * Moves the proposals from before `committedTerm` to `lost`. Terms never decrease along the log, so they can no longer commit, and we
-   * may reuse their indexes if we lead again.
+   * Moves the proposals from before `committedTerm` to `lost`. Terms never decrease along the log, so they can no
+   * longer commit, and we may reuse their indexes if we lead again.
    */
   takeSuperseded(committedTerm: number, lost: Entry[]): void {
     for (let index = this.#appended.first(); index !== undefined; index = this.#appended.first()) {

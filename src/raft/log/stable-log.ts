@@ -1,4 +1,6 @@
-/** Implements the Raft core's `Storage`. Recent entries come from an in-memory cache, and older ones from the journal. */
+/**
+ * Implements the Raft core's `Storage`. Recent entries come from an in-memory cache, and older ones from the journal.
+ */
 
 import type { ReplicaJournal } from "../../ports.ts";
 import type { InitialState, Storage } from "../core/config.ts";
@@ -19,7 +21,10 @@ export class StableLog implements Storage {
   /** Estimated memory use. */
   #tailBytes = 0;
 
-  /** `confState` is the membership as of the last applied entry. `snapshot` provides a snapshot for followers that are too far behind. */
+  /**
+   * `confState` is the membership as of the last applied entry. `snapshot` provides a snapshot for followers that are
+   * too far behind.
+   */
   constructor(
     journal: ReplicaJournal,
     confState: ConfState,
@@ -95,8 +100,8 @@ function memoryBytes({ data }: Entry): number {
 }
 
 /**
- * Entries that predate the cluster have term 0 in the journal, but in Raft that means "no entry". We treat them as term 1, which only the
- * bootstrap node can have led.
+ * Entries that predate the cluster have term 0 in the journal, but in Raft that means "no entry". We treat them as term
+ * 1, which only the bootstrap node can have led.
  */
 function termOf(index: number, term: number): number {
   return index === 0 ? 0 : Math.max(1, term);

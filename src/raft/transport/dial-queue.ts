@@ -4,8 +4,9 @@ import { dial } from "./handshake.ts";
 const maxHandshakesPerAddress = 8;
 
 /**
- * Returns a `dial` that limits the handshakes in progress with each node. Every forwarded call opens a TLS connection, and thousands at once
- * would keep the leader from sending heartbeats. If a node is unreachable, the calls in line fail too, rather than each timing out in turn.
+ * Returns a `dial` that limits the handshakes in progress with each node. Every forwarded call opens a TLS connection,
+ * and thousands at once would keep the leader from sending heartbeats. If a node is unreachable, the calls in line fail
+ * too, rather than each timing out in turn.
  */
 export function createDialQueue(dialNow = dial): typeof dial {
   /** By address: the last call in each line. */

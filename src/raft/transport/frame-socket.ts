@@ -1,6 +1,6 @@
 /**
- * Sends and receives frames over a socket between two nodes. A frame's header is validated before any memory is allocated for its body.
- * `queuedBytes` exposes backpressure, so the caller can drop messages.
+ * Sends and receives frames over a socket between two nodes. A frame's header is validated before any memory is
+ * allocated for its body. `queuedBytes` exposes backpressure, so the caller can drop messages.
  */
 
 import type { Socket } from "node:net";
@@ -81,7 +81,10 @@ export class FrameSocket {
     return this.#isClosed ? false : this.socket.write(bytes);
   }
 
-  /** Stops reading frames, and returns the socket for use with another protocol. The peer must not be sending anything yet. */
+  /**
+   * Stops reading frames, and returns the socket for use with another protocol. The peer must not be sending anything
+   * yet.
+   */
   release(): Socket {
     return this.socket.off("data", this.#onData);
   }

@@ -1,6 +1,6 @@
 /**
- * The handshake between two nodes. The dialer states who it is, which node it wants, and why. Both sides then prove that they know the
- * cluster key, as in docs/internals/ipc-protocol.md. Connections use TLS with a pre-shared key. See
+ * The handshake between two nodes. The dialer states who it is, which node it wants, and why. Both sides then prove
+ * that they know the cluster key, as in docs/internals/ipc-protocol.md. Connections use TLS with a pre-shared key. See
  * docs/internals/raft-protocol.md for the frames.
  */
 
@@ -101,8 +101,8 @@ async function clientHandshake(link: FrameSocket, context: HandshakeContext, hel
 }
 
 /**
- * Runs the listener's side of the handshake. Once the dialer is authenticated, `authorize` gets its hello and the newest format it can
- * read, and can return an error to reject it. Rejects if the dialer isn't accepted.
+ * Runs the listener's side of the handshake. Once the dialer is authenticated, `authorize` gets its hello and the
+ * newest format it can read, and can return an error to reject it. Rejects if the dialer isn't accepted.
  */
 export async function serverHandshake(
   link: FrameSocket,
@@ -177,8 +177,8 @@ export function decodeRejection(frame: NodeFrame): KronError {
 }
 
 /**
- * Waits for the next frame, which must be of the given kind. Rejects with the peer's error, `KRON_DEADLINE`, or whatever closed the
- * connection.
+ * Waits for the next frame, which must be of the given kind. Rejects with the peer's error, `KRON_DEADLINE`, or
+ * whatever closed the connection.
  */
 export function nextFrame(
   link: FrameSocket,
@@ -243,7 +243,10 @@ function parseHello(frame: NodeFrame): NodeHello & { readonly format: number } {
   };
 }
 
-/** Creates the error for a connection that closed before the peer responded. `isOpen` is whether the handshake had completed. */
+/**
+ * Creates the error for a connection that closed before the peer responded. `isOpen` is whether the handshake had
+ * completed.
+ */
 function connectionClosedError(error: Error | undefined, isOpen: boolean): KronError {
   if (isKronError(error)) return error;
   if (error !== undefined || isOpen) {
@@ -270,8 +273,8 @@ export interface DialedConnection extends DialedNode {
 }
 
 /**
- * Connects to `address` and runs the handshake. Rejects with `KRON_UNREACHABLE`, `KRON_UNAUTHORIZED` if TLS or authentication fails,
- * `KRON_DISCONNECTED`, or the peer's error if it rejects the connection.
+ * Connects to `address` and runs the handshake. Rejects with `KRON_UNREACHABLE`, `KRON_UNAUTHORIZED` if TLS or
+ * authentication fails, `KRON_DISCONNECTED`, or the peer's error if it rejects the connection.
  */
 export async function dial(address: string, context: HandshakeContext, hello: NodeHello): Promise<DialedConnection> {
   const { signal } = context;

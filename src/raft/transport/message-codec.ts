@@ -1,6 +1,6 @@
 /**
- * Encodes Raft messages in the fixed layout described in docs/internals/raft-protocol.md. The sender and recipient are implied by the
- * connection, so they're omitted.
+ * Encodes Raft messages in the fixed layout described in docs/internals/raft-protocol.md. The sender and recipient are
+ * implied by the connection, so they're omitted.
  */
 
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
@@ -65,8 +65,8 @@ export function encodeMessage(message: Message, bytes: Uint8Array, at: number): 
 }
 
 /**
- * Decodes the messages that node `from` sent to node `to`. Their data are views into `bytes`, which must not be modified afterward. Throws
- * `KRON_FRAME_INVALID`.
+ * Decodes the messages that node `from` sent to node `to`. Their data are views into `bytes`, which must not be
+ * modified afterward. Throws `KRON_FRAME_INVALID`.
  */
 export function decodeMessages(bytes: Uint8Array, from: number, to: number): Message[] {
   const reader = new MessageReader(bytes);

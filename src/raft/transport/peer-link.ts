@@ -1,6 +1,6 @@
 /**
- * The outgoing connection to one peer. It carries Raft messages in one direction, and reconnects whenever it's lost. Messages that can't be
- * sent are dropped and reported, since Raft retries the ones that matter.
+ * The outgoing connection to one peer. It carries Raft messages in one direction, and reconnects whenever it's lost.
+ * Messages that can't be sent are dropped and reported, since Raft retries the ones that matter.
  */
 
 import { doubledMs } from "../../core/model/retry.ts";
@@ -25,16 +25,19 @@ import { encodedBytes, encodeMessage } from "./message-codec.ts";
 /** Messages are dropped once this many bytes are queued, because the peer is too slow or is gone. */
 const maxQueuedBytes = 32 * 1024 * 1024;
 /**
- * We reconnect after this long without a receipt. After a network failure, TCP backs off exponentially (RFC 6298, 5.5), which could leave
- * nodes without a leader for minutes after they can reach each other again.
+ * We reconnect after this long without a receipt. After a network failure, TCP backs off exponentially (RFC 6298, 5.5),
+ * which could leave nodes without a leader for minutes after they can reach each other again.
  *
- * Messages on the peer's own outgoing connection don't count as receipts. The two connections can take different paths, and a firewall may
- * drop just one of them.
+ * Messages on the peer's own outgoing connection don't count as receipts. The two connections can take different paths,
+ * and a firewall may drop just one of them.
  */
 const receiptTimeoutMs = 5_000;
 /** The receiving node sends a receipt for a message if its previous receipt is at least this old. */
 export const receiptIntervalMs = 1_000;
-/** Grace period after the first dial, during which a peer may still be starting up or downloading a snapshot after joining. */
+/**
+ * Grace period after the first dial, during which a peer may still be starting up or downloading a snapshot after
+ * joining.
+ */
 const startupGraceMs = 10_000;
 const minReconnectDelayMs = 50;
 const maxReconnectDelayMs = 2_000;

@@ -1,4 +1,7 @@
-/** Both sides of a snapshot transfer. Files are streamed in chunks, with backpressure, and a transfer can start at any offset. */
+/**
+ * Both sides of a snapshot transfer. Files are streamed in chunks, with backpressure, and a transfer can start at any
+ * offset.
+ */
 
 import { createHash } from "node:crypto";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
@@ -13,7 +16,10 @@ import { dial, type HandshakeContext } from "./handshake.ts";
 
 const chunkBytes = 256 * 1024;
 
-/** Computes the SHA-256 of a file's first `bytes` bytes, yielding between chunks. Resolves to undefined if the file is too short. */
+/**
+ * Computes the SHA-256 of a file's first `bytes` bytes, yielding between chunks. Resolves to undefined if the file is
+ * too short.
+ */
 export async function hashFile(disk: Disk, file: FileHandle, bytes: number): Promise<Uint8Array | undefined> {
   const hash = createHash("sha256");
   const chunk = new Uint8Array(chunkBytes);
@@ -92,7 +98,8 @@ function sendFrom(link: FrameSocket, file: SnapshotFile, offset: number, isCance
   sendMore();
 }
 
-// The receiving side. An interrupted transfer resumes where it stopped, and a snapshot is used only after its SHA-256 has been verified.
+// The receiving side. An interrupted transfer resumes where it stopped, and a snapshot is used only after its SHA-256
+// has been verified.
 
 interface Peer {
   readonly id: number;
@@ -117,8 +124,9 @@ const maxAttempts = 10;
 const retryDelayMs = 200;
 
 /**
- * Downloads `offer` from a peer to `path`, and syncs it. Resumes a partial file left by an earlier call. If a fresh download's hash
- * doesn't match, empties the file and rejects with `KRON_SNAPSHOT_CORRUPT`. Network and disk errors propagate.
+ * Downloads `offer` from a peer to `path`, and syncs it. Resumes a partial file left by an earlier call. If a fresh
+ * download's hash doesn't match, empties the file and rejects with `KRON_SNAPSHOT_CORRUPT`. Network and disk errors
+ * propagate.
  */
 export async function fetchSnapshot(
   from: Peer,
@@ -150,8 +158,8 @@ export async function fetchSnapshot(
 }
 
 /**
- * Downloads a whole file to a new file at `path`, and resolves to its size. It's for files that may still be growing and that carry their
- * own checksums. Network and disk errors propagate.
+ * Downloads a whole file to a new file at `path`, and resolves to its size. It's for files that may still be growing
+ * and that carry their own checksums. Network and disk errors propagate.
  */
 export async function fetchFile(
   from: Peer,
@@ -218,7 +226,8 @@ async function fetchFrom(
         reject(error ?? new KronError("KRON_DISCONNECTED", `Node ${to} closed the connection while sending ${name}`));
       });
 
-      // Throwing closes the link immediately, so a chunk that has already arrived can't be written in place of the failed one.
+      // Throwing closes the link immediately, so a chunk that has already arrived can't be written in place of the
+      // failed one.
       link.onFrame(({ kind, body }) => {
         cancel();
         if (kind !== FRAME_KIND.chunk || body.length > Math.min(remainingBytes, chunkBytes)) {

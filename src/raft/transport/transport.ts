@@ -1,6 +1,6 @@
 /**
- * TCP transport between cluster nodes. Each node keeps one outgoing connection per peer for Raft messages, and opens extra ones for
- * snapshot transfers and RPCs such as joining. See docs/internals/raft-protocol.md for the wire format.
+ * TCP transport between cluster nodes. Each node keeps one outgoing connection per peer for Raft messages, and opens
+ * extra ones for snapshot transfers and RPCs such as joining. See docs/internals/raft-protocol.md for the wire format.
  */
 
 import type { Socket } from "node:net";
@@ -51,7 +51,9 @@ export interface TransportOptions extends HandshakeContext {
   readonly onGone: (id: number) => void;
   /** Called when a peer reports that we're no longer a member, or that our version can't read the log. */
   readonly onFatalRejection: (error: KronError) => void;
-  /** Handles an RPC from another node. Errors are sent back to the caller. `signal` aborts when the connection closes. */
+  /**
+   * Handles an RPC from another node. Errors are sent back to the caller. `signal` aborts when the connection closes.
+   */
   readonly onCall: (method: string, params: unknown, signal: AbortSignal) => Promise<unknown>;
   /** Returns the function that takes over an app's connection, or undefined while this node doesn't accept apps. */
   readonly appListener?: () => ((socket: Socket) => void) | undefined;
@@ -60,7 +62,10 @@ export interface TransportOptions extends HandshakeContext {
 
 /** Timeout for an RPC to another node. */
 const rpcTimeoutMs = 30_000;
-/** How long to wait before notifying a removed node. The notice stops it, and it may still have to respond to the removal request. */
+/**
+ * How long to wait before notifying a removed node. The notice stops it, and it may still have to respond to the
+ * removal request.
+ */
 const removalNoticeMs = 2_000;
 const emptyBody = new Uint8Array(0);
 
@@ -68,7 +73,10 @@ const emptyBody = new Uint8Array(0);
 export class Transport {
   readonly #options: TransportOptions;
   readonly #links = new Map<number, PeerLink>();
-  /** The addresses that peers gave when they connected. These let a lagging node respond to a leader that isn't in its membership yet. */
+  /**
+   * The addresses that peers gave when they connected. These let a lagging node respond to a leader that isn't in its
+   * membership yet.
+   */
   readonly #reportedAddresses = new Map<number, string>();
   /** The connections that peers send their Raft messages on, with each peer's ID. */
   readonly #incoming = new Map<FrameSocket, number>();
@@ -97,7 +105,10 @@ export class Transport {
     return formatAddress({ host, port: this.#acceptor?.port ?? 0 });
   }
 
-  /** Returns a node's address. It may have moved, so we prefer the one it last gave us, then the configured one, then the stored one. */
+  /**
+   * Returns a node's address. It may have moved, so we prefer the one it last gave us, then the configured one, then
+   * the stored one.
+   */
   addressOf(id: number): string | undefined {
     const { members, peers = {} } = this.#options;
     const member = members().nodes.get(id);
@@ -111,8 +122,8 @@ export class Transport {
   }
 
   /**
-   * The newest format that every other member can read. Returns 0 while any is disconnected, since it could come back on a different
-   * version.
+   * The newest format that every other member can read. Returns 0 while any is disconnected, since it could come back
+   * on a different version.
    */
   readableFormat(): number {
     const { members, credentials } = this.#options;
@@ -139,8 +150,9 @@ export class Transport {
   }
 
   /**
-   * Closes the links to nodes that have left or changed address. The leader stops replicating to a removed node, which may therefore never
-   * apply its own removal. We notify it by rejecting its connections, whether they're already open or it dials us later.
+   * Closes the links to nodes that have left or changed address. The leader stops replicating to a removed node, which
+   * may therefore never apply its own removal. We notify it by rejecting its connections, whether they're already open
+   * or it dials us later.
    */
   refresh(): void {
     const members = this.#options.members();
@@ -264,7 +276,9 @@ export async function serveCall(
   }
 }
 
-/** Whether the node has left the cluster. An ID above `lastId` belongs to a node whose addition we haven't applied yet. */
+/**
+ * Whether the node has left the cluster. An ID above `lastId` belongs to a node whose addition we haven't applied yet.
+ */
 function isRemoved({ confState, lastId }: Members, id: number): boolean {
   return id <= lastId && !memberIds(confState).includes(id);
 }
@@ -273,7 +287,10 @@ function removedError(id: number): KronError {
   return replacedError(id, "has been removed from the cluster");
 }
 
-/** Returns a function to call for each incoming frame. It sends the dialing node a receipt at most once per `receiptIntervalMs`. */
+/**
+ * Returns a function to call for each incoming frame. It sends the dialing node a receipt at most once per
+ * `receiptIntervalMs`.
+ */
 function createReceiptSender(link: FrameSocket, clock: Clock): () => void {
   let nextMs = 0;
   return () => {
@@ -285,7 +302,8 @@ function createReceiptSender(link: FrameSocket, clock: Clock): () => void {
 }
 
 /**
- * Sends one RPC to the node at `address`. Rejects with that node's error, `KRON_DEADLINE`, `KRON_DISCONNECTED`, or an error from `dial`.
+ * Sends one RPC to the node at `address`. Rejects with that node's error, `KRON_DEADLINE`, `KRON_DISCONNECTED`, or an
+ * error from `dial`.
  */
 export async function callNode(
   address: string,

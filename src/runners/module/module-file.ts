@@ -73,8 +73,8 @@ export class ModuleFile {
   }
 
   /**
-   * Records that this version failed to load, and returns the backoff before the next try. It starts at 1 second and doubles up to 5
-   * minutes.
+   * Records that this version failed to load, and returns the backoff before the next try. It starts at 1 second and
+   * doubles up to 5 minutes.
    */
   recordFailure(error: Error, version: string, nowMs: number): number {
     const previousCount = this.#failure?.version === version ? this.#failure.count : 0;
@@ -84,7 +84,10 @@ export class ModuleFile {
     return waitMs;
   }
 
-  /** Returns the last load error until its backoff expires or the file changes, so that attempts can fail without using a thread. */
+  /**
+   * Returns the last load error until its backoff expires or the file changes, so that attempts can fail without using
+   * a thread.
+   */
   cachedError(clock: Pick<Clock, "monotonicMs">): Error | undefined {
     if (this.#failure === undefined) return undefined;
 
@@ -100,8 +103,9 @@ export function modulePath(path: string, baseDir: string): string {
 }
 
 /**
- * Resolves a module's URL. If it points into an earlier release's directory that has been deleted, uses the same file in the current
- * release. For example, `/srv/41/jobs/mail.js` becomes `/srv/42/jobs/mail.js` when `baseDir` is `/srv/42` and `/srv/41` is gone.
+ * Resolves a module's URL. If it points into an earlier release's directory that has been deleted, uses the same file
+ * in the current release. For example, `/srv/41/jobs/mail.js` becomes `/srv/42/jobs/mail.js` when `baseDir` is
+ * `/srv/42` and `/srv/41` is gone.
  */
 function urlOf(path: string, baseDir: string): string {
   const url = path.startsWith("file:") ? path : pathToFileURL(resolve(baseDir, path)).href;

@@ -1,6 +1,7 @@
 /**
- * The entry point of a module host process. It relays messages between Node's IPC channel and a `ModulePool`, and takes the thread count as
- * its argument. When the channel closes, it aborts its attempts and then terminates any that remain.
+ * The entry point of a module host process. It relays messages between Node's IPC channel and a `ModulePool`, and takes
+ * the thread count as its argument. When the channel closes, it aborts its attempts and then terminates any that
+ * remain.
  */
 
 import { KronError } from "../../primitives/errors.ts";
@@ -32,7 +33,8 @@ const pool = new ModulePool({ clock, threads: Number(process.argv[2]) }, (messag
   sendSoon();
 });
 process.title = "kron host";
-// systemd may send SIGTERM to every process in a service while runs are still draining. Wait for the parent to close the channel instead.
+// systemd may send SIGTERM to every process in a service while runs are still draining. Wait for the parent to close
+// the channel instead.
 process.on("SIGTERM", () => undefined);
 process.on("message", (request: PoolRequest) => pool.send(request));
 process.on("disconnect", () => void shutDown());

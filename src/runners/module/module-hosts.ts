@@ -1,7 +1,7 @@
 /**
- * Runs modules in host processes. A host is a child process with a thread pool (`module-host-main.ts`). It exchanges the messages in
- * `module-protocol.ts` over Node's IPC channel, and exits when the channel closes. A module with `isolate: "process"` gets its own host.
- * Other modules share one host per memory limit.
+ * Runs modules in host processes. A host is a child process with a thread pool (`module-host-main.ts`). It exchanges
+ * the messages in `module-protocol.ts` over Node's IPC channel, and exits when the channel closes. A module with
+ * `isolate: "process"` gets its own host. Other modules share one host per memory limit.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -21,9 +21,15 @@ import { ModuleRunner, type RunnerDeps } from "./module-runner.ts";
 /** Dependencies for creating hosts. `threads` applies to each host. */
 export interface HostDeps extends RunnerDeps {
   readonly reaper: Reaper;
-  /** Whether each host runs one attempt at a time, so that a crash affects no others. The caller then limits the number of hosts. */
+  /**
+   * Whether each host runs one attempt at a time, so that a crash affects no others. The caller then limits the number
+   * of hosts.
+   */
   readonly isExclusive?: boolean;
-  /** A host reports every second, and is killed as unresponsive after this long without a report. Defaults to 30 seconds. */
+  /**
+   * A host reports every second, and is killed as unresponsive after this long without a report. Defaults to 30
+   * seconds.
+   */
   readonly unresponsiveTimeoutMs?: number;
 }
 
@@ -34,7 +40,9 @@ export interface HostReport {
 }
 
 const entryName = "./module-host-main.js";
-/** The fallback path while a deploy has the file deleted. Hosts then fail to start, and their attempts are interrupted. */
+/**
+ * The fallback path while a deploy has the file deleted. Hosts then fail to start, and their attempts are interrupted.
+ */
 const initialEntryPath = packageFile(entryName, () => import.meta.url);
 const maxHosts = 64;
 const readyTimeoutMs = 60_000;
@@ -46,7 +54,10 @@ const terminateTimeoutMs = 2_000;
 const exitTimeoutMs = 5_000;
 /** A host's memory limit isn't enforced until it has been up this long. */
 const memoryCheckDelayMs = 2_000;
-/** A host that crashes within `stableMs` of starting is restarted with backoff: immediately, then after 1 s, 2 s, and so on. */
+/**
+ * A host that crashes within `stableMs` of starting is restarted with backoff: immediately, then after 1 s, 2 s, and so
+ * on.
+ */
 const stableMs = 10_000;
 const minBackoffMs = 1_000;
 const maxBackoffMs = 30_000;

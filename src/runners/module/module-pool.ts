@@ -1,4 +1,7 @@
-/** Runs modules in worker threads. Each execution is one piscina task, and different heap limits use separate piscina pools. */
+/**
+ * Runs modules in worker threads. Each execution is one piscina task, and different heap limits use separate piscina
+ * pools.
+ */
 
 import { EventEmitter } from "node:events";
 import { MessageChannel, type MessagePort, receiveMessageOnPort } from "node:worker_threads";
@@ -36,8 +39,9 @@ const defaultLoadTimeoutMs = 10_000;
 /** Idle threads exit after this long. A pool of reusable threads keeps its last one. */
 const idleTimeoutMs = 30_000;
 /**
- * How long to wait for a terminated thread, which can't exit while it's in a system call. This must be longer than the caller waits before
- * abandoning the attempt or killing the process. Otherwise the attempt would count as finished while the system call was still running.
+ * How long to wait for a terminated thread, which can't exit while it's in a system call. This must be longer than the
+ * caller waits before abandoning the attempt or killing the process. Otherwise the attempt would count as finished
+ * while the system call was still running.
  */
 const exitTimeoutMs = 10_000;
 /** How long `close` waits for a thread, measured from when the thread was terminated. */
@@ -158,7 +162,8 @@ export class ModulePool implements ExecutionPool {
       minThreads,
       maxThreads: this.#deps.threads,
       idleTimeout: idleTimeoutMs,
-      // With atomics, the thread would block between executions. Timers left by one attempt would then fire during another.
+      // With atomics, the thread would block between executions. Timers left by one attempt would then fire during
+      // another.
       atomics: "disabled",
       recordTiming: false,
       ...(maxHeapMb > 0 && { resourceLimits: { maxOldGenerationSizeMb: maxHeapMb } }),
@@ -168,7 +173,8 @@ export class ModulePool implements ExecutionPool {
       if (message?.kronMessage !== undefined) this.#forwardOutput(message.kronMessage);
     });
 
-    // An idle thread died. If it was still starting, piscina won't start another for the execution that was waiting on it.
+    // An idle thread died. If it was still starting, piscina won't start another for the execution that was waiting on
+    // it.
     piscina.on("error", (error: unknown) => {
       for (const submission of this.#submissions.values()) {
         this.#drain(submission);
@@ -203,7 +209,10 @@ export class ModulePool implements ExecutionPool {
       this.#terminate(submission, loadFailure(execution, `took longer than ${afterMs} ms`, hint));
   }
 
-  /** Kills an execution's thread, which can be replaced immediately. The result waits up to `waitMs` for the thread to exit. */
+  /**
+   * Kills an execution's thread, which can be replaced immediately. The result waits up to `waitMs` for the thread to
+   * exit.
+   */
   #terminate(submission: Submission, result: ExecutionResult, waitMs?: number): void {
     if (submission.termination !== undefined) return;
 

@@ -1,8 +1,8 @@
 /**
  * The messages between a `ModuleRunner` and a thread pool, which is either in the same process or in a host process.
  *
- * An attempt is sent as an `Execution`, which gets exactly one `ExecutionResult`. The thread reports `started` just before it calls the
- * module's function, so an attempt whose thread died before `started` is safe to send again.
+ * An attempt is sent as an `Execution`, which gets exactly one `ExecutionResult`. The thread reports `started` just
+ * before it calls the module's function, so an attempt whose thread died before `started` is safe to send again.
  */
 
 import { availableParallelism } from "node:os";
@@ -28,7 +28,10 @@ export function defaultThreads(): number {
 export interface ExecutionPool {
   readonly isReady: boolean;
   send(request: PoolRequest): void;
-  /** Delivers the results that threads have already sent, then stops all threads. Doesn't wait long for a thread that's stuck. */
+  /**
+   * Delivers the results that threads have already sent, then stops all threads. Doesn't wait long for a thread that's
+   * stuck.
+   */
   close(): Promise<void>;
 }
 
@@ -100,8 +103,8 @@ export type ExecutionResult =
   | { readonly kind: "declined" };
 
 /**
- * `line` and `progress` come from the running attempt. `stray-output` is any other output, and `uncaught-error` is an error caused by a
- * finished attempt.
+ * `line` and `progress` come from the running attempt. `stray-output` is any other output, and `uncaught-error` is an
+ * error caused by a finished attempt.
  */
 export type Output =
   | { kind: "line"; id: number; atMs: number; level: LogLevel; text: string; fields: object | undefined }
@@ -109,14 +112,17 @@ export type Output =
   | { kind: "stray-output"; runId: string | undefined; text: string }
   | { kind: "uncaught-error"; runId: string | undefined; error: LoggedError };
 
-/** Carries a thread's output to the pool. `unread` counts the messages in flight, and the pool decrements it for each one it handles. */
+/**
+ * Carries a thread's output to the pool. `unread` counts the messages in flight, and the pool decrements it for each
+ * one it handles.
+ */
 export type ThreadOutput = { readonly kind: "output"; readonly output: Output; readonly unread: Int32Array };
 
 /**
  * What a thread sends over its execution's port. Between executions, it sends output over `parentPort`.
  *
- * The result comes this way too, rather than as piscina's return value. piscina discards an unread return value when the thread exits,
- * which would turn finished work into a lost attempt.
+ * The result comes this way too, rather than as piscina's return value. piscina discards an unread return value when
+ * the thread exits, which would turn finished work into a lost attempt.
  */
 export type ThreadMessage =
   | { readonly kind: "loading" }
@@ -125,17 +131,25 @@ export type ThreadMessage =
   | Call
   | ThreadOutput;
 
-/** The error for a module that can't be used. The hint is repeated in the message, because the history doesn't store hints. */
+/**
+ * The error for a module that can't be used. The hint is repeated in the message, because the history doesn't store
+ * hints.
+ */
 export function unusableModuleError(message: string, hint?: string): KronError {
   return new KronError("KRON_MODULE_UNUSABLE", hint === undefined ? message : `${message} (${hint})`, { hint });
 }
 
-/** The result for an execution whose module didn't finish loading. `reason` continues the sentence "Loading the file …". */
+/**
+ * The result for an execution whose module didn't finish loading. `reason` continues the sentence "Loading the file …".
+ */
 export function loadFailure({ url }: Execution, reason: string, hint?: string): ExecutionResult {
   return { kind: "unusable", error: toLoggedError(unusableModuleError(`Loading ${pathOf(url)} ${reason}`, hint)) };
 }
 
-/** Returns the path of a thread's or host's entry point, or else `fallback`. Throws `KRON_MODULE_UNUSABLE` if a bundler left it out. */
+/**
+ * Returns the path of a thread's or host's entry point, or else `fallback`. Throws `KRON_MODULE_UNUSABLE` if a bundler
+ * left it out.
+ */
 export function entryPath(name: string, fallback?: string): string {
   const path = packageFile(name, () => import.meta.url) ?? fallback;
   if (path !== undefined) return path;

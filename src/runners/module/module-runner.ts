@@ -1,8 +1,10 @@
 /**
- * Runs module attempts on a thread pool, which is either in this process (`module-pool.ts`) or in a host (`module-hosts.ts`).
+ * Runs module attempts on a thread pool, which is either in this process (`module-pool.ts`) or in a host
+ * (`module-hosts.ts`).
  *
- * Attempts wait here until a thread is free, rather than in piscina's queue. That queue reorders abortable work, and doesn't replace a
- * terminated thread for the work behind it. Modules take turns, so one module's backlog doesn't starve the others.
+ * Attempts wait here until a thread is free, rather than in piscina's queue. That queue reorders abortable work, and
+ * doesn't replace a terminated thread for the work behind it. Modules take turns, so one module's backlog doesn't
+ * starve the others.
  */
 
 import type { ModuleTarget } from "../../core/model/definition.ts";
@@ -81,7 +83,9 @@ export class ModuleRunner implements TargetRunner {
   /** Modules in round-robin order, each with its oldest attempt first. Bounded by the concurrency limit. */
   readonly #waiting = new Map<ModuleFile, Set<Attempt>>();
   readonly #executions = new Map<number, PendingExecution>();
-  /** The executions that occupy a thread. A terminated thread is replaced immediately, so its execution doesn't count. */
+  /**
+   * The executions that occupy a thread. A terminated thread is replaced immediately, so its execution doesn't count.
+   */
   readonly #running = new Set<PendingExecution>();
   #lastId = 0;
   #isClosed = false;
@@ -119,7 +123,10 @@ export class ModuleRunner implements TargetRunner {
     return closed;
   }
 
-  /** Call when the pool is gone. Attempts being terminated fail and report `termination`. The rest are interrupted with `error`. */
+  /**
+   * Call when the pool is gone. Attempts being terminated fail and report `termination`. The rest are interrupted with
+   * `error`.
+   */
   onPoolLost(error: Error, termination: Termination): void {
     this.#isClosed = true;
     const sent = Array.from(this.#executions.values(), ({ attempt }) => attempt);
@@ -196,7 +203,10 @@ export class ModuleRunner implements TargetRunner {
     return file;
   }
 
-  /** Only one thread loads a new version of a module at first, so a module that hangs while loading can't block them all. */
+  /**
+   * Only one thread loads a new version of a module at first, so a module that hangs while loading can't block them
+   * all.
+   */
   #isFirstLoadInProgress(file: ModuleFile): boolean {
     for (const { attempt, startedAtMs, version } of this.#running) {
       if (attempt.file === file && startedAtMs === undefined && version !== file.loadedVersion) return true;
@@ -284,7 +294,10 @@ export class ModuleRunner implements TargetRunner {
     this.#sendSoon();
   }
 
-  /** Every idle thread could be about to crash from a leftover error, so an attempt that never started gets one retry per thread. */
+  /**
+   * Every idle thread could be about to crash from a leftover error, so an attempt that never started gets one retry
+   * per thread.
+   */
   #onThreadLost({ attempt, startedAtMs }: PendingExecution, error: Error): void {
     attempt.lostThreadCount += 1;
     const canRetry =
@@ -300,7 +313,10 @@ export class ModuleRunner implements TargetRunner {
     else this.#waiting.set(file, new Set([attempt, ...(this.#waiting.get(file) ?? [])]));
   }
 
-  /** Fails `attempt` and those waiting for the same module. New ones fail too, until the file changes or a backoff has passed. */
+  /**
+   * Fails `attempt` and those waiting for the same module. New ones fail too, until the file changes or a backoff has
+   * passed.
+   */
   #rejectModule(attempt: Attempt, version: string, error: Error): void {
     const { clock, logger } = this.#deps;
     const { file } = attempt;

@@ -1,8 +1,9 @@
 /**
  * The code that runs in each `ModulePool` thread. piscina calls `run` with one execution at a time.
  *
- * Async context attributes each uncaught error to an attempt, even if it comes from a timer or promise that outlives the attempt. If that
- * attempt is still running, it fails. Otherwise the error is only logged. Either way, the thread is replaced.
+ * Async context attributes each uncaught error to an attempt, even if it comes from a timer or promise that outlives
+ * the attempt. If that attempt is still running, it fails. Otherwise the error is only logged. Either way, the thread
+ * is replaced.
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
@@ -75,7 +76,10 @@ process
   .on("unhandledRejection", (thrown) => onUncaughtError(thrown, undefined))
   .on("exit", onExit);
 
-/** Runs an execution, and sends the result over its port. Never resolves if the thread must be replaced, so piscina can't reuse it. */
+/**
+ * Runs an execution, and sends the result over its port. Never resolves if the thread must be replaced, so piscina
+ * can't reuse it.
+ */
 export async function run(next: Assignment): Promise<void> {
   const { execution, port } = next;
   assignment = next;
@@ -214,8 +218,8 @@ class ThreadAttempt implements OutputSink {
   }
 
   /**
-   * Writes to the run's file synchronously, so that output from just before a crash survives. Returns false if there's no file or the
-   * attempt has finished.
+   * Writes to the run's file synchronously, so that output from just before a crash survives. Returns false if there's
+   * no file or the attempt has finished.
    */
   write(bytes: Uint8Array): boolean {
     if (this.#file === undefined || this !== current) return false;
@@ -240,8 +244,8 @@ function onExit(code: number): void {
 }
 
 /**
- * Fails the attempt or load that caused the error, unless it already has a `finalResult`. An error without an async context is blamed on
- * the current one.
+ * Fails the attempt or load that caused the error, unless it already has a `finalResult`. An error without an async
+ * context is blamed on the current one.
  */
 function onUncaughtError(thrown: unknown, finalResult: ExecutionResult | undefined): void {
   const source = storage.getStore() ?? current;
@@ -360,8 +364,8 @@ interface TsxManifest {
 let tsx: Promise<void> | undefined;
 
 /**
- * Lets this thread import TypeScript if the app was started with tsx, which only registers itself in the main thread. This has to happen
- * before the first such import, because Node caches failed imports.
+ * Lets this thread import TypeScript if the app was started with tsx, which only registers itself in the main thread.
+ * This has to happen before the first such import, because Node caches failed imports.
  */
 function useTsx(): Promise<void> {
   tsx ??= installTsx(process.execArgv);
@@ -395,8 +399,8 @@ function exportOf(namespace: Readonly<Record<string, unknown>>, exportName: stri
 }
 
 /**
- * Finds a syntax error's line number with `node --check`, since the error itself doesn't include it. Returns "" if the error is in a file
- * that the module imports.
+ * Finds a syntax error's line number with `node --check`, since the error itself doesn't include it. Returns "" if the
+ * error is in a file that the module imports.
  */
 function syntaxErrorLocation(cause: unknown, path: string): string {
   if (!(cause instanceof SyntaxError) || !/\.[cm]?js$/.test(path)) return "";

@@ -1,11 +1,12 @@
 /**
  * Runs the tasks that one app or worker defines with `module`.
  *
- * Such a task has an ordinary handler, which passes each attempt to the module runner. Schemas, middleware, and `retry.when` therefore wrap
- * it like any other, in every executor.
+ * Such a task has an ordinary handler, which passes each attempt to the module runner. Schemas, middleware, and
+ * `retry.when` therefore wrap it like any other, in every executor.
  *
- * Every attempt gets a thread or process to itself, so a crash can only be its own, and counts as a failure. Its queue's `concurrency` is
- * what bounds the pool. That way, jobs wait in the queue, where priorities and pauses apply and another process can take them.
+ * Every attempt gets a thread or process to itself, so a crash can only be its own, and counts as a failure. Its
+ * queue's `concurrency` is what bounds the pool. That way, jobs wait in the queue, where priorities and pauses apply
+ * and another process can take them.
  */
 
 import type { ModuleTarget } from "../../core/model/definition.ts";

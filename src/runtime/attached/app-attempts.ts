@@ -1,7 +1,7 @@
 /**
- * The attempts that this process runs for an engine in another process (see `engine/execution/apps.ts`). They outlive any one connection:
- * they keep running, and timing out, while disconnected. Each result is retained until an engine confirms that it's in the log, so finished
- * work isn't repeated.
+ * The attempts that this process runs for an engine in another process (see `engine/execution/apps.ts`). They outlive
+ * any one connection: they keep running, and timing out, while disconnected. Each result is retained until an engine
+ * confirms that it's in the log, so finished work isn't repeated.
  */
 
 import { forwardOutput } from "../../api/workers/app-requests.ts";
@@ -101,7 +101,10 @@ export class AppAttempts {
   readonly #awaitedIds = new Map<StoppableSpec, string>();
   /** Cursors that no engine has confirmed yet, keyed by fencing token. Resent on every new connection. */
   readonly #cursorSaves = new Map<number, { readonly message: Message; readonly saved: Deferred }>();
-  /** For each earlier engine in this process, the function that closes its runners and the attempts that still need them. */
+  /**
+   * For each earlier engine in this process, the function that closes its runners and the attempts that still need
+   * them.
+   */
   readonly #retiredRunners = new Map<() => void, readonly Attempt[]>();
   #engineLink: EngineLink | undefined;
   #droppedLineCount = 0;
@@ -159,7 +162,10 @@ export class AppAttempts {
     return [...this.#results.values()];
   }
 
-  /** Runs the attempts that arrive over `link`, and reports their results on it. The engine must already have received `tokens`. */
+  /**
+   * Runs the attempts that arrive over `link`, and reports their results on it. The engine must already have received
+   * `tokens`.
+   */
   connect(link: Link, source: AttemptSource): void {
     const start: Runner["start"] = (spec, done) => {
       const context = new CallbackContext(spec, this.#clock, this.#output);
@@ -240,8 +246,9 @@ export class AppAttempts {
   }
 
   /**
-   * Waits up to `timeoutMs` for attempts to finish, then aborts them. Abandons any that still don't stop, and returns their runs' names. If
-   * `mayBeRecorded`, also waits briefly for the results to reach the log, since unrecorded work would run again.
+   * Waits up to `timeoutMs` for attempts to finish, then aborts them. Abandons any that still don't stop, and returns
+   * their runs' names. If `mayBeRecorded`, also waits briefly for the results to reach the log, since unrecorded work
+   * would run again.
    */
   async finish(timeoutMs: number, mayBeRecorded: () => boolean): Promise<readonly string[]> {
     const deadlineMs = this.#realClock.monotonicMs() + timeoutMs;
@@ -267,7 +274,10 @@ export class AppAttempts {
     return aborted.filter(({ phase }) => phase === "abandoned").map(nameOf);
   }
 
-  /** Abandons the remaining attempts and tells the engine that no more reports are coming. Ignores any further attempts it sends. */
+  /**
+   * Abandons the remaining attempts and tells the engine that no more reports are coming. Ignores any further attempts
+   * it sends.
+   */
   leave(): void {
     this.abortAll("shutdown");
     for (const attempt of [...this.#executing.values()]) this.#timeouts.abandon(attempt);
@@ -294,9 +304,9 @@ export class AppAttempts {
   }
 
   /**
-   * After being suspended, a process may find attempts in its socket buffer that have since been reassigned. After a long gap between
-   * messages, we therefore confirm our lease with the engine first. The gap is measured from the last read, because a resumed process runs
-   * its timers before it reads.
+   * After being suspended, a process may find attempts in its socket buffer that have since been reassigned. After a
+   * long gap between messages, we therefore confirm our lease with the engine first. The gap is measured from the last
+   * read, because a resumed process runs its timers before it reads.
    */
   #onMessages(engineLink: EngineLink, messages: readonly Message[]): void {
     const nowMs = this.#realClock.monotonicMs();
@@ -378,7 +388,10 @@ export class AppAttempts {
     this.#timeouts.execute(attempt, this.#engineLink.runner);
   }
 
-  /** Gives back the jobs that haven't started. If there's no connection, the next engine releases them because they aren't in `tokens`. */
+  /**
+   * Gives back the jobs that haven't started. If there's no connection, the next engine releases them because they
+   * aren't in `tokens`.
+   */
   #releasePrefetched(tokens = this.#slots.bufferedTokens): void {
     for (const token of tokens) {
       const spec = this.#slots.take(token);

@@ -1,4 +1,7 @@
-/** An attached app's connection to the leader. The app makes calls over it, and receives runs for its callbacks and tasks. */
+/**
+ * An attached app's connection to the leader. The app makes calls over it, and receives runs for its callbacks and
+ * tasks.
+ */
 
 import { callOperation } from "../../api/contract/call-operation.ts";
 import { type FinishedOptions, type RunResult, toRunResult } from "../../api/contract/finished.ts";
@@ -211,7 +214,10 @@ export class AppConnection implements AppCalls {
     return { timers, running, concurrency, waiting, due, abandoned, isWritable };
   }
 
-  /** Registers this process's callbacks for existing timers. Drops the callbacks of timers that don't exist, and returns their IDs. */
+  /**
+   * Registers this process's callbacks for existing timers. Drops the callbacks of timers that don't exist, and returns
+   * their IDs.
+   */
   async register(ids: readonly string[]): Promise<readonly string[]> {
     const unknownIds: string[] = [];
     for (let from = 0; from < ids.length; from += maxIdsPerRequest) {
@@ -223,7 +229,10 @@ export class AppConnection implements AppCalls {
     return unknownIds;
   }
 
-  /** Registers this process as an executor for `tasks`, and declares `queues`. They default to all of its tasks and queues. */
+  /**
+   * Registers this process as an executor for `tasks`, and declares `queues`. They default to all of its tasks and
+   * queues.
+   */
   async registerTasks(
     tasks = [...this.#options.handlers.tasks],
     queues = [...this.#options.handlers.queues.values()],

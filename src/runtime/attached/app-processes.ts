@@ -1,9 +1,11 @@
 /**
- * What the leader can learn about an app without a connection: whether its process is alive, and any results it has spooled.
+ * What the leader can learn about an app without a connection: whether its process is alive, and any results it has
+ * spooled.
  *
- * An app may have to exit before there's a new leader, most often when its supervisor has been killed. It then spools its last messages to
- * `kron.results`, so that the work isn't repeated. Each line holds the app's ID and one message, V8-serialized and base64-encoded. Several
- * processes may append to the file. In a cluster, the leader may not be able to read it, so the node's next app delivers the messages.
+ * An app may have to exit before there's a new leader, most often when its supervisor has been killed. It then spools
+ * its last messages to `kron.results`, so that the work isn't repeated. Each line holds the app's ID and one message,
+ * V8-serialized and base64-encoded. Several processes may append to the file. In a cluster, the leader may not be able
+ * to read it, so the node's next app delivers the messages.
  */
 
 import { appendFileSync, readFileSync, rmSync } from "node:fs";
@@ -25,7 +27,10 @@ const maxNamespaceChars = 110;
 
 let cachedNamespace: string | undefined;
 
-/** Creates an ID for an app in this process. Other processes on the machine can use it to tell whether this one has exited. */
+/**
+ * Creates an ID for an app in this process. Other processes on the machine can use it to tell whether this one has
+ * exited.
+ */
 export function createAppId(): string {
   const { pid, startTicks } = identifyProcess(process.pid);
   return appIdPrefix + [currentProcessNamespace(), pid, startTicks, randomId(systemRandom(), 4)].join("/");
@@ -38,8 +43,8 @@ export function currentProcessNamespace(): string {
 }
 
 /**
- * Creates the process probe for the leader in `directory`. Without `allowsRemoteApps`, every app must be on this machine. The apps in
- * `awaitedIds` get their full lease even if they've exited.
+ * Creates the process probe for the leader in `directory`. Without `allowsRemoteApps`, every app must be on this
+ * machine. The apps in `awaitedIds` get their full lease even if they've exited.
  */
 export function createProcessProbe(
   directory: string,
@@ -100,7 +105,10 @@ export function spoolResults(directory: string, id: string, messages: readonly M
   });
 }
 
-/** Reads the spooled messages by app ID, skipping any that a crash truncated. Returns undefined if the file can't be read. */
+/**
+ * Reads the spooled messages by app ID, skipping any that a crash truncated. Returns undefined if the file can't be
+ * read.
+ */
 export function readSpool(directory: string): Map<string, Message[]> | undefined {
   const path = join(directory, spoolFileName);
   let text: string;
@@ -123,7 +131,8 @@ export function readSpool(directory: string): Map<string, Message[]> | undefined
 }
 
 /**
- * Deletes the spool file once no app has a run. It has to stay until then, because the leader could be killed before recording the results.
+ * Deletes the spool file once no app has a run. It has to stay until then, because the leader could be killed before
+ * recording the results.
  */
 export function removeSpooledResults(directory: string, { workers }: State): void {
   for (const { id, runningCount } of workers.values()) if (runningCount > 0 && isAppId(id)) return;

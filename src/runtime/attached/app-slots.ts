@@ -1,9 +1,10 @@
 /**
- * An attached app's half of prefetching (see `engine/scheduling/prefetch.ts`). The engine sends some attempts before they have a slot, and
- * they wait here, so that a freed slot is refilled without a round trip. The engine says which pools each attempt counts toward.
+ * An attached app's half of prefetching (see `engine/scheduling/prefetch.ts`). The engine sends some attempts before
+ * they have a slot, and they wait here, so that a freed slot is refilled without a round trip. The engine says which
+ * pools each attempt counts toward.
  *
- * A job that has waited `maxPrefetchWaitMs` never starts, since the engine may have recalled or reassigned it without our hearing. It
- * blocks the jobs behind it until the engine has recalled them all, which keeps them in order.
+ * A job that has waited `maxPrefetchWaitMs` never starts, since the engine may have recalled or reassigned it without
+ * our hearing. It blocks the jobs behind it until the engine has recalled them all, which keeps them in order.
  */
 
 import type { AttemptPools, ReceivedAttemptSpec } from "../../engine/execution/app-protocol.ts";
@@ -26,7 +27,10 @@ interface Buffered {
   isExpired: boolean;
 }
 
-/** Counts an app's executing attempts, and starts its prefetched ones as slots free up. Attempts are identified by fencing token. */
+/**
+ * Counts an app's executing attempts, and starts its prefetched ones as slots free up. Attempts are identified by
+ * fencing token.
+ */
 export class AppSlots {
   readonly #deps: AppSlotsDeps;
   readonly #slice: TimeSlice;

@@ -32,14 +32,21 @@ const unloggedTypes: readonly string[] = ["ERROR", "WARNING", "WRITABLE"] satisf
 interface Subscription {
   readonly types: readonly EventType[];
   readonly stream: AsyncIterableIterator<FeedItem>;
-  /** Aborted when the last listener is removed or the connection is lost. Shared with the subscriptions that this one replaced. */
+  /**
+   * Aborted when the last listener is removed or the connection is lost. Shared with the subscriptions that this one
+   * replaced.
+   */
   readonly abort: AbortController;
 }
 
-/** Forwards the events that have listeners. Events missed while disconnected are replayed from the log after reconnecting. */
+/**
+ * Forwards the events that have listeners. Events missed while disconnected are replayed from the log after
+ * reconnecting.
+ */
 export class RemoteEvents {
   /**
-   * This process's listeners only. Once it's the leader, other processes subscribe to its hub too, and they've already seen these events.
+   * This process's listeners only. Once it's the leader, other processes subscribe to its hub too, and they've already
+   * seen these events.
    */
   readonly #localSink: EventSink;
   readonly #logger: Logger;
@@ -104,14 +111,18 @@ export class RemoteEvents {
     this.#position ??= endOfEntry(index);
   }
 
-  /** For an engine that's becoming the leader: emits the events for the entries it replays, except those already emitted. */
+  /**
+   * For an engine that's becoming the leader: emits the events for the entries it replays, except those already
+   * emitted.
+   */
   readonly onReplay: OnReplay = (snapshot) => {
     const lastPosition = this.#position;
     if (lastPosition === undefined) return () => undefined;
 
     const { appliedIndex } = snapshot;
     if (isAfter(endOfEntry(appliedIndex), lastPosition)) {
-      // A leader that shut down cleanly left a snapshot of everything, so its last events have to be read from the log asynchronously.
+      // A leader that shut down cleanly left a snapshot of everything, so its last events have to be read from the log
+      // asynchronously.
       const subscription = { types: this.#wantedTypes(), abort: new AbortController() };
       this.#position = endOfEntry(appliedIndex);
       void this.#catchUp(subscription, lastPosition, appliedIndex);
@@ -253,8 +264,9 @@ export class RemoteEvents {
   }
 
   /**
-   * Returns a function that emits a replayed event if it comes after `after`, and returns whether it did. A position only counts subscribed
-   * events, so the rest of its entry is replayed under the types that it was counted under, and later entries under `types`.
+   * Returns a function that emits a replayed event if it comes after `after`, and returns whether it did. A position
+   * only counts subscribed events, so the rest of its entry is replayed under the types that it was counted under, and
+   * later entries under `types`.
    */
   #createReplayEmitter(
     after: EventPosition,

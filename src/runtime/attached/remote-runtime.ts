@@ -1,11 +1,12 @@
 /**
- * The runtime for an engine in another process: a supervisor, a server, the holder of the data directory, or an elected leader. Calls go
- * over a connection, and handlers run here.
+ * The runtime for an engine in another process: a supervisor, a server, the holder of the data directory, or an elected
+ * leader. Calls go over a connection, and handlers run here.
  *
- * If the connection is lost, this process reconnects and registers its handlers again. Calls wait for that, since a deploy may be replacing
- * the other process, and reject with `KRON_UNREACHABLE` after `reconnectTimeoutMs`. With `promote`, this process becomes the leader once
- * the log is free, unless the last leader was a server or supervisor. Attempts keep running throughout (see `app-attempts.ts`). A
- * supervised process is the exception: it aborts its attempts, and exits unless it reconnects within `orphanTimeoutMs`.
+ * If the connection is lost, this process reconnects and registers its handlers again. Calls wait for that, since a
+ * deploy may be replacing the other process, and reject with `KRON_UNREACHABLE` after `reconnectTimeoutMs`. With
+ * `promote`, this process becomes the leader once the log is free, unless the last leader was a server or supervisor.
+ * Attempts keep running throughout (see `app-attempts.ts`). A supervised process is the exception: it aborts its
+ * attempts, and exits unless it reconnects within `orphanTimeoutMs`.
  */
 
 import type { FinishedOptions, RunResult } from "../../api/contract/finished.ts";
@@ -122,7 +123,10 @@ export class RemoteRuntime implements Runtime {
   #target: CallTarget = { kind: "disconnected", sinceMs: 0, stop: () => undefined };
   /** Called once calls can proceed again or have to give up. */
   readonly #reconnectWaiters: (() => void)[] = [];
-  /** The last leader's identity. Its mode says whether it's an app like this one, or a service that we should expect to come back. */
+  /**
+   * The last leader's identity. Its mode says whether it's an app like this one, or a service that we should expect to
+   * come back.
+   */
   #lastLeader: { readonly mode: string; readonly uuid: string } | undefined;
   /** Resolves once the leader knows that this process has stopped accepting runs. */
   #drained: Promise<void> | undefined;
@@ -252,7 +256,10 @@ export class RemoteRuntime implements Runtime {
     });
   }
 
-  /** Registers every task and queue. Follow it with `#registerLateTasks`, since more may be defined before the connection is in use. */
+  /**
+   * Registers every task and queue. Follow it with `#registerLateTasks`, since more may be defined before the
+   * connection is in use.
+   */
   #registerAllTasks(connection: AppConnection): Promise<void> {
     this.#hasUnsentTasks = false;
     this.#registeredOn = connection;
@@ -270,7 +277,8 @@ export class RemoteRuntime implements Runtime {
     }
 
     const connection = this.#requireConnection();
-    // Rules are declared only once, so that an old process reconnecting after a deploy doesn't restore its outdated ones.
+    // Rules are declared only once, so that an old process reconnecting after a deploy doesn't restore its outdated
+    // ones.
     await Promise.all([this.#registerAllTasks(connection), connection.declareRules()]);
 
     if (this.#phase === "starting") this.#phase = "ready";
@@ -366,8 +374,8 @@ export class RemoteRuntime implements Runtime {
   }
 
   /**
-   * Makes a call as soon as there's a leader, and retries it if the connection drops before the response. A change that never gets a
-   * response rejects with `KRON_OUTCOME_UNKNOWN`.
+   * Makes a call as soon as there's a leader, and retries it if the connection drops before the response. A change that
+   * never gets a response rejects with `KRON_OUTCOME_UNKNOWN`.
    */
   #call<Result>(call: (calls: AppCalls) => Promise<Result>, kind: CallKind): Promise<Result> {
     let lostResponseError: KronError | undefined;
@@ -401,7 +409,8 @@ export class RemoteRuntime implements Runtime {
   }
 
   /**
-   * Waits for somewhere to send calls. Resolves to undefined if there's still no leader `reconnectTimeoutMs` after the connection was lost.
+   * Waits for somewhere to send calls. Resolves to undefined if there's still no leader `reconnectTimeoutMs` after the
+   * connection was lost.
    */
   async #waitForTarget(): Promise<AppCalls | undefined> {
     const remainingMs =
@@ -536,7 +545,8 @@ export class RemoteRuntime implements Runtime {
   }
 
   /**
-   * Called after connecting failed with `error`. Becomes the leader if possible, and throws otherwise. Reports each distinct failure once.
+   * Called after connecting failed with `error`. Becomes the leader if possible, and throws otherwise. Reports each
+   * distinct failure once.
    */
   async #tryPromote(disconnected: Disconnected, error: unknown): Promise<void> {
     const { promote } = this.#deps;
@@ -572,7 +582,9 @@ export class RemoteRuntime implements Runtime {
 /** A `wait` is a read that can take arbitrarily long. */
 export type CallKind = "read" | "wait" | "change";
 
-/** Returns the request ID in an operation's input, if any. Its sender, such as the dashboard, may repeat the whole call. */
+/**
+ * Returns the request ID in an operation's input, if any. Its sender, such as the dashboard, may repeat the whole call.
+ */
 export function ownRequestIdOf(input: object): RequestIdSource | undefined {
   const { requestId } = input as { readonly requestId?: string };
   return requestId === undefined ? undefined : () => requestId;

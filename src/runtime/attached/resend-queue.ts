@@ -6,8 +6,9 @@ export interface ResendableCall<Result> {
 }
 
 /**
- * Delivers calls in the order they were made, even though they fail in no particular order when a leader is lost. Once a call has to be
- * resent, new ones are held back. When nothing is in flight or recovering anymore, they're all sent together, oldest first.
+ * Delivers calls in the order they were made, even though they fail in no particular order when a leader is lost. Once
+ * a call has to be resent, new ones are held back. When nothing is in flight or recovering anymore, they're all sent
+ * together, oldest first.
  */
 export class ResendQueue {
   readonly #held: { readonly position: number; readonly send: () => void }[] = [];

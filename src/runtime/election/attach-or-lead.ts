@@ -1,6 +1,6 @@
 /**
- * Starts an instance when another process may be the leader: either attach to that process, or become the leader once the log
- * is free. Neither is possible while the other process is starting or stopping, so we keep trying both.
+ * Starts an instance when another process may be the leader: either attach to that process, or become the leader once
+ * the log is free. Neither is possible while the other process is starting or stopping, so we keep trying both.
  */
 
 import type { Clock } from "../../ports.ts";
@@ -15,8 +15,9 @@ const retryDelayMs = 100;
 const defaultTimeoutMs = 30_000;
 
 /**
- * Alternates between `attach` and `lead` for up to `timeoutMs`, trying each at least once. Rejects with `KRON_UNREACHABLE`, or
- * the error for a directory that's reserved for a service. Rejects with `KRON_STOPPED` if `signal` is aborted.
+ * Alternates between `attach` and `lead` for up to `timeoutMs`, trying each at least once. Rejects with
+ * `KRON_UNREACHABLE`, or the error for a directory that's reserved for a service. Rejects with `KRON_STOPPED` if
+ * `signal` is aborted.
  */
 export async function attachOrLead<Follower extends Runtime, Leader extends Runtime = never>(
   strategies: { readonly attach: () => Promise<Follower>; readonly lead?: (() => Promise<Leader>) | undefined },
@@ -57,7 +58,10 @@ function leaderLeftError(cause: unknown): KronError {
   });
 }
 
-/** Backs off before the next `attachOrLead`. A process that's shutting down may still accept connections but reject their calls. */
+/**
+ * Backs off before the next `attachOrLead`. A process that's shutting down may still accept connections but reject
+ * their calls.
+ */
 export function backOffBeforeAttaching(signal: AbortSignal): Promise<void> {
   return sleep(systemClock(), retryDelayMs, signal);
 }

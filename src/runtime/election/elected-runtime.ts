@@ -1,7 +1,8 @@
 /**
- * The runtime for a process that shares a log with others, whether in a directory, in PostgreSQL or in a cluster. It has an engine once
- * it holds a directory's lock, and a connection to the leader otherwise. During a failover, calls wait, and callbacks and tasks are
- * registered again. Attempts keep running throughout, even while there's no leader at all.
+ * The runtime for a process that shares a log with others, whether in a directory, in PostgreSQL or in a cluster. It
+ * has an engine once it holds a directory's lock, and a connection to the leader otherwise. During a failover, calls
+ * wait, and callbacks and tasks are registered again. Attempts keep running throughout, even while there's no leader at
+ * all.
  */
 
 import { setMaxListeners } from "node:events";
@@ -75,8 +76,8 @@ export class ElectedRuntime implements Runtime {
   }
 
   /**
-   * Becomes the leader, or joins the current one. Closing the runtime closes `election`. Rejects with `KRON_UNREACHABLE`, with
-   * `KRON_STOPPED` when `signal` is aborted, or with the election's own errors.
+   * Becomes the leader, or joins the current one. Closing the runtime closes `election`. Rejects with
+   * `KRON_UNREACHABLE`, with `KRON_STOPPED` when `signal` is aborted, or with the election's own errors.
    */
   static async open(election: Election, deps: ElectedRuntimeDeps, signal: AbortSignal): Promise<ElectedRuntime> {
     const runtime = new ElectedRuntime(election, deps, signal);
@@ -208,7 +209,8 @@ export class ElectedRuntime implements Runtime {
     await appDrained;
     if (isLast !== true) return;
 
-    // A request that's waiting for a run would only delay the shutdown. A round trip lets the last runs' results arrive first.
+    // A request that's waiting for a run would only delay the shutdown. A round trip lets the last runs' results arrive
+    // first.
     await this.#current?.stats().catch(() => undefined);
     this.#drained.abort(new KronError("KRON_STOPPED", "Kron shut down before the run finished"));
   }
@@ -260,11 +262,12 @@ export class ElectedRuntime implements Runtime {
   }
 
   /**
-   * Makes a call as soon as there's a leader, and retries it on the next leader if necessary. If we give up on a change that may have
-   * arrived, rejects with `KRON_OUTCOME_UNKNOWN` instead of the last retry's error.
+   * Makes a call as soon as there's a leader, and retries it on the next leader if necessary. If we give up on a change
+   * that may have arrived, rejects with `KRON_OUTCOME_UNKNOWN` instead of the last retry's error.
    */
   #call<Result>(invoke: Call<Result>, kind: CallKind): Promise<Result> {
-    // A directory's lock is free as soon as its holder exits, so the one reconnect that `RemoteRuntime` waits for is enough.
+    // A directory's lock is free as soon as its holder exits, so the one reconnect that `RemoteRuntime` waits for is
+    // enough.
     const timeoutMs = this.#node?.callTimeoutMs ?? 0;
     let sinceMs = this.#clock.monotonicMs();
     let sentMs = sinceMs;

@@ -31,7 +31,10 @@ export interface DirectoryElection {
   lead(successor: SuccessorState | undefined): Promise<LocalRuntime>;
 }
 
-/** The app always attaches to the leader, even when that's its own process's node. To the app, a failover is just a reconnect. */
+/**
+ * The app always attaches to the leader, even when that's its own process's node. To the app, a failover is just a
+ * reconnect.
+ */
 export interface NodeElection {
   readonly kind: "node";
   /** A label for messages, such as "the store". */
@@ -50,7 +53,10 @@ export interface NodeElection {
   join(attach: () => Promise<RemoteRuntime>, signal: AbortSignal): Promise<RemoteRuntime>;
   /** Calls `listener` when `failure` is set. */
   onFailed(listener: () => void): void;
-  /** Withdraws this process. The node's own runs get `timeoutMs` to finish. `attempts` may still have unrecorded results. */
+  /**
+   * Withdraws this process. The node's own runs get `timeoutMs` to finish. `attempts` may still have unrecorded
+   * results.
+   */
   close(timeoutMs: number, attempts?: AppAttempts): Promise<void>;
   /** Set if the node's work depends on its app, as a store's does. */
   readonly appHooks: AppHooks | undefined;
@@ -64,6 +70,9 @@ export interface AppHooks {
   onCallbackScheduled(registration: Registration, result: ScheduleResult): void;
   /** The app has made its initial changes, and accepts runs. */
   onReady(): Promise<void>;
-  /** The app has started to drain. Resolves after `appDrained` and the node's own runs, to whether no more runs can finish anywhere. */
+  /**
+   * The app has started to drain. Resolves after `appDrained` and the node's own runs, to whether no more runs can
+   * finish anywhere.
+   */
   onDrain(appDrained: Promise<void>): Promise<boolean>;
 }

@@ -1,6 +1,7 @@
 /**
- * Follows the leader of a Raft cluster. This process runs a node in a thread, and the app always attaches to the leader, even when that's
- * its own node. To the app, a failover is therefore just a reconnect, and leases, fencing tokens and request IDs do the rest.
+ * Follows the leader of a Raft cluster. This process runs a node in a thread, and the app always attaches to the
+ * leader, even when that's its own node. To the app, a failover is therefore just a reconnect, and leases, fencing
+ * tokens and request IDs do the rest.
  */
 
 import type { InputOf } from "../../api/contract/operations.ts";
@@ -35,8 +36,9 @@ const maxDeliveryTries = 5;
 const ignore = (): undefined => undefined;
 
 /**
- * Starts this process's node, and resolves once the app is attached to the leader. It waits indefinitely for a quorum, because giving up
- * would turn a power outage into a crash loop. Rejects with the node's error, or with `KRON_STOPPED` when `signal` is aborted.
+ * Starts this process's node, and resolves once the app is attached to the leader. It waits indefinitely for a quorum,
+ * because giving up would turn a power outage into a crash loop. Rejects with the node's error, or with `KRON_STOPPED`
+ * when `signal` is aborted.
  *
  * `onNode` is called as soon as the node exists, for whatever has to work during that wait.
  */
@@ -172,7 +174,10 @@ class RaftElection implements NodeElection {
     };
   }
 
-  /** Attaches as an earlier app on this node, to deliver what it spooled. If that fails, its attempts count as interrupted. */
+  /**
+   * Attaches as an earlier app on this node, to deliver what it spooled. If that fails, its attempts count as
+   * interrupted.
+   */
   async deliver(id: string, messages: readonly Message[]): Promise<void> {
     // The leader would take the attempts that a truncated spool is missing for ones that never started.
     if (messages.at(-1)?.[0] !== FromApp.LEAVE) return;

@@ -1,6 +1,6 @@
 /**
- * Elects the process that holds the lease in a PostgreSQL store. When an app finds no leader, it starts an engine of its own, and attaches
- * to that.
+ * Elects the process that holds the lease in a PostgreSQL store. When an app finds no leader, it starts an engine of
+ * its own, and attaches to that.
  */
 
 import type { Replay } from "../../api/telemetry/event-feeds.ts";
@@ -31,13 +31,16 @@ import type { AppHooks, NodeElection } from "./election.ts";
 const stateLoadTimeoutMs = 20_000;
 /** How long after startup we assume that the application is still declaring its timers. */
 const startupMs = 60_000;
-/** Failover errors that aren't worth reporting: another process won, the database is unavailable, or this process is shutting down. */
+/**
+ * Failover errors that aren't worth reporting: another process won, the database is unavailable, or this process is
+ * shutting down.
+ */
 const expectedFailoverCodes: readonly string[] = ["KRON_UNREACHABLE", "KRON_STORE_FAILED", "KRON_STOPPED"];
 const ignore = (): undefined => undefined;
 
 /**
- * Connects to the database, then leads or joins the leader. `directory` is a worker's private temporary directory. Rejects like
- * `StoreNode.open`, `StoreNode.lockJournal` and `ElectedRuntime.open`.
+ * Connects to the database, then leads or joins the leader. `directory` is a worker's private temporary directory.
+ * Rejects like `StoreNode.open`, `StoreNode.lockJournal` and `ElectedRuntime.open`.
  */
 export async function joinStore(
   store: StoreSettings,
@@ -201,7 +204,10 @@ export class StoreElection implements NodeElection, AppHooks {
     this.#deps.events.emit("warning", error);
   }
 
-  /** Takes as many of the missed events as possible from this process's own engine, and the ones before those from the log. */
+  /**
+   * Takes as many of the missed events as possible from this process's own engine, and the ones before those from the
+   * log.
+   */
   readonly #replay: Replay = async (range, onEvent, signal) => {
     const { types, firstIndex } = range;
     const buffered = await (await this.#engine.current)?.takeEarlyEvents();
@@ -252,7 +258,10 @@ export class StoreElection implements NodeElection, AppHooks {
     return aheadMs === 0 ? registration : { ...registration, requestedAtMs: registration.requestedAtMs - aheadMs };
   }
 
-  /** A process that redefines a running leader's timer at startup may be a second application that shares the schema by accident. */
+  /**
+   * A process that redefines a running leader's timer at startup may be a second application that shares the schema by
+   * accident.
+   */
   watchForReplacedTimers(): void {
     this.#startupTimerIds = new Set();
     const stop = (): void => {
@@ -287,7 +296,10 @@ function differentJournalError(): KronError {
   });
 }
 
-/** Throws `KRON_STORE_UNUSABLE` if `synchronous_commit` is off. Other unsafe settings, such as `fsync = off`, don't block startup. */
+/**
+ * Throws `KRON_STORE_UNUSABLE` if `synchronous_commit` is off. Other unsafe settings, such as `fsync = off`, don't
+ * block startup.
+ */
 async function requireSafeCommits(database: Database): Promise<void> {
   const problem = (await findProblems(database)).find(({ name }) => name === "synchronous_commit");
   if (problem !== undefined) throw new KronError("KRON_STORE_UNUSABLE", problem.message, { hint: problem.hint });

@@ -46,7 +46,10 @@ export function createBacklogLimits(
   };
 }
 
-/** V8's limit includes the young generation, which can't hold a backlog, and which `--max-old-space-size` doesn't shrink. */
+/**
+ * V8's limit includes the young generation, which can't hold a backlog, and which `--max-old-space-size` doesn't
+ * shrink.
+ */
 function maxHeapBytes(): number {
   const flags = [process.env.NODE_OPTIONS, ...process.execArgv].join(" ");
   const [, megabytes] = /.*--max[-_]old[-_]space[-_]size=([1-9]\d*)/.exec(flags) ?? [];
@@ -58,7 +61,8 @@ function maxHeapBytes(): number {
 
 /** Returns the free space plus what the journal and snapshots already take, or Infinity if that's unknown. */
 function usableDiskBytes(directory: string): number {
-  // If something else has filled the disk, let the write fail. That makes Kron reclaim space, or hand a cluster's leadership to another node.
+  // If something else has filled the disk, let the write fail. That makes Kron reclaim space, or hand a cluster's
+  // leadership to another node.
   const freeBytes = diskSpace(directory)?.freeBytes;
   if (freeBytes === undefined || freeBytes < minFreeBytes) return Number.POSITIVE_INFINITY;
 

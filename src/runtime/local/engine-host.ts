@@ -1,6 +1,6 @@
 /**
- * Hosts an engine in this process, along with its data directory, journal and runners. The embedded, supervisor and server modes all build
- * on it. The user-facing methods are in `kron.ts`.
+ * Hosts an engine in this process, along with its data directory, journal and runners. The embedded, supervisor and
+ * server modes all build on it. The user-facing methods are in `kron.ts`.
  */
 
 import { jobCountsOf } from "../../api/queues/job-counts.ts";
@@ -79,8 +79,9 @@ export interface EngineHostDeps {
   /** Whether apps on other machines can attach. */
   readonly allowsRemoteApps?: boolean;
   /**
-   * Whether shutdown waits for every attached app's runs, because none of them will become the leader. By default it only waits for apps
-   * that are also shutting down, and the others keep getting runs until this process has finished its own.
+   * Whether shutdown waits for every attached app's runs, because none of them will become the leader. By default it
+   * only waits for apps that are also shutting down, and the others keep getting runs until this process has finished
+   * its own.
    */
   readonly waitsForApps?: boolean;
   /** Continues this process's attempts if it stops being the leader. By default they're stopped. */
@@ -94,7 +95,9 @@ interface EngineComponents extends OpenedDirectory<RuntimeJournal> {
   readonly callbacks: CallbackRunner;
   readonly runners: RunnerSet;
   readonly resources: TargetResources;
-  /** Closes the runners, after any module, command and HTTP attempts that were passed to `attemptAdopter` have finished. */
+  /**
+   * Closes the runners, after any module, command and HTTP attempts that were passed to `attemptAdopter` have finished.
+   */
   readonly closeRunners: () => Promise<void>;
 }
 
@@ -217,7 +220,8 @@ export class EngineHost {
       throw error;
     }
 
-    // Wait until the inherited heartbeats are removed (see `inherited-hooks.ts`), or redeclaring one would look like a no-op.
+    // Wait until the inherited heartbeats are removed (see `inherited-hooks.ts`), or redeclaring one would look like a
+    // no-op.
     if (origin?.isCopy() === true) await engine.logWriter.caughtUp();
     removeSpooledResults(directory, engine.state);
     snapshots.pruneHistory();
@@ -260,12 +264,17 @@ export class EngineHost {
     this.#beforeClosing = stop;
   }
 
-  /** Resolves once a shutdown's runs have finished or been stopped. A response sent at that point still reaches its client. */
+  /**
+   * Resolves once a shutdown's runs have finished or been stopped. A response sent at that point still reaches its
+   * client.
+   */
   whenDrained(): Promise<void> {
     return new Promise((resolve) => (this.#onDrained === undefined ? resolve() : this.#onDrained.push(resolve)));
   }
 
-  /** Calls `listener` after a deleted directory has been recreated. Only the files in `retained-files.ts` are restored. */
+  /**
+   * Calls `listener` after a deleted directory has been recreated. Only the files in `retained-files.ts` are restored.
+   */
   onRecreated(listener: () => void): void {
     this.#onRecreated = listener;
   }
@@ -351,8 +360,8 @@ export class EngineHost {
   }
 
   /**
-   * Stops starting runs and waits up to `timeoutMs` for the active ones, then aborts, terminates or abandons the rest. Always closes the
-   * directory. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs.
+   * Stops starting runs and waits up to `timeoutMs` for the active ones, then aborts, terminates or abandons the rest.
+   * Always closes the directory. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs.
    *
    * Runs in apps that this process doesn't manage are never stopped. They continue under the next leader.
    */
@@ -413,8 +422,8 @@ export class EngineHost {
   }
 
   /**
-   * Closes the directory without waiting for runs, which the next start records as interrupted. Closes everything even if a step fails, and
-   * rejects with the first error.
+   * Closes the directory without waiting for runs, which the next start records as interrupted. Closes everything even
+   * if a step fails, and rejects with the first error.
    */
   async closeNow(): Promise<void> {
     const { engine, snapshots } = this;

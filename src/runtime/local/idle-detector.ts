@@ -1,10 +1,11 @@
 /**
- * Tells a virtual clock whether any attempts are busy. File I/O, queries and commands take real time, so virtual time waits for them. But
- * an attempt may itself be waiting for virtual time, such as its timeout, so every wait is bounded:
+ * Tells a virtual clock whether any attempts are busy. File I/O, queries and commands take real time, so virtual time
+ * waits for them. But an attempt may itself be waiting for virtual time, such as its timeout, so every wait is bounded:
  *
- * - An attempt with observable real work gets `Clock.workMs` or its own timeout, whichever is shorter. At `workMs` we log a warning.
- * - Other attempts may be doing work that we can't observe. They count as busy until no attempt has started or finished for `maxChecks`
- *   checks.
+ * - An attempt with observable real work gets `Clock.workMs` or its own timeout, whichever is shorter. At `workMs` we
+ *   log a warning.
+ * - Other attempts may be doing work that we can't observe. They count as busy until no attempt has started or finished
+ *   for `maxChecks` checks.
  *
  * Each time an attempt hits `workMs` or `maxChecks`, that limit is halved for its timer's later attempts.
  */

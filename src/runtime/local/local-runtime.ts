@@ -205,7 +205,10 @@ export class LocalRuntime implements Runtime {
   }
 }
 
-/** Throws if the journal with ID `expected` is missing, since becoming the leader would create an empty one. Doesn't modify any files. */
+/**
+ * Throws if the journal with ID `expected` is missing, since becoming the leader would create an empty one. Doesn't
+ * modify any files.
+ */
 function requireJournal(expected: string, dataDir: string, { settings }: LocalRuntimeDeps): void {
   const { disk = nodeDisk } = settings;
   const uuid = disk.exists(dataDir) ? readJournalInfo(dataDir, disk).uuid : undefined;

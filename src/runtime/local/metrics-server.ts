@@ -27,8 +27,8 @@ const limits = { ...httpLimits, unauthenticated: { maxConnections: 64, timeoutMs
 const privateHost = /^([\w-]+|[\w.-]+\.(local|internal))(:\d+)?$/i;
 
 /**
- * Starts listening, without keeping the process alive, and resolves to a function that stops the server. Rejects with `KRON_LISTEN_FAILED`.
- * `extraHostNames` are accepted in the `Host` header, along with this machine's own names.
+ * Starts listening, without keeping the process alive, and resolves to a function that stops the server. Rejects with
+ * `KRON_LISTEN_FAILED`. `extraHostNames` are accepted in the `Host` header, along with this machine's own names.
  */
 export async function serveMetrics(
   address: NetworkAddress,

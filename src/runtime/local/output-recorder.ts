@@ -8,7 +8,10 @@ import type { ContextSpec } from "../../ports.ts";
 import type { OutputSink } from "../../runners/callback-context.ts";
 import type { AppAttempts } from "../attached/app-attempts.ts";
 
-/** Creates a sink that records output and then forwards it to `next`. Debug lines and output from finished attempts are only forwarded. */
+/**
+ * Creates a sink that records output and then forwards it to `next`. Debug lines and output from finished attempts are
+ * only forwarded.
+ */
 export function createOutputRecorder(next: OutputSink, getEngine: () => Engine, adopter?: AppAttempts): OutputSink {
   const runOf = ({ runId, fencingToken }: ContextSpec): Run | undefined => {
     const run = getEngine().state.runs.get(parseRunId(runId) ?? 0);

@@ -53,8 +53,8 @@ export async function serveRuntime(
 const catchUpTimeoutMs = 5_000;
 
 /**
- * Wraps a cluster node's `methods` so that changes are forwarded to the leader. The node responds once it has applied the change itself, so
- * that clients can read their own writes.
+ * Wraps a cluster node's `methods` so that changes are forwarded to the leader. The node responds once it has applied
+ * the change itself, so that clients can read their own writes.
  */
 function forwardToLeader(cluster: ClusterControl, methods: Methods): Methods {
   const served = new Map(methods);

@@ -89,8 +89,8 @@ const minTokenLength = 16;
 const raftHint = "For example: 10.0.0.1:7380, node-1.internal:7380 or [fd00::1]:7380";
 
 /**
- * Parses the flags, falling back to `KRON_CLUSTER_TOKEN` and `KRON_WORKER_LEASE_SECONDS` in `environment`. Throws `KRON_OPTION_INVALID`, or
- * `KRON_ID_INVALID` for the node ID, or `KRON_DURATION_INVALID` for the lease.
+ * Parses the flags, falling back to `KRON_CLUSTER_TOKEN` and `KRON_WORKER_LEASE_SECONDS` in `environment`. Throws
+ * `KRON_OPTION_INVALID`, or `KRON_ID_INVALID` for the node ID, or `KRON_DURATION_INVALID` for the lease.
  */
 export function parseNodeFlags(
   rawFlags: NodeFlags,
@@ -162,7 +162,10 @@ function withPeerDefaults(flags: NodeFlags, { name, address }: PeerList): NodeFl
   return { raft: address, ...advertiseHttp, ...flags, nodeId: name, advertiseRaft: address };
 }
 
-/** A cluster on a loopback address is confined to this machine, so it needs no flag. That's also how Kron for Python starts one. */
+/**
+ * A cluster on a loopback address is confined to this machine, so it needs no flag. That's also how Kron for Python
+ * starts one.
+ */
 function parseBootstrap({ bootstrap, raft, advertiseRaft = raft, peers, join }: NodeFlags): boolean {
   if (bootstrap !== true) {
     const host = advertiseRaft === undefined ? "localhost" : parseAddress(advertiseRaft, "--raft", raftHint).host;
@@ -209,7 +212,10 @@ function validateToken(token: string): string {
   throw tokenError();
 }
 
-/** Whether the cluster token is short enough to guess. If it is, throws `KRON_OPTION_INVALID` unless all of `addresses` are loopback. */
+/**
+ * Whether the cluster token is short enough to guess. If it is, throws `KRON_OPTION_INVALID` unless all of `addresses`
+ * are loopback.
+ */
 export function hasWeakToken({ clusterToken }: NodeSettings, addresses: readonly string[]): boolean {
   if (clusterToken === undefined || clusterToken.length >= minTokenLength) return false;
   if (addresses.every(isLoopback)) return true;
@@ -239,8 +245,9 @@ function parseTlsFiles({ tlsCert, tlsKey, tlsCa, requireClientCert = false }: No
   return { certPath: tlsCert, keyPath: tlsKey, caPath: tlsCa, requiresClientCert: requireClientCert };
 }
 
-// The cluster token is a server's admin credential until role-based tokens exist (`kron token create`). It's either passed at startup or
-// generated once and stored in `kron.cluster-token`. It's sent with requests, unlike `kron.token`, which never leaves the machine.
+// The cluster token is a server's admin credential until role-based tokens exist (`kron token create`). It's either
+// passed at startup or generated once and stored in `kron.cluster-token`. It's sent with requests, unlike `kron.token`,
+// which never leaves the machine.
 
 const maxTokenFileBytes = 1_024;
 
@@ -251,8 +258,8 @@ export interface ClusterToken {
 }
 
 /**
- * Reads the token from `path`, or from stdin if `path` is `-`. Throws `KRON_OPTION_INVALID` if it's missing or other users can read the
- * file.
+ * Reads the token from `path`, or from stdin if `path` is `-`. Throws `KRON_OPTION_INVALID` if it's missing or other
+ * users can read the file.
  */
 function readTokenFile(path: string): string {
   const fileError = (reason: string): KronError =>
@@ -269,8 +276,9 @@ function readTokenFile(path: string): string {
 }
 
 /**
- * Returns `explicitToken`, the stored token or a new one, in that order. Without `explicitToken`, there's no token once role-based tokens
- * exist, in the log (`hasTokens`) or in a file. The caller must hold the directory's lock. Throws `KRON_TOKEN_INVALID`.
+ * Returns `explicitToken`, the stored token or a new one, in that order. Without `explicitToken`, there's no token once
+ * role-based tokens exist, in the log (`hasTokens`) or in a file. The caller must hold the directory's lock. Throws
+ * `KRON_TOKEN_INVALID`.
  */
 export function resolveClusterToken(
   directory: string,

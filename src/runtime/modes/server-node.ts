@@ -93,7 +93,10 @@ export class ServerNode {
     this.#host = host;
   }
 
-  /** Opens the directory and starts listening. On failure, closes everything and rejects, for example with `KRON_LISTEN_FAILED`. */
+  /**
+   * Opens the directory and starts listening. On failure, closes everything and rejects, for example with
+   * `KRON_LISTEN_FAILED`.
+   */
   static async start(deps: ServerNodeDeps): Promise<ServerNode> {
     const { dataDir, runtime, node: settings } = deps;
     const { credentialFiles, isInsecure, http } = settings;
@@ -166,8 +169,8 @@ export class ServerNode {
   }
 
   /**
-   * Gives running attempts `timeoutMs` to finish while still serving requests, then closes everything. Workers keep running and report
-   * their results after the next start. Rejects with `KRON_SHUTDOWN_TIMEOUT` if runs were abandoned.
+   * Gives running attempts `timeoutMs` to finish while still serving requests, then closes everything. Workers keep
+   * running and report their results after the next start. Rejects with `KRON_SHUTDOWN_TIMEOUT` if runs were abandoned.
    */
   stop(timeoutMs: number): Promise<void> {
     this.#phase = "draining";
@@ -183,7 +186,8 @@ export class ServerNode {
   }
 
   /**
-   * Stops immediately so that the directory can be reopened. Resolves to a placeholder server for the meantime, if one could be started.
+   * Stops immediately so that the directory can be reopened. Resolves to a placeholder server for the meantime, if one
+   * could be started.
    */
   async stopForReopen(): Promise<UnavailableServer | undefined> {
     let unavailable: UnavailableServer | undefined;
@@ -331,7 +335,9 @@ export class ServerNode {
   }
 }
 
-/** A server must not run without its audit log, so if its directory is deleted, it restores the timers and then exits. */
+/**
+ * A server must not run without its audit log, so if its directory is deleted, it restores the timers and then exits.
+ */
 function filesLostError(dataDir: string): KronError {
   const message = `The data directory ${dataDir} was deleted. Its timers and tokens have been restored, but its audit log is gone`;
   return new KronError("KRON_DIR_LOST", message, { hint: "Restart the server" });

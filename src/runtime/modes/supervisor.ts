@@ -1,4 +1,7 @@
-/** The supervisor hosts the engine, serves its socket, and keeps an app's instances running. Handlers run in those instances. */
+/**
+ * The supervisor hosts the engine, serves its socket, and keeps an app's instances running. Handlers run in those
+ * instances.
+ */
 
 import { join } from "node:path";
 import type { Writable } from "node:stream";
@@ -51,7 +54,10 @@ export interface SupervisorDeps {
   readonly logFormat: LogFormat;
   /** Prints a line for the operator. The level defaults to `info`. */
   readonly print: (line: string, level?: "info" | "warn" | "error") => void;
-  /** Called with `ready` once the first instance is ready, `reloading` and then `ready` around a reload, and `stopping` at shutdown. */
+  /**
+   * Called with `ready` once the first instance is ready, `reloading` and then `ready` around a reload, and `stopping`
+   * at shutdown.
+   */
   readonly onPhase?: ((phase: SupervisorPhase) => void) | undefined;
 }
 
@@ -221,8 +227,8 @@ export class Supervisor {
   }
 
   /**
-   * Replaces the app's processes. If a new one doesn't become ready, the old one keeps running and this rejects with `KRON_APP_FAILED`. See
-   * `AppInstances` for `mayRestart`.
+   * Replaces the app's processes. If a new one doesn't become ready, the old one keeps running and this rejects with
+   * `KRON_APP_FAILED`. See `AppInstances` for `mayRestart`.
    */
   async reload(mayRestart = false): Promise<void> {
     // Until the app has been ready once, the service is still starting, and `#report` announces its readiness.
@@ -257,8 +263,8 @@ export class Supervisor {
   }
 
   /**
-   * A killed supervisor's app may still hold its ports and have runs in progress. While we wait for it to exit, it can report their
-   * results.
+   * A killed supervisor's app may still hold its ports and have runs in progress. While we wait for it to exit, it can
+   * report their results.
    */
   async #startApp(previousPid: number | undefined): Promise<void> {
     // A deploy could replace our files as soon as the app is ready.

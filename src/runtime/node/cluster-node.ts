@@ -1,6 +1,6 @@
 /**
- * An app's own cluster node, which runs in a `NodeThread`. It also renews the app's lease while the app's event loop is blocked, so the
- * separate heartbeat thread (`heartbeat.ts`) isn't needed.
+ * An app's own cluster node, which runs in a `NodeThread`. It also renews the app's lease while the app's event loop is
+ * blocked, so the separate heartbeat thread (`heartbeat.ts`) isn't needed.
  */
 
 import { once } from "node:events";

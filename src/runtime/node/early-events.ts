@@ -1,6 +1,7 @@
 /**
- * A new leader applies entries before its own app has subscribed to events: the end of the previous term, and the runs that were lost with
- * it. Buffering their events saves the app from replaying the log, which is slow, and impossible if the store was given as a pool.
+ * A new leader applies entries before its own app has subscribed to events: the end of the previous term, and the runs
+ * that were lost with it. Buffering their events saves the app from replaying the log, which is slow, and impossible if
+ * the store was given as a pool.
  */
 
 import type { JournalEvent } from "../../api/telemetry/event-feeds.ts";
@@ -61,7 +62,9 @@ export class EarlyEvents implements EventSink {
     this.#events?.push({ kind: "event", index: this.#state.appliedIndex, event: event as IndexedEvent["event"] });
   }
 
-  /** Stops buffering, and returns the events. Returns undefined if there were too many, or they've been taken already. */
+  /**
+   * Stops buffering, and returns the events. Returns undefined if there were too many, or they've been taken already.
+   */
   take(): BufferedEvents | undefined {
     const events = this.#events;
     this.#events = undefined;

@@ -1,6 +1,6 @@
 /**
- * A node is an engine with no handlers of its own. It listens on `kron.sock` and, in a cluster, on one port for other nodes and their apps.
- * `new Kron({ cluster })` runs one in a thread, and `kron server` adds HTTP to one.
+ * A node is an engine with no handlers of its own. It listens on `kron.sock` and, in a cluster, on one port for other
+ * nodes and their apps. `new Kron({ cluster })` runs one in a thread, and `kron server` adds HTTP to one.
  */
 
 import type { ServedRuntime } from "../../api/handlers/served-runtime.ts";
@@ -44,7 +44,9 @@ export class EngineNode {
     this.#deps = deps;
   }
 
-  /** Opens the directory, after joining the cluster if the node is new. Rejects like `openNode` and `EngineHost.open`. */
+  /**
+   * Opens the directory, after joining the cluster if the node is new. Rejects like `openNode` and `EngineHost.open`.
+   */
   static async open(deps: EngineNodeDeps): Promise<EngineNode> {
     const { dataDir, settings, cluster, events, signal } = deps;
     const open = (lockJournal?: LockRuntimeJournal): Promise<EngineHost> =>

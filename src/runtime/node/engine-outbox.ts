@@ -8,7 +8,10 @@ import { systemClock } from "../../system/system.ts";
 import type { EngineHost } from "../local/engine-host.ts";
 import { type OutboxCalls, OutboxReader } from "../outbox/outbox-reader.ts";
 
-/** Creates the reader for a store's own outbox. It runs beside the engine, so that a busy app doesn't delay other processes' jobs. */
+/**
+ * Creates the reader for a store's own outbox. It runs beside the engine, so that a busy app doesn't delay other
+ * processes' jobs.
+ */
 export function createEngineOutbox(
   host: EngineHost,
   context: QueryContext,

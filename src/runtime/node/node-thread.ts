@@ -1,6 +1,6 @@
 /**
- * Runs an app's node, a `ClusterNode` or a `StoreEngine`, in a worker thread. On the app's own event loop, a CPU-bound handler would hold
- * up every other process's calls and runs, and in a cluster, cause an election.
+ * Runs an app's node, a `ClusterNode` or a `StoreEngine`, in a worker thread. On the app's own event loop, a CPU-bound
+ * handler would hold up every other process's calls and runs, and in a cluster, cause an election.
  */
 
 import { SHARE_ENV, Worker } from "node:worker_threads";
@@ -30,7 +30,9 @@ interface PendingCall {
 /** Keeps the thread's heap small. V8 would otherwise let it grow by tens of megabytes under load. */
 const youngGenerationMb = { cluster: 4, store: 16 };
 
-/** The app's handle on its node, whose methods must all be async. It keeps the process alive until `unref` is called. */
+/**
+ * The app's handle on its node, whose methods must all be async. It keeps the process alive until `unref` is called.
+ */
 export class NodeThread<Node> {
   readonly #worker: Worker;
   readonly #deps: LocalRuntimeDeps;
@@ -85,12 +87,18 @@ export class NodeThread<Node> {
     this.#worker.unref();
   }
 
-  /** Returns a function that calls the node's method. Once the thread has ended, it rejects with the failure, or `KRON_STOPPED`. */
+  /**
+   * Returns a function that calls the node's method. Once the thread has ended, it rejects with the failure, or
+   * `KRON_STOPPED`.
+   */
   method<Name extends keyof Node & string>(name: Name): Node[Name] {
     return ((...args: readonly unknown[]) => this.#call(name, args)) as Node[Name];
   }
 
-  /** Transfers leadership, gives the node's own runs `drainMs` to finish, and ends the thread. Rejects like `EngineHost.close`. */
+  /**
+   * Transfers leadership, gives the node's own runs `drainMs` to finish, and ends the thread. Rejects like
+   * `EngineHost.close`.
+   */
   async close(drainMs: number): Promise<void> {
     const isRunning = !this.#isClosing && this.#failure === undefined;
     this.#isClosing = true;

@@ -1,6 +1,7 @@
 /**
- * Starts a process's `StoreEngine` when it has to lead or stand by, and closes it afterward, since its thread takes tens of megabytes.
- * The engine shares the app's thread if it can't have its own: with a custom clock, a pool that can't be copied, or a bundled Kron.
+ * Starts a process's `StoreEngine` when it has to lead or stand by, and closes it afterward, since its thread takes
+ * tens of megabytes. The engine shares the app's thread if it can't have its own: with a custom clock, a pool that
+ * can't be copied, or a bundled Kron.
  */
 
 import type { StoreSettings } from "../../config/store-options.ts";

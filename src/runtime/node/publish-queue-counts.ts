@@ -9,8 +9,8 @@ const intervalMs = 5_000;
 const finalWriteTimeoutMs = 2_000;
 
 /**
- * Periodically passes the queues' counts to `write`, if they've changed. Returns a function that writes the final counts and stops. It
- * never rejects.
+ * Periodically passes the queues' counts to `write`, if they've changed. Returns a function that writes the final
+ * counts and stops. It never rejects.
  */
 export function publishQueueCounts(
   context: QueryContext,

@@ -1,6 +1,7 @@
 /**
- * The part of a process that leads a store, or stands by to. It has no handlers: its own app attaches to it like any other, over the
- * socket in the process's private directory. It normally runs in a `NodeThread`, so its methods only take and return plain data.
+ * The part of a process that leads a store, or stands by to. It has no handlers: its own app attaches to it like any
+ * other, over the socket in the process's private directory. It normally runs in a `NodeThread`, so its methods only
+ * take and return plain data.
  */
 
 import type { RuntimePhase } from "../../api/handlers/served-runtime.ts";
@@ -52,7 +53,10 @@ interface Term {
 }
 
 const redialMs = 250;
-/** The share of the drain timeout that a successor gets to load the state. The rest leaves time to release the lease before a `kill -9`. */
+/**
+ * The share of the drain timeout that a successor gets to load the state. The rest leaves time to release the lease
+ * before a `kill -9`.
+ */
 const handoverShare = 0.8;
 const ignore = (): undefined => undefined;
 
@@ -100,8 +104,9 @@ export class StoreEngine {
   }
 
   /**
-   * Becomes the leader, unless it already is. Once the app can attach, resolves to the index of the last entry before this term. Rejects
-   * with `KRON_STORE_LOCKED` while another process leads, or like `StoreNode.lockJournal` and `EngineHost.open`.
+   * Becomes the leader, unless it already is. Once the app can attach, resolves to the index of the last entry before
+   * this term. Rejects with `KRON_STORE_LOCKED` while another process leads, or like `StoreNode.lockJournal` and
+   * `EngineHost.open`.
    */
   lead(options: LeadOptions): Promise<number> {
     return this.#inTurn(async () => {
@@ -143,7 +148,10 @@ export class StoreEngine {
     return hasCaughtUp;
   }
 
-  /** Call when another process leads, and doesn't need this one as its standby. Resolves once there's nothing left to do. */
+  /**
+   * Call when another process leads, and doesn't need this one as its standby. Resolves once there's nothing left to
+   * do.
+   */
   async standDown(): Promise<void> {
     // The engine may not have noticed yet that its term is over.
     await this.#term?.host.whenDrained();
@@ -152,7 +160,9 @@ export class StoreEngine {
     await this.#reporting;
   }
 
-  /** Nominates a successor, and leaves new runs to other processes. Resolves once the engine's own runs have finished. */
+  /**
+   * Nominates a successor, and leaves new runs to other processes. Resolves once the engine's own runs have finished.
+   */
   async drain(): Promise<void> {
     this.#phase = "draining";
     if (this.#term !== undefined) {
@@ -170,7 +180,9 @@ export class StoreEngine {
     return apps !== undefined && !apps.isActive && apps.runCount === 0;
   }
 
-  /** Keeps serving until the successor is ready, and steps down, within `timeoutMs`. Rejects like `EngineHost.close`. */
+  /**
+   * Keeps serving until the successor is ready, and steps down, within `timeoutMs`. Rejects like `EngineHost.close`.
+   */
   async close(timeoutMs: number): Promise<void> {
     const deadlineMs = this.#clock.monotonicMs() + timeoutMs;
     const remainingMs = (): number => Math.max(0, deadlineMs - this.#clock.monotonicMs());
@@ -291,7 +303,10 @@ export class StoreEngine {
     this.#reporting = Promise.all([closed, this.#reporting]).then(() => this.#reportAttempts());
   }
 
-  /** Stays attached to whichever other process leads, until it has recorded the attempts from this engine's earlier terms. */
+  /**
+   * Stays attached to whichever other process leads, until it has recorded the attempts from this engine's earlier
+   * terms.
+   */
   async #reportAttempts(): Promise<void> {
     const { settings } = this.#context;
     const attempts = this.#attempts;

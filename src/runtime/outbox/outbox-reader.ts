@@ -1,12 +1,13 @@
 /**
  * Moves jobs from the outbox table into the log.
  *
- * If a process or connection fails midway, a row may be processed twice. That's harmless: jobs have IDs, and a row that asks for
- * another run is deduplicated like any other retried request. `after` counts from when the row was written, using the age that the database
- * reports, so we never compare two clocks.
+ * If a process or connection fails midway, a row may be processed twice. That's harmless: jobs have IDs, and a row that
+ * asks for another run is deduplicated like any other retried request. `after` counts from when the row was written,
+ * using the age that the database reports, so we never compare two clocks.
  *
- * Any database user with insert rights can write rows, so they're untrusted. A row can only name a task, never a command, module, HTTP
- * request or callback, and can only modify that task's one-time timers. A rejected row doesn't block the others.
+ * Any database user with insert rights can write rows, so they're untrusted. A row can only name a task, never a
+ * command, module, HTTP request or callback, and can only modify that task's one-time timers. A rejected row doesn't
+ * block the others.
  */
 
 import { dependencyKeysOf } from "../../api/contract/call-order.ts";
@@ -46,7 +47,9 @@ export interface OutboxReaderDeps extends RowContext {
   readonly connect: () => Promise<Database>;
   /** Makes a call on the runtime. */
   readonly call: <Result>(request: (runtime: OutboxCalls) => Promise<Result>) => Promise<Result>;
-  /** Whether this process keeps polling while the table is empty. Other processes stop once they've fully backed off. */
+  /**
+   * Whether this process keeps polling while the table is empty. Other processes stop once they've fully backed off.
+   */
   readonly isPrimaryPoller: () => boolean;
 }
 
@@ -108,7 +111,10 @@ export class OutboxReader {
     this.#detachClock ??= this.#deps.settings.clock.beforeAdvance?.(() => this.#flushBeforeAdvance());
   }
 
-  /** A virtual clock only advances once every committed job has been picked up. Resolves to whether there were any since the last call. */
+  /**
+   * A virtual clock only advances once every committed job has been picked up. Resolves to whether there were any since
+   * the last call.
+   */
   async #flushBeforeAdvance(): Promise<boolean> {
     await this.flush();
     const hasDrainedJobs = this.#hasDrainedJobs;
@@ -117,8 +123,8 @@ export class OutboxReader {
   }
 
   /**
-   * Picks up the jobs committed before this call, or waits for another process to do so. Never rejects, and resolves promptly even if the
-   * database is unresponsive. Resolves to the error, if any, that may have left jobs in the table.
+   * Picks up the jobs committed before this call, or waits for another process to do so. Never rejects, and resolves
+   * promptly even if the database is unresponsive. Resolves to the error, if any, that may have left jobs in the table.
    */
   async flush(): Promise<unknown> {
     let failure: unknown;
@@ -233,7 +239,9 @@ export class OutboxReader {
     this.#reportIfDue();
   }
 
-  /** Tells the engine what's in the table, for its health checks. A poll logs any failure that would affect this too. */
+  /**
+   * Tells the engine what's in the table, for its health checks. A poll logs any failure that would affect this too.
+   */
   #reportIfDue(): void {
     const nowMs = this.#clock.monotonicMs();
     if (!this.#isOpen || this.#database === undefined || nowMs < this.#nextReportMs) return;
@@ -251,13 +259,13 @@ export class OutboxReader {
     if (this.#clock.monotonicMs() - this.#pollStartedMs > reportIntervalMs) this.#reportIfDue();
 
     const rows = jobs.map((job) => this.#parseRow(job));
-    // If several rows schedule the same one-time timer, only the last counts. Otherwise, reprocessing them would move the timer each time
-    // and cause an extra run.
+    // If several rows schedule the same one-time timer, only the last counts. Otherwise, reprocessing them would move
+    // the timer each time and cause an extra run.
     const last = new Map(rows.map((row) => [oneShotKey(row), row]));
     const isReplaced = (row: Row): boolean => oneShotKey(row) !== undefined && last.get(oneShotKey(row)) !== row;
 
-    // Propose them all in one event loop iteration, so that they share a write. A row only waits for earlier ones with its own ID or
-    // a dependency's, which it must not overtake if they don't fit in the backlog.
+    // Propose them all in one event loop iteration, so that they share a write. A row only waits for earlier ones with
+    // its own ID or a dependency's, which it must not overtake if they don't fit in the backlog.
     return this.#deps.call((runtime) => {
       const latestById = new Map<string, Promise<OutboxResult>>();
       const results = rows.map((row, index) => {

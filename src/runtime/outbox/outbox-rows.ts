@@ -40,14 +40,20 @@ export function parseRowOptions({ settings, recurrences }: RowContext, row: RawO
   return scopeToTenant(tenant, parse(id, options, recurrences, nowMs));
 }
 
-/** Whether a row stands for `schedule`. A delayed `enqueue` with an ID would look the same, so its row always sets `unique`. */
+/**
+ * Whether a row stands for `schedule`. A delayed `enqueue` with an ID would look the same, so its row always sets
+ * `unique`.
+ */
 export function isScheduleRow(row: RawOptions): boolean {
   if (row.cron !== undefined || row.every !== undefined) return true;
   if (row.dependsOn !== undefined) return false;
   return (row.after ?? row.at) !== undefined && row.id !== undefined && row.unique === undefined;
 }
 
-/** Other programs write plain JSON to `payload`, where a tag is just data, so a payload that needs tags has a field of its own. */
+/**
+ * Other programs write plain JSON to `payload`, where a tag is just data, so a payload that needs tags has a field of
+ * its own.
+ */
 export function toRowJson(options: RawOptions, tenant: Tenant, encodedPayload: EncodedValue | undefined): string {
   const job = withActiveTrace(tenant === null ? options : { ...options, tenant });
   const payload = decodeValue(encodedPayload);

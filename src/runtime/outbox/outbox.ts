@@ -1,6 +1,6 @@
 /**
- * The transactional outbox. An app enqueues jobs by inserting rows into the outbox table inside its own database transaction. Once that
- * commits, an `OutboxReader` moves them into the log.
+ * The transactional outbox. An app enqueues jobs by inserting rows into the outbox table inside its own database
+ * transaction. Once that commits, an `OutboxReader` moves them into the log.
  */
 
 import type {
@@ -66,8 +66,8 @@ export interface WithinTransaction {
   /** Like `kron.enqueueMany`. */
   enqueueMany<Tasks extends TaskList>(jobs: JobInputs<Tasks>): Promise<EnqueuedJobs<Tasks>>;
   /**
-   * Like `kron.schedule` with a `task`. `after` counts from this call. The only existing timers it can change are that task's one-time
-   * timers.
+   * Like `kron.schedule` with a `task`. `after` counts from this call. The only existing timers it can change are that
+   * task's one-time timers.
    */
   schedule<Definition extends TaskDefinition>(
     id: string,
@@ -174,7 +174,10 @@ export class Outbox {
     return { jobs, rows: rawJobs.map((job, index) => toRowJson(job, tenant, jobs[index]?.payload)) };
   }
 
-  /** Inserts rows over Kron's own connection, and resolves to the last one's ID. Rejects like `createOutbox` or `commitToOutbox`. */
+  /**
+   * Inserts rows over Kron's own connection, and resolves to the last one's ID. Rejects like `createOutbox` or
+   * `commitToOutbox`.
+   */
   async insert(rows: readonly string[]): Promise<string> {
     return commitToOutbox(await this.#connect(), this.#deps.outbox.schema, rows);
   }
@@ -185,9 +188,9 @@ export class Outbox {
   }
 
   /**
-   * Creates the table. Rejects with `KRON_STORE_UNUSABLE` or `KRON_STORE_FAILED` if the outbox could never work, for example without the
-   * driver. Resolves if the database is only temporarily unavailable, since timers stored on disk don't need it. `close` closes the
-   * connections.
+   * Creates the table. Rejects with `KRON_STORE_UNUSABLE` or `KRON_STORE_FAILED` if the outbox could never work, for
+   * example without the driver. Resolves if the database is only temporarily unavailable, since timers stored on disk
+   * don't need it. `close` closes the connections.
    */
   async open(): Promise<void> {
     await this.#connect().catch(async (error: unknown) => {
@@ -233,7 +236,8 @@ export class Outbox {
   }
 
   /**
-   * The table may not exist yet during startup, or if the database was unavailable then. If it's still missing, the insert explains why.
+   * The table may not exist yet during startup, or if the database was unavailable then. If it's still missing, the
+   * insert explains why.
    */
   async #ensureTable(): Promise<void> {
     await this.#deps.starting()?.catch(ignore);
@@ -242,8 +246,9 @@ export class Outbox {
   }
 
   /**
-   * Looks up existing timers with the same IDs as `timers`, so that a row that would be rejected fails while its transaction can still roll
-   * back. This is best effort: slow lookups are skipped, and the engine has the final say when it picks up the row.
+   * Looks up existing timers with the same IDs as `timers`, so that a row that would be rejected fails while its
+   * transaction can still roll back. This is best effort: slow lookups are skipped, and the engine has the final say
+   * when it picks up the row.
    */
   async #lookUp(timers: readonly Registration[]): Promise<ReadonlyMap<string, TimerRow>> {
     const existing = new Map<string, TimerRow>();
@@ -290,8 +295,8 @@ function checkChange(existing: TimerDefinition, timer: Registration): void {
 type Statement<Argument> = (statement: Argument) => PromiseLike<unknown>;
 
 /**
- * A transaction from `pg`, postgres.js, Knex, Kysely, Drizzle, Prisma, TypeORM or Sequelize 6. For any other library, pass a function that
- * executes one SQL statement in the transaction.
+ * A transaction from `pg`, postgres.js, Knex, Kysely, Drizzle, Prisma, TypeORM or Sequelize 6. For any other library,
+ * pass a function that executes one SQL statement in the transaction.
  */
 export type Transaction =
   | Statement<string>

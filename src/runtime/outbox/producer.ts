@@ -1,9 +1,10 @@
 /**
- * Routes a producer's jobs. They go to the leader while it's connected, which answers as it would in any process. Before `start()` and
- * while no worker is running, they go to the outbox instead.
+ * Routes a producer's jobs. They go to the leader while it's connected, which answers as it would in any process.
+ * Before `start()` and while no worker is running, they go to the outbox instead.
  *
- * Calls must take effect in order by either route, so nothing is sent to the leader until it has picked up this process's rows. A job that
- * may have reached the leader is never written to the outbox too, because it could then run twice.
+ * Calls must take effect in order by either route, so nothing is sent to the leader until it has picked up this
+ * process's rows. A job that may have reached the leader is never written to the outbox too, because it could then run
+ * twice.
  */
 
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
@@ -85,7 +86,10 @@ export class Producer {
     return jobs.map(({ id }) => ({ timerId: id, action: "queued" }));
   }
 
-  /** Resolves once the leader has this process's jobs. Rejects with `KRON_UNREACHABLE` after 30 seconds, or with the signal's reason. */
+  /**
+   * Resolves once the leader has this process's jobs. Rejects with `KRON_UNREACHABLE` after 30 seconds, or with the
+   * signal's reason.
+   */
   async whenDelivered(signal?: AbortSignal): Promise<void> {
     await this.#waitForRows(callWaitMs, signal);
     signal?.throwIfAborted();

@@ -1,5 +1,6 @@
 /**
- * Checks that a data directory is still the one we locked, meaning that the lock file's path still leads to the file we hold.
+ * Checks that a data directory is still the one we locked, meaning that the lock file's path still leads to the file we
+ * hold.
  *
  *   what's at the path                  what happens
  *   nothing, or only some files         the directory is recreated from its open files (retained-files.ts)
@@ -7,8 +8,8 @@
  *   nothing: it's moved or unmounted    the same, until it's back or deleted, because two copies of a journal would both run its timers
  *   another process's lock or files     the journal fails without touching them, and our deleted files are saved next to the directory
  *
- * We never create the parent directory, because `git clone` and `mv` need its name to be free. If the process exits before it can recreate
- * the directory, it also saves the files, in the temp directory if necessary.
+ * We never create the parent directory, because `git clone` and `mv` need its name to be free. If the process exits
+ * before it can recreate the directory, it also saves the files, in the temp directory if necessary.
  *
  * A directory whose files aren't held open can't be recreated, so its journal fails in all of these cases.
  */
@@ -49,8 +50,8 @@ export interface RecreateOptions {
   /** Must not throw or use the journal. */
   readonly report: (event: DirectoryEvent) => void;
   /**
-   * Whether no other process knows about the directory. If so, its lock file is only watched, since locking it requires the `flock`
-   * command.
+   * Whether no other process knows about the directory. If so, its lock file is only watched, since locking it requires
+   * the `flock` command.
    */
   readonly isTemporary?: boolean | undefined;
 }
@@ -60,13 +61,17 @@ const checkIntervalMs = 2_000;
 /** The check interval when there are no writes. It's long so that an idle runtime doesn't keep waking the machine. */
 const idleCheckIntervalMs = 300_000;
 /**
- * A recursive delete fails if a new file appears in the directory. The periodic check therefore waits, for up to `maxUnchangedMs`, until
- * the directory has been missing for `goneMs` or what's left of it has been unchanged for `unchangedMs`.
+ * A recursive delete fails if a new file appears in the directory. The periodic check therefore waits, for up to
+ * `maxUnchangedMs`, until the directory has been missing for `goneMs` or what's left of it has been unchanged for
+ * `unchangedMs`.
  */
 const goneMs = 100;
 const unchangedMs = 600;
 const maxUnchangedMs = 10_000;
-/** How long we keep accepting writes when the directory can't be recreated, since a deploy may be about to create its parent. */
+/**
+ * How long we keep accepting writes when the directory can't be recreated, since a deploy may be about to create its
+ * parent.
+ */
 const rejectAfterMs = 2_000;
 
 interface HeldLock {
@@ -102,7 +107,9 @@ export class GuardedDirectory {
   /** Whether the next check is scheduled at the idle interval. */
   #isIdle = false;
 
-  /** `recreation` only applies to the real disk, and not on Windows, which can't delete a directory that has open files. */
+  /**
+   * `recreation` only applies to the real disk, and not on Windows, which can't delete a directory that has open files.
+   */
   constructor(directory: string, baseDisk: Disk, recreation?: RecreateOptions) {
     this.#directory = directory;
     this.#lockPath = join(directory, lockName);
@@ -197,7 +204,10 @@ export class GuardedDirectory {
     locked?.lock.release();
   }
 
-  /** Returns the error if the directory is permanently lost. It runs before every sync, so it normally costs just one system call. */
+  /**
+   * Returns the error if the directory is permanently lost. It runs before every sync, so it normally costs just one
+   * system call.
+   */
   #check(): KronError | undefined {
     if (this.#locked === undefined || this.#lostError !== undefined || this.#hasLock(this.#locked))
       return this.#lostError;

@@ -5,7 +5,10 @@ import type { State } from "../../core/state/state.ts";
 import type { JournalStartContext, LockRuntimeJournal } from "../../history/runtime-journal.ts";
 import { type JournalOptions, lockJournal } from "../../journal/journal.ts";
 
-/** Whether entries for runs that had already started may have been lost, either in a crash under `everysec` or in a repair. */
+/**
+ * Whether entries for runs that had already started may have been lost, either in a crash under `everysec` or in a
+ * repair.
+ */
 function mayHaveLostEntries(
   { directory, disk }: JournalOptions,
   { atMs, format, isRunning, isUnsynced }: State,
@@ -24,7 +27,8 @@ export const lockLocalJournal: LockRuntimeJournal = (options) => {
       const journal = await locked.recover(base, replay);
       const startEngine = async ({ engine, runtimeId, lead }: JournalStartContext): Promise<void> => {
         const skipped = mayHaveLostEntries(options, engine.state) ? maxLostRecordNumbers : 0;
-        // The first write has `RUNTIME_STARTED`. If that were lost, the next runtime would issue the same numbers as this one.
+        // The first write has `RUNTIME_STARTED`. If that were lost, the next runtime would issue the same numbers as
+        // this one.
         journal.start(engine.logWriter, { shouldSyncFirstWrite: true });
         engine.open({ log: journal, runtimeId, skipped, isUnsynced: options.durability.kind === "everysec" });
         lead();

@@ -1,6 +1,6 @@
 /**
- * Executes operations against a stored directory or store, using an engine that never runs anything. Used by the CLI when Kron isn't
- * running, and by a `Kron` instance before it starts.
+ * Executes operations against a stored directory or store, using an engine that never runs anything. Used by the CLI
+ * when Kron isn't running, and by a `Kron` instance before it starts.
  */
 
 import type { InputOf, ResponseOf } from "../../api/contract/operations.ts";

@@ -48,7 +48,9 @@ export interface OpenedDirectory<Journal = FileJournal> {
   readonly isJournalDamaged: boolean;
 }
 
-/** The steps for opening a directory, in order: `lock`, `loadSnapshot`, `recover`. Call `abandon` if any of them fails. */
+/**
+ * The steps for opening a directory, in order: `lock`, `loadSnapshot`, `recover`. Call `abandon` if any of them fails.
+ */
 export class DirectoryOpener<Journal> {
   readonly #directory: string;
   readonly #settings: DirectorySettings;
@@ -117,8 +119,8 @@ export class DirectoryOpener<Journal> {
   }
 
   /**
-   * Passes the entries after the snapshot to `replay`. History is stored in the directory unless `archiveOf` returns another archive.
-   * Rejects like `LockedLog.recover`.
+   * Passes the entries after the snapshot to `replay`. History is stored in the directory unless `archiveOf` returns
+   * another archive. Rejects like `LockedLog.recover`.
    */
   async recover(
     log: LockedLog<Journal>,
@@ -159,7 +161,9 @@ export class DirectoryOpener<Journal> {
   }
 }
 
-/** Takes wall time from `clock` but measures real durations, because a disk takes real time even under a virtual clock. */
+/**
+ * Takes wall time from `clock` but measures real durations, because a disk takes real time even under a virtual clock.
+ */
 function diskClock(clock: Clock): Clock {
   return { ...systemClock(), nowMs: () => clock.nowMs() };
 }

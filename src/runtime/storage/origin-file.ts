@@ -1,6 +1,6 @@
 /**
- * Detects a copied or restored data directory. `kron.origin` contains its own inode number, which a copy doesn't preserve but a rename or
- * a different mount point does. A directory without the file counts as an original.
+ * Detects a copied or restored data directory. `kron.origin` contains its own inode number, which a copy doesn't
+ * preserve but a rename or a different mount point does. A directory without the file counts as an original.
  */
 
 import { readFileSync, statSync, writeFileSync } from "node:fs";
@@ -17,8 +17,8 @@ export function markAsCopy(directory: string): void {
 }
 
 /**
- * `isReplica` returns whether other nodes share the log. If so, the cluster is the original, even if this node's files were moved.
- * Throws `KRON_DIR_UNUSABLE` if `kron.origin` exists but can't be read.
+ * `isReplica` returns whether other nodes share the log. If so, the cluster is the original, even if this node's files
+ * were moved. Throws `KRON_DIR_UNUSABLE` if `kron.origin` exists but can't be read.
  */
 export function directoryOrigin(directory: string, isReplica: () => boolean): DataOrigin {
   const path = join(directory, originName);

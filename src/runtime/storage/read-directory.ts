@@ -1,5 +1,6 @@
 /**
- * Loads a data directory's state without locking it: the snapshot first, then the journal. Another process may be writing at the same time.
+ * Loads a data directory's state without locking it: the snapshot first, then the journal. Another process may be
+ * writing at the same time.
  */
 
 import type { Applied } from "../../core/apply/applied.ts";
@@ -55,8 +56,8 @@ export interface ReadDirectoryOptions {
 const maxTries = 20;
 
 /**
- * Reads `directory`. Rejects like `readSnapshot`, with `KRON_DATA_VERSION`, or with a disk error. If the journal is damaged, that's
- * reported in `journalResult.verdict`, and the state includes everything before the damage.
+ * Reads `directory`. Rejects like `readSnapshot`, with `KRON_DATA_VERSION`, or with a disk error. If the journal is
+ * damaged, that's reported in `journalResult.verdict`, and the state includes everything before the damage.
  */
 export async function readDirectory(
   directory: string,
@@ -86,8 +87,8 @@ export async function readDirectory(
 }
 
 /**
- * Reads `directory` from its previous snapshot, so that more of the journal is replayed. With `preferFullReplay`, or if there's no previous
- * snapshot, starts from entry 1 if the journal still has it.
+ * Reads `directory` from its previous snapshot, so that more of the journal is replayed. With `preferFullReplay`, or if
+ * there's no previous snapshot, starts from entry 1 if the journal still has it.
  *
  * Resolves to undefined if the data we need has been dropped or is damaged. Rejects like `readDirectory`.
  */
@@ -119,7 +120,10 @@ export async function readFromOlderSnapshot(
   return undefined;
 }
 
-/** Returns the history of a directory that was read `withHistory`. It reads the files on demand, and doesn't need to be closed. */
+/**
+ * Returns the history of a directory that was read `withHistory`. It reads the files on demand, and doesn't need to be
+ * closed.
+ */
 export function historyOfFiles(directory: string, disk: Disk, deps: Omit<HistoryDeps, "archive">): History {
   const count = RecentBlocks.of(deps.state).baseCount;
   return new History({ ...deps, archive: new SegmentFiles({ directory, disk, count }) });
@@ -130,7 +134,10 @@ function ignoreUnusable(error: unknown): undefined {
   return undefined;
 }
 
-/** Returns the entry that the next start will replay from, or undefined for the start of the journal. Rejects like `readSnapshot`. */
+/**
+ * Returns the entry that the next start will replay from, or undefined for the start of the journal. Rejects like
+ * `readSnapshot`.
+ */
 export async function readReplayBase(directory: string, disk: Disk, clock: Clock): Promise<Base | undefined> {
   const snapshot = await readSnapshot({ directory, disk, clock }, readJournalInfo(directory, disk));
   await closeSnapshot(snapshot);

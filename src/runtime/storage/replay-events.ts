@@ -1,8 +1,8 @@
 /**
  * Recreates past events from the journal: the same events, in the same order, that the runtime emitted.
  *
- * A replay needs its own copy of the state, which takes memory and time. `kron events` does it in process. Servers and apps run that
- * command in a child process instead, so their jobs aren't delayed.
+ * A replay needs its own copy of the state, which takes memory and time. `kron events` does it in process. Servers and
+ * apps run that command in a child process instead, so their jobs aren't delayed.
  */
 
 import { spawn } from "node:child_process";
@@ -26,7 +26,10 @@ export interface ReplayQuery {
   /** The last entry to replay, or Infinity. */
   readonly untilIndex: number;
   readonly sinceMs: number;
-  /** Report only this many of the latest events, once the whole journal is read. Without a limit, events are reported as they're found. */
+  /**
+   * Report only this many of the latest events, once the whole journal is read. Without a limit, events are reported as
+   * they're found.
+   */
   readonly limit: number | undefined;
 }
 
@@ -84,7 +87,8 @@ export async function replayEvents<ReadResult extends DirectoryReadResult>(
     };
   };
 
-  // `untilIndex` names an entry that a runtime has applied, so it's committed even if a cluster node's journal doesn't say so yet.
+  // `untilIndex` names an entry that a runtime has applied, so it's committed even if a cluster node's journal doesn't
+  // say so yet.
   const readResult = await read({ onReplayStart, withUncommitted: Number.isFinite(untilIndex) });
   for (const event of latest.slice(-(limit ?? 0))) onEvent(event);
 
@@ -101,7 +105,9 @@ export type LogLocation = { readonly dataDir: string } | { readonly url: string;
 /** Matches a line from `kron events --jsonl`. Code that NODE_OPTIONS preloads may print too. */
 const eventLinePattern = /^\{"version":\d+,(?:"index":\d+,)?"type":"/;
 
-/** Returns a `Replay` that runs `kron events`. It rejects if the command fails, or is missing because Kron was bundled. */
+/**
+ * Returns a `Replay` that runs `kron events`. It rejects if the command fails, or is missing because Kron was bundled.
+ */
 export function replayInChildProcess(log: LogLocation): Replay {
   const { flags, variables } = commandOptions(log);
   return async ({ types, firstIndex, lastIndex }, onEvent, signal) => {

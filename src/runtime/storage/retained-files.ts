@@ -1,6 +1,6 @@
 /**
- * Holds the journal, snapshot and history files open, even when nothing is using them. The OS retains a deleted file's contents while it's
- * open, so we can copy it back to its path. `guarded-directory.ts` decides when.
+ * Holds the journal, snapshot and history files open, even when nothing is using them. The OS retains a deleted file's
+ * contents while it's open, so we can copy it back to its path. `guarded-directory.ts` decides when.
  *
  * All handles to a retained file share one descriptor. After a restore they transparently point at the new file.
  */
@@ -18,7 +18,10 @@ import { reservationName } from "./service-files.ts";
 
 /** The files that a running journal and its snapshot depend on. */
 const requiredNamePattern = /^kron\.(sync|aof(\.[0-9a-f]{16})?|snapshot(\.pages)?(\.1)?)(\.next)?$/;
-/** Files that other code writes, or that may legitimately be deleted. They're only restored along with a deleted directory. */
+/**
+ * Files that other code writes, or that may legitimately be deleted. They're only restored along with a deleted
+ * directory.
+ */
 const optionalNames = ["kron.snapshot.1", "kron.snapshot.pages.1", reservationName];
 /** Higher than any real descriptor. */
 const firstHandle = 2 ** 30;
@@ -97,7 +100,10 @@ export class RetainedFiles {
       .some((path) => !this.#isAtPath(path) && nodeDisk.exists(path));
   }
 
-  /** Copies each missing file back to its path. Throws disk errors, after which the next call picks up where this one stopped. */
+  /**
+   * Copies each missing file back to its path. Throws disk errors, after which the next call picks up where this one
+   * stopped.
+   */
   restore(): void {
     for (const [path, file] of this.#inRestoreOrder()) {
       const exists = optionalNames.includes(basename(path)) ? nodeDisk.exists(path) : this.#isAtPath(path);
@@ -122,7 +128,10 @@ export class RetainedFiles {
     for (const path of [...this.#byPath.keys()]) this.#untrack(path);
   }
 
-  /** The sync marker goes first. After a crash it shows that entries are missing, so the directory can't be mistaken for a new one. */
+  /**
+   * The sync marker goes first. After a crash it shows that entries are missing, so the directory can't be mistaken for
+   * a new one.
+   */
   #inRestoreOrder(): [path: string, file: RetainedFile][] {
     const rank = (path: string): number => (basename(path) === syncMarkerName ? 0 : 1);
     return [...this.#byPath].sort(([a], [b]) => rank(a) - rank(b));
@@ -192,7 +201,8 @@ export class RetainedFiles {
   #syncData(handle: FileHandle, done: (error: Error | null) => void): void {
     const file = this.#handles.get(handle);
     const descriptor = file?.descriptor ?? handle;
-    // If the file was restored in the meantime, the old descriptor is closed, but the copy is synced and has every earlier write.
+    // If the file was restored in the meantime, the old descriptor is closed, but the copy is synced and has every
+    // earlier write.
     nodeDisk.syncData(descriptor, (error) => done(file === undefined || file.descriptor === descriptor ? error : null));
   }
 

@@ -12,14 +12,15 @@ export const httpFileName = "kron.http";
 /** The file that holds the server's admin token. */
 export const clusterTokenName = "kron.cluster-token";
 
-// A service reserves its data directory with a file, because the lock is free while it restarts. An app that acquired the lock in that
-// window would keep it, and the service could never start again. CLI commands ignore the reservation.
+// A service reserves its data directory with a file, because the lock is free while it restarts. An app that acquired
+// the lock in that window would keep it, and the service could never start again. CLI commands ignore the reservation.
 
 /** The reservation file's name. */
 export const reservationName = "kron.service";
 
 /**
- * Reserves `directory` for the service `command`, or clears the reservation if it's undefined. The caller must hold the directory's lock.
+ * Reserves `directory` for the service `command`, or clears the reservation if it's undefined. The caller must hold the
+ * directory's lock.
  */
 export function reserveDirectory(directory: string, command: string | undefined): void {
   const path = join(directory, reservationName);
@@ -27,7 +28,10 @@ export function reserveDirectory(directory: string, command: string | undefined)
   ignoreErrors(() => (command === undefined ? rmSync(path) : writeFileSync(path, `${command}\n`, { mode: 0o600 })));
 }
 
-/** Throws `KRON_DIR_LOCKED` if a service has reserved `directory`. Doesn't acquire the lock, since the service may be starting. */
+/**
+ * Throws `KRON_DIR_LOCKED` if a service has reserved `directory`. Doesn't acquire the lock, since the service may be
+ * starting.
+ */
 export function checkNotReserved(directory: string): void {
   const path = join(directory, reservationName);
   let command: string;

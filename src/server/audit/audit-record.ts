@@ -30,8 +30,8 @@ export interface AuditEvent {
   readonly role: Role | "none";
   readonly tenant: string | null;
   /**
-   * Usually the required role for `forbidden`, why authentication failed for `unauthorized`, the message for `error`, and null for `ok`.
-   * Kron's own events, such as `audit.expire`, put their details here.
+   * Usually the required role for `forbidden`, why authentication failed for `unauthorized`, the message for `error`,
+   * and null for `ok`. Kron's own events, such as `audit.expire`, put their details here.
    */
   readonly reason: string | null;
   /** What the request acts on. See `auditTarget`. */
@@ -83,7 +83,9 @@ export interface ChainEnd {
 /** The `ChainEnd` of an empty log. */
 export const emptyChain: ChainEnd = { seq: 0, hash: "" };
 
-/** Untrusted strings are truncated to this many UTF-16 code units, which keeps every line within `maxAuditLineBytes`. */
+/**
+ * Untrusted strings are truncated to this many UTF-16 code units, which keeps every line within `maxAuditLineBytes`.
+ */
 const maxStringLength = 1_000;
 /** Kron never writes a line longer than this. */
 export const maxAuditLineBytes = 48 * 1024;
@@ -226,7 +228,10 @@ export function tamperedError(fault: string, location: string): KronError {
 /** The name of the active file. */
 export const auditFileName = "kron.audit.jsonl";
 
-/** The name of the marker that says the log is missing its newest records. It's empty, so it can usually be created even on a full disk. */
+/**
+ * The name of the marker that says the log is missing its newest records. It's empty, so it can usually be created even
+ * on a full disk.
+ */
 export const behindFileName = "kron.audit.behind";
 
 const rotatedPattern = /^kron\.audit\.(\d{16})\.jsonl$/;
@@ -261,7 +266,10 @@ export interface FileLine {
   readonly isComplete: boolean;
 }
 
-/** Streams lines from `offset`, stopping early if a line is too long to buffer. Memory use is bounded regardless of file size. */
+/**
+ * Streams lines from `offset`, stopping early if a line is too long to buffer. Memory use is bounded regardless of file
+ * size.
+ */
 export function* readLines(disk: Disk, path: string, offset = 0): Generator<FileLine> {
   const file = disk.openRead(path);
   try {
@@ -293,7 +301,9 @@ export function* readLines(disk: Disk, path: string, offset = 0): Generator<File
   }
 }
 
-/** Locates the last `count` lines of a file (at least 1), or all of them if there are fewer. A partial last line counts. */
+/**
+ * Locates the last `count` lines of a file (at least 1), or all of them if there are fewer. A partial last line counts.
+ */
 export function findLastLines(disk: Disk, path: string, count: number): { offset: number; lines: number } {
   const file = disk.openRead(path);
   try {

@@ -4,7 +4,8 @@ import { isPlainObject } from "../../core/options/option-parser.ts";
 import { truncateText } from "../../primitives/describe.ts";
 
 /**
- * Input fields that identify or select something, and their labels. Payloads and definitions may hold secrets, so they're never included.
+ * Input fields that identify or select something, and their labels. Payloads and definitions may hold secrets, so
+ * they're never included.
  */
 const labels = {
   action: "action",
@@ -32,8 +33,8 @@ const maxValuesPerLabel = 10;
 const maxValueLength = 200;
 
 /**
- * Returns the target in logfmt, such as `tenant=acme timer=nightly`, or undefined if the request names nothing. `input` doesn't have to be
- * valid. The jobs or runs of a batch are listed as if the request had named them directly.
+ * Returns the target in logfmt, such as `tenant=acme timer=nightly`, or undefined if the request names nothing. `input`
+ * doesn't have to be valid. The jobs or runs of a batch are listed as if the request had named them directly.
  */
 export function auditTarget(input: unknown, tenant: unknown): string | undefined {
   const request = isPlainObject(input) ? input : {};

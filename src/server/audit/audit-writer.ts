@@ -1,9 +1,9 @@
 /**
  * Writes a node's audit log with group commit: records that arrive during one write go into the next.
  *
- * A failed write is retried every second while the server keeps running. The queue is bounded, so records that overflow it are dropped, and
- * a later record reports how many. A marker file exists until the backlog is written, so readers and the next startup know that records are
- * missing even if the server exits first.
+ * A failed write is retried every second while the server keeps running. The queue is bounded, so records that overflow
+ * it are dropped, and a later record reports how many. A marker file exists until the backlog is written, so readers
+ * and the next startup know that records are missing even if the server exits first.
  */
 
 import { join } from "node:path";
@@ -348,7 +348,10 @@ class AuditFile {
     });
   }
 
-  /** Rolls back the unsynced write, whose state on disk is unknown after a failure. If that fails too, the next append retries it. */
+  /**
+   * Rolls back the unsynced write, whose state on disk is unknown after a failure. If that fails too, the next append
+   * retries it.
+   */
   rollBack(): void {
     ignoreErrors(() => this.#truncateUnsynced());
   }
@@ -425,8 +428,9 @@ const burst = 100;
 const intervalMs = 60_000;
 
 /**
- * Stops unauthenticated requests from flooding the audit log. After the first hundred, it records one per minute, plus a count of the rest,
- * which comes to about a megabyte a day at most. Records of authenticated requests aren't throttled.
+ * Stops unauthenticated requests from flooding the audit log. After the first hundred, it records one per minute, plus
+ * a count of the rest, which comes to about a megabyte a day at most. Records of authenticated requests aren't
+ * throttled.
  */
 export class ThrottledAuditLog implements AuditLog {
   readonly #log: AuditLog;

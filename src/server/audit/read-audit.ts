@@ -40,7 +40,10 @@ export interface AuditSummary {
 export interface AuditReadOptions {
   /** Read only this many records from the end. Defaults to all. */
   readonly last?: number | undefined;
-  /** A previously seen record. The log must reach its sequence number, and its hash must match if it's among the records read. */
+  /**
+   * A previously seen record. The log must reach its sequence number, and its hash must match if it's among the records
+   * read.
+   */
   readonly known?: ChainEnd | undefined;
   readonly progress?: Progress;
 }
@@ -53,8 +56,8 @@ interface RecordLocation {
 }
 
 /**
- * Yields the records of the log in `directory`, oldest first, and returns a summary. Throws `KRON_AUDIT_TAMPERED` at the first modified
- * record, or if the log ends before the `known` record or has a different hash for it.
+ * Yields the records of the log in `directory`, oldest first, and returns a summary. Throws `KRON_AUDIT_TAMPERED` at
+ * the first modified record, or if the log ends before the `known` record or has a different hash for it.
  */
 export function* readAudit(
   disk: Disk,
@@ -149,8 +152,9 @@ function tailLocations(disk: Disk, directory: string, last: number): RecordLocat
 
 // Crash recovery.
 //
-// Each write is at most `maxBatchBytes` and is synced before the next one starts, so a crash can damage only that much of the tail. Damage
-// in that range is moved to a separate file, and the next record reports it. Damage further back can't be from a crash.
+// Each write is at most `maxBatchBytes` and is synced before the next one starts, so a crash can damage only that much
+// of the tail. Damage in that range is moved to a separate file, and the next record reports it. Damage further back
+// can't be from a crash.
 
 /** The maximum size of a single write. */
 export const maxBatchBytes = 1024 * 1024;
@@ -241,8 +245,8 @@ function quarantineTail(
   return { path: quarantinePath, bytes: tornData.length };
 }
 
-// Pruning. When the log is over its size limit, the oldest files are deleted. A record announces that first, so readers can tell pruning
-// from an attacker's deletion:
+// Pruning. When the log is over its size limit, the oldest files are deleted. A record announces that first, so readers
+// can tell pruning from an attacker's deletion:
 //
 //     {… "action":"audit.expire", "actor":"kron", "reason":"removed up to record 4711 with hash a9c8…" …}
 
@@ -256,8 +260,8 @@ export interface ExpiredFiles {
 export const expireAction = "audit.expire";
 
 /**
- * Selects the oldest files to delete to bring the log within `maxBytes`. Never selects the active file. Throws `KRON_AUDIT_TAMPERED` or an
- * I/O error.
+ * Selects the oldest files to delete to bring the log within `maxBytes`. Never selects the active file. Throws
+ * `KRON_AUDIT_TAMPERED` or an I/O error.
  */
 export function findExpired(disk: Disk, directory: string, maxBytes: number): ExpiredFiles | undefined {
   const files = auditPaths(disk, directory).map((path) => ({ path, bytes: disk.stat(path)?.bytes ?? 0 }));
@@ -274,7 +278,10 @@ export function findExpired(disk: Disk, directory: string, maxBytes: number): Ex
   return last === undefined ? undefined : { paths, end: lastRecordOf(disk, last) };
 }
 
-/** Deletes the files, oldest first. Stops at an error, since a gap would look like tampering. The next pruning picks up the rest. */
+/**
+ * Deletes the files, oldest first. Stops at an error, since a gap would look like tampering. The next pruning picks up
+ * the rest.
+ */
 export function removeExpired(disk: Disk, { paths }: ExpiredFiles): void {
   ignoreErrors(() => {
     for (const path of paths) disk.remove(path);

@@ -1,6 +1,6 @@
 /**
- * Authenticates requests against the tokens in the log. Until the log has any, a server accepts those in `kron.tokens.json`, which it's
- * about to import, or else the cluster token.
+ * Authenticates requests against the tokens in the log. Until the log has any, a server accepts those in
+ * `kron.tokens.json`, which it's about to import, or else the cluster token.
  */
 
 import { timingSafeEqual } from "node:crypto";
@@ -62,7 +62,10 @@ export class TokenAuthenticator implements Authenticator {
     return this.#index.find(token, nowMs) ?? { failure: unknownToken };
   }
 
-  /** Imports the token file, if there is one. Retries until it succeeds or `close` is called, since there may be no leader yet. */
+  /**
+   * Imports the token file, if there is one. Retries until it succeeds or `close` is called, since there may be no
+   * leader yet.
+   */
   async importFile(caller: Caller): Promise<void> {
     const { dataDir, disk, clock, logger } = this.#options;
     const { signal } = this.#closed;
@@ -91,8 +94,8 @@ interface IndexedToken {
 }
 
 /**
- * An index over a list of tokens. Entries are looked up by salted digest and then compared in constant time, so timing reveals
- * nothing about them. Plain SHA-256 is enough because `kron token create` generates 256 random bits.
+ * An index over a list of tokens. Entries are looked up by salted digest and then compared in constant time, so timing
+ * reveals nothing about them. Plain SHA-256 is enough because `kron token create` generates 256 random bits.
  */
 export class TokenIndex {
   readonly tokens: readonly Token[];

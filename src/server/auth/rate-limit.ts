@@ -1,7 +1,7 @@
 /**
- * Token bucket rate limiting by key, such as a token name or an IP address. Each bucket is stored as one number, the time at which it will
- * be full again, and full buckets are evicted. When the table is at capacity, all new keys share one overflow bucket, so a flood of new
- * addresses can't push out the ones being limited.
+ * Token bucket rate limiting by key, such as a token name or an IP address. Each bucket is stored as one number, the
+ * time at which it will be full again, and full buckets are evicted. When the table is at capacity, all new keys share
+ * one overflow bucket, so a flood of new addresses can't push out the ones being limited.
  */
 
 import type { Clock } from "../../ports.ts";

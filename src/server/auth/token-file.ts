@@ -1,5 +1,6 @@
 /**
- * Imports `kron.tokens.json`, the file in which Kron for Python stores its tokens, into the log. See docs/operations/tokens.md.
+ * Imports `kron.tokens.json`, the file in which Kron for Python stores its tokens, into the log. See
+ * docs/operations/tokens.md.
  *
  *     { "tokens": [{ "name": "ci", "token_sha256": "9f86…", "role": "operator", "tenant_id": "shop",
  *                    "not_before": "2026-11-24T00:00:00Z", "expires_at": "2027-11-24T00:00:00Z" }] }
@@ -34,7 +35,10 @@ class TokenFileError extends Error {}
 /** Applies to both token and tenant names. */
 const maxTokenNameLength = 100;
 
-/** Parses a token file. One invalid entry rejects the whole file, because that entry may have been meant as a restriction. */
+/**
+ * Parses a token file. One invalid entry rejects the whole file, because that entry may have been meant as a
+ * restriction.
+ */
 export function parseTokenEntries(text: string): TokenFileResult {
   try {
     return { kind: "read", entries: getTokenList(parseJson(text)).map(parseEntry) };
@@ -45,8 +49,8 @@ export function parseTokenEntries(text: string): TokenFileResult {
 }
 
 /**
- * Returns why `name` isn't a valid token or tenant name, or undefined if it is. The rules are the same as for timer IDs, with a lower
- * length limit.
+ * Returns why `name` isn't a valid token or tenant name, or undefined if it is. The rules are the same as for timer
+ * IDs, with a lower length limit.
  */
 export function checkName(name: unknown): string | undefined {
   if (typeof name === "string" && name.length > maxTokenNameLength) {
@@ -78,7 +82,10 @@ function getTokenList(file: unknown): unknown[] {
   return tokens;
 }
 
-/** The fields that restrict a token, and their likely misspellings. Ignoring a misspelled one would leave the token unrestricted. */
+/**
+ * The fields that restrict a token, and their likely misspellings. Ignoring a misspelled one would leave the token
+ * unrestricted.
+ */
 const restrictionFields = [
   ["tenant_id", /^tenants?[-_]?(id)?$/i],
   ["expires_at", /^(expires?|expiry|expiration|(valid[-_]?)?until|not[-_]?after)[-_]?(at)?$/i],
@@ -174,7 +181,9 @@ function readTokenText(
   return { text, isReadableByOthers: hasModes && (stats.mode & readableByOthers) !== 0 };
 }
 
-/** Returns the tokens in a data directory's token file, or undefined if there's no file. Throws `KRON_TOKEN_INVALID`. */
+/**
+ * Returns the tokens in a data directory's token file, or undefined if there's no file. Throws `KRON_TOKEN_INVALID`.
+ */
 export function readTokenFile(disk: Disk, directory: string): readonly Token[] | undefined {
   const path = join(directory, tokenFileName);
   let read: ReturnType<typeof readTokenText>;
@@ -194,8 +203,9 @@ export function readTokenFile(disk: Disk, directory: string): readonly Token[] |
 }
 
 /**
- * Moves the tokens from a data directory's token file into the log, and renames the file so that nobody keeps editing it. Resolves to a
- * warning if the file is ignored because the log already has other tokens. Rejects with `KRON_TOKEN_INVALID`, or with the call's error.
+ * Moves the tokens from a data directory's token file into the log, and renames the file so that nobody keeps editing
+ * it. Resolves to a warning if the file is ignored because the log already has other tokens. Rejects with
+ * `KRON_TOKEN_INVALID`, or with the call's error.
  */
 export async function importTokenFile(disk: Disk, directory: string, caller: Caller): Promise<string | undefined> {
   const tokens = readTokenFile(disk, directory);

@@ -112,8 +112,8 @@ function watchCaller(response: ServerResponse, session: OpenSession, waiting: Wa
   waiting.add(controller);
   response.once("close", end);
 
-  // A response with no socket is pipelined behind an earlier one, so don't let it block too. Over TLS, Node notices only later in this
-  // event loop iteration that the earlier response has been sent.
+  // A response with no socket is pipelined behind an earlier one, so don't let it block too. Over TLS, Node notices
+  // only later in this event loop iteration that the earlier response has been sent.
   if (response.socket === null) atEndOfTurn(() => response.socket === null && end());
   return controller;
 }
@@ -159,8 +159,8 @@ export class HttpError extends Error {
 }
 
 /**
- * HTTP statuses for errors that clients can cause or need to handle. Any other code is a 500, except `KRON_NOT_LEADER` (see
- * `notLeaderError`).
+ * HTTP statuses for errors that clients can cause or need to handle. Any other code is a 500, except `KRON_NOT_LEADER`
+ * (see `notLeaderError`).
  */
 const statuses: ReadonlyMap<KronErrorCode, number> = new Map([
   ...withStatus(400, "KRON_CRON_INVALID", "KRON_DURATION_INVALID", "KRON_ID_INVALID", "KRON_OPTION_INVALID"),

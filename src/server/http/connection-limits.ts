@@ -1,8 +1,8 @@
 /**
  * Limits what a single HTTP connection can hold on to.
  *
- * HTTP authenticates requests, not connections, and a proxy may send requests from many clients over one connection. So each new request
- * makes its connection unauthenticated again, until `markAuthenticated` is called for it.
+ * HTTP authenticates requests, not connections, and a proxy may send requests from many clients over one connection. So
+ * each new request makes its connection unauthenticated again, until `markAuthenticated` is called for it.
  */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
@@ -73,8 +73,9 @@ export class ConnectionLimits {
 }
 
 /**
- * Call when a request has presented valid credentials. Counts its connection against `tenant` and lifts the limits on unauthenticated
- * connections. Returns false, leaving those limits in place, if the tenant already has its share of the server's connections.
+ * Call when a request has presented valid credentials. Counts its connection against `tenant` and lifts the limits on
+ * unauthenticated connections. Returns false, leaving those limits in place, if the tenant already has its share of the
+ * server's connections.
  */
 export function markAuthenticated(socket: Socket, tenant: Tenant): boolean {
   const connection = connections.get(socket);

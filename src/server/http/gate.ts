@@ -1,6 +1,6 @@
 /**
- * Authenticates, authorizes, and rate limits each request before its body is read, and rechecks it while it stays open. Requests that match
- * no route need a valid token too, so unauthenticated clients can't probe for paths.
+ * Authenticates, authorizes, and rate limits each request before its body is read, and rechecks it while it stays open.
+ * Requests that match no route need a valid token too, so unauthenticated clients can't probe for paths.
  */
 
 import { isIP, type Socket } from "node:net";
@@ -30,11 +30,17 @@ export interface GateDeps {
   readonly unauthenticated: RateLimiter;
   /** Limits authenticated requests by token name. */
   readonly authenticated: RateLimiter;
-  /** Allowed host names, in addition to IP addresses and localhost. Undefined allows any name, for when the server uses TLS. */
+  /**
+   * Allowed host names, in addition to IP addresses and localhost. Undefined allows any name, for when the server uses
+   * TLS.
+   */
   readonly hostNames: ReadonlySet<string> | undefined;
 }
 
-/** The gate's decision. The request is accepted unless `rejection` is set. A rejected request may still have an identity. */
+/**
+ * The gate's decision. The request is accepted unless `rejection` is set. A rejected request may still have an
+ * identity.
+ */
 export interface GateDecision {
   readonly identity: Identity | undefined;
   readonly rejection: HttpError | undefined;
@@ -56,7 +62,8 @@ export function admit(
   }
   if (!isOwnOrigin(headers.origin, headers.host)) return rejectWith(403, "cross-site requests aren't allowed");
 
-  // Don't rate limit public routes. Unauthenticated clients may share a load balancer's address, and could make its health checks fail.
+  // Don't rate limit public routes. Unauthenticated clients may share a load balancer's address, and could make its
+  // health checks fail.
   if (route?.role === "anyone") return { identity: anonymous, rejection: undefined };
   const auth = authenticator.authenticate(headers.authorization);
   if ("failure" in auth) {
@@ -106,9 +113,9 @@ function rejectWith(
 }
 
 /**
- * Whether `host` is an IP address, localhost, or one of `names` (lowercase). This guards against DNS rebinding, in which a malicious site
- * points its own name at this machine to reach a local server. The browser still sends that name as `Host`, and IP addresses can't be
- * rebound.
+ * Whether `host` is an IP address, localhost, or one of `names` (lowercase). This guards against DNS rebinding, in
+ * which a malicious site points its own name at this machine to reach a local server. The browser still sends that name
+ * as `Host`, and IP addresses can't be rebound.
  */
 export function isAllowedHostName(host: string | undefined, names: ReadonlySet<string>): boolean {
   // Only HTTP/1.0 can omit `Host`, and no browser uses it.
@@ -124,8 +131,9 @@ export function isOwnOrigin(origin: string | undefined, host: string | undefined
   return host !== undefined && /^https?:\/\/(.*)$/.exec(origin)?.[1] === host;
 }
 
-// Long-lived requests (polls, streams, long lists, and slow uploads) can outlast their token, which may be revoked, expire, or lose
-// permissions. We recheck it before acting or sending anything, and periodically while the request is idle.
+// Long-lived requests (polls, streams, long lists, and slow uploads) can outlast their token, which may be revoked,
+// expire, or lose permissions. We recheck it before acting or sending anything, and periodically while the request is
+// idle.
 
 /** A check stays valid this long, so most requests never need a second one. */
 const checkTtlMs = 1;

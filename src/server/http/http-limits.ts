@@ -37,8 +37,8 @@ export const httpLimits: HttpLimits = {
 };
 
 /**
- * Closes new connections from an address that already has `max`, so one client can't use them all. `onRejected` is called once per address,
- * and not again until all of its connections have closed.
+ * Closes new connections from an address that already has `max`, so one client can't use them all. `onRejected` is
+ * called once per address, and not again until all of its connections have closed.
  */
 export function limitConnectionsPerAddress(server: Server, max: number, onRejected: (address: string) => void): void {
   const open = new Map<string, { count: number; isReported: boolean }>();

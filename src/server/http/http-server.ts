@@ -127,8 +127,8 @@ export class HttpServer {
   }
 
   /**
-   * Stops accepting connections and ends long polls and streams. Other requests get `graceMs` to finish before their connections are
-   * closed.
+   * Stops accepting connections and ends long polls and streams. Other requests get `graceMs` to finish before their
+   * connections are closed.
    */
   async close(graceMs: number): Promise<void> {
     this.#waiting.close();
@@ -220,12 +220,15 @@ function notFound({ url }: FastifyRequest): HttpError {
   return new HttpError(405, { error: "method not allowed" }, { allow: methods.join(", ") });
 }
 
-/** Each array or object costs about 56 bytes of memory but as little as 3 bytes of body. A valid payload can have up to 262,000. */
+/**
+ * Each array or object costs about 56 bytes of memory but as little as 3 bytes of body. A valid payload can have up to
+ * 262,000.
+ */
 const maxContainers = 300_000;
 
 /**
- * Installs a strict JSON body parser. It rejects invalid UTF-8, prototype pollution, and integers that would lose precision. An empty body
- * is treated as no body.
+ * Installs a strict JSON body parser. It rejects invalid UTF-8, prototype pollution, and integers that would lose
+ * precision. An empty body is treated as no body.
  */
 function installJsonParser(app: FastifyInstance): void {
   app.removeAllContentTypeParsers();
@@ -284,7 +287,10 @@ const closeBracket = 0x5d;
 const openBrace = 0x7b;
 const closeBrace = 0x7d;
 
-/** Returns the index of the quote that closes the string at `start`. A quote after an odd number of backslashes is escaped. */
+/**
+ * Returns the index of the quote that closes the string at `start`. A quote after an odd number of backslashes is
+ * escaped.
+ */
 function findStringEnd(bytes: Buffer, start: number): number {
   for (let end = bytes.indexOf(quote, start + 1); end >= 0; end = bytes.indexOf(quote, end + 1)) {
     let first = end;

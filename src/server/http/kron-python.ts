@@ -1,5 +1,6 @@
 /**
- * Converts timer options, states, targets, errors, and history to and from the formats that Kron for Python clients expect. Pure functions.
+ * Converts timer options, states, targets, errors, and history to and from the formats that Kron for Python clients
+ * expect. Pure functions.
  */
 
 import type { IncomingMessage } from "node:http";
@@ -10,8 +11,8 @@ import { unreachable } from "../../primitives/assert.ts";
 import { HttpError, invalidScheduleError, missingIdError, tenantMismatchError } from "./call.ts";
 
 /**
- * Detects Kron for Python by the headers it always sends, including `Content-Length` on a GET. A missing `User-Agent` isn't enough, since
- * `node:http` and Python's `http.client` don't send one either.
+ * Detects Kron for Python by the headers it always sends, including `Content-Length` on a GET. A missing `User-Agent`
+ * isn't enough, since `node:http` and Python's `http.client` don't send one either.
  */
 export function isFromPython({ method, headers }: IncomingMessage): boolean {
   return (

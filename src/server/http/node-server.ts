@@ -1,6 +1,6 @@
 /**
- * Creates the underlying Node.js HTTP or HTTPS server, with limits on everything an unauthenticated client could make large or slow. The
- * timeouts apply while a request is being received, not while it waits for work or events.
+ * Creates the underlying Node.js HTTP or HTTPS server, with limits on everything an unauthenticated client could make
+ * large or slow. The timeouts apply while a request is being received, not while it waits for work or events.
  */
 
 import { createServer, type IncomingMessage, type Server, type ServerOptions, type ServerResponse } from "node:http";
@@ -77,7 +77,10 @@ function rejectTooManyHeaders(response: ServerResponse): void {
   response.writeHead(431, headers).end(body);
 }
 
-/** Responds to malformed HTTP with a JSON error and closes the connection, since there's no way to find the next request. */
+/**
+ * Responds to malformed HTTP with a JSON error and closes the connection, since there's no way to find the next
+ * request.
+ */
 function rejectMalformed(error: NodeJS.ErrnoException, socket: Duplex): void {
   if (error.code === "ECONNRESET" || !socket.writable) return void socket.destroy();
 

@@ -1,4 +1,7 @@
-/** The request pipeline shared by all routes: authorization, validation, forwarding to the leader, auditing, and serialization. */
+/**
+ * The request pipeline shared by all routes: authorization, validation, forwarding to the leader, auditing, and
+ * serialization.
+ */
 
 import { Readable } from "node:stream";
 import { Ajv, type ErrorObject, type ValidateFunction } from "ajv";
@@ -150,7 +153,8 @@ export class ServedRoute {
       consistency === "stale" ? this.#handle(call, this.#deps.staleHandlers) : this.#handleOrForward(call, forward);
     const response = (await handled) ?? null;
 
-    // Recheck again before sending data. A change that has already been applied is always acknowledged, and streams do their own checks.
+    // Recheck again before sending data. A change that has already been applied is always acknowledged, and streams do
+    // their own checks.
     const hasEffect = this.#route.kind === "change" && !(this.#route.audit === "work" && isNoWork(response));
     if (!hasEffect && !(response instanceof Readable)) ensureAuthorized(session);
     await this.#audit(request, response);
@@ -169,7 +173,10 @@ export class ServedRoute {
     return (handlers[this.#name] as (call: AnyCall) => unknown)(call);
   }
 
-  /** With `forward=true`, a follower has the leader run the handler. The follower still authenticates, audits, and sends the response. */
+  /**
+   * With `forward=true`, a follower has the leader run the handler. The follower still authenticates, audits, and sends
+   * the response.
+   */
   async #handleOrForward(call: AnyCall, isForwarded: boolean): Promise<unknown> {
     const { cluster } = this.#deps;
     try {
@@ -342,8 +349,8 @@ async function* streamJsonArray(
   let separator = "[";
   for await (const page of pages) {
     if (page.length === 0) continue;
-    // A slow client can stretch this out indefinitely, so recheck the token for each page. After the first page, an error aborts the
-    // connection.
+    // A slow client can stretch this out indefinitely, so recheck the token for each page. After the first page, an
+    // error aborts the connection.
     ensureAuthorized(session);
     yield separator + serialize(page).slice(1, -1);
     separator = ",";
@@ -360,8 +367,8 @@ function nextLink(url: string, next: string): string {
 }
 
 /**
- * Throws an `HttpError` describing the first validation error. Query checks also coerce strings to numbers, booleans, and arrays, in
- * place.
+ * Throws an `HttpError` describing the first validation error. Query checks also coerce strings to numbers, booleans,
+ * and arrays, in place.
  */
 type Check = (value: unknown) => void;
 

@@ -63,8 +63,8 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
     "server.openapi": () => openApiDocument(version),
     async events({ tenant, input, caller, jsonStyle }) {
       const { type, timerId: name, after: since = caller.lastEventId } = input;
-      // The client may have seen events on another node that this one hasn't applied yet. If there's no leader, carry on anyway, because
-      // browsers don't reconnect after an error response.
+      // The client may have seen events on another node that this one hasn't applied yet. If there's no leader, carry
+      // on anyway, because browsers don't reconnect after an error response.
       if (since !== undefined) await api.catchUp().catch(() => undefined);
 
       // Unknown types simply match nothing.
@@ -233,8 +233,8 @@ function errorResponseObject(description: string): JsonSchema {
   return { description, content: { [json]: { schema: { $ref: "#/components/schemas/ErrorResponse" } } } };
 }
 
-// Server-sent events (WHATWG HTML, section 9.2). The stream pulls from the feed only as fast as the client reads. A slow client misses
-// events and gets a count of them, without holding up anyone else.
+// Server-sent events (WHATWG HTML, section 9.2). The stream pulls from the feed only as fast as the client reads. A
+// slow client misses events and gets a count of them, without holding up anyone else.
 
 /** The heartbeat interval, which shows proxies and clients that the connection is alive. */
 const heartbeatMs = 15_000;

@@ -1,6 +1,7 @@
 /**
- * Route handlers for timers, jobs, and runs. They scope each request to its tenant and to the target kinds its token may use, then call the
- * same operations as the socket API. An operation needs its own handler here only if its HTTP format differs.
+ * Route handlers for timers, jobs, and runs. They scope each request to its tenant and to the target kinds its token
+ * may use, then call the same operations as the socket API. An operation needs its own handler here only if its HTTP
+ * format differs.
  */
 
 import { toRunResult } from "../../api/contract/finished.ts";
@@ -35,7 +36,10 @@ type TimerRoute = Extract<HttpName, HandlerName | `timer.${string}`>;
 
 /** Pages are cut short at this size, because serializing one blocks the event loop. */
 const maxPageBytes = 1024 * 1024;
-/** Larger payloads are omitted from lists, unless the client requests them or is Kron for Python fetching the whole list. */
+/**
+ * Larger payloads are omitted from lists, unless the client requests them or is Kron for Python fetching the whole
+ * list.
+ */
 const maxPayloadSize = 4 * 1024;
 
 /** Creates the handlers for the timer, job, and run routes. */
@@ -44,8 +48,8 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     api.call(name, input, undefined, tenant);
   const find = (tenant: TenantScope, id: string) => api.call("timer.get", { id: qualifyId(tenant, id), orNull: true });
 
-  // Module, command, and HTTP targets run with the server's privileges and could read any tenant's data, so only a global admin may use
-  // them.
+  // Module, command, and HTTP targets run with the server's privileges and could read any tenant's data, so only a
+  // global admin may use them.
   const allowedTargets = (identity: Identity) =>
     api.targets.filter((kind) => kind === "task" || isGlobalAdmin(identity));
 
@@ -181,7 +185,9 @@ function toTimerResponse(row: TimerRow, isPython: boolean): TimerResponse {
   return { ...timer, options, ...(isPython && pythonFields(row)) } as unknown as TimerResponse;
 }
 
-/** Returns the tenant-qualified ID. A name that could reach another tenant maps to the empty ID, which matches nothing. */
+/**
+ * Returns the tenant-qualified ID. A name that could reach another tenant maps to the empty ID, which matches nothing.
+ */
 function qualifyId(tenant: TenantScope, name: string): string {
   return lookupId(tenant ?? null, name) ?? "";
 }

@@ -37,7 +37,10 @@ export function tlsOptions({ key, cert, ca, requiresClientCert }: Credentials): 
   return { ...pem, minVersion: "TLSv1.3", requestCert: requiresClientCert, rejectUnauthorized: requiresClientCert };
 }
 
-/** Reads the TLS files. Throws `KRON_TLS_INVALID` if one is missing or invalid, or if the key doesn't match the certificate. */
+/**
+ * Reads the TLS files. Throws `KRON_TLS_INVALID` if one is missing or invalid, or if the key doesn't match the
+ * certificate.
+ */
 export function readCredentials({ certPath, keyPath, caPath, requiresClientCert }: CredentialFiles): Credentials {
   try {
     const credentials = {
@@ -59,8 +62,8 @@ export function readCredentials({ certPath, keyPath, caPath, requiresClientCert 
 }
 
 /**
- * Calls `renew` whenever the files change, and returns a function that stops watching. If the new files are invalid, logs an error and
- * keeps the old credentials.
+ * Calls `renew` whenever the files change, and returns a function that stops watching. If the new files are invalid,
+ * logs an error and keeps the old credentials.
  */
 export function watchCredentials(
   files: CredentialFiles,

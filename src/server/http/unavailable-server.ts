@@ -10,8 +10,8 @@ import type { Credentials } from "./tls-credentials.ts";
 
 const retryAfterSeconds = 1;
 /**
- * Opening the directory blocks the event loop. Before closing, the placeholder yields this many times to serve the requests that queued up
- * meanwhile.
+ * Opening the directory blocks the event loop. Before closing, the placeholder yields this many times to serve the
+ * requests that queued up meanwhile.
  */
 const drainIterations = 5;
 const drainStepMs = 5;

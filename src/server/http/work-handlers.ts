@@ -72,7 +72,8 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
       const response = toJson(claimsSchema, { runs: claims }) as RouteOutput<"worker.poll">;
       if (max !== undefined) return response;
 
-      // Kron for Python workers claim one run at a time. They expect a `timer` field, and a null `payload` if there is none.
+      // Kron for Python workers claim one run at a time. They expect a `timer` field, and a null `payload` if there is
+      // none.
       const [run] = (response as { readonly runs: readonly object[] }).runs;
       return run === undefined ? null : ({ timer: claims[0]?.timerId, payload: null, ...run } as typeof response);
     },
@@ -90,7 +91,10 @@ export function workHandlers(api: ServerApi): Handlers<WorkRoute> {
   };
 }
 
-/** Long-polls for runs. If the worker disconnected or its token was revoked during the wait, releases them and returns none. */
+/**
+ * Long-polls for runs. If the worker disconnected or its token was revoked during the wait, releases them and returns
+ * none.
+ */
 async function claimRuns(api: ServerApi, request: ClaimRequest, session: OpenSession): Promise<readonly Claim[]> {
   const claims = await api.claim(request);
   if (claims.length === 0 || (!request.signal.aborted && session.recheck() === undefined)) return claims;
@@ -106,8 +110,8 @@ async function release(api: ServerApi, { workerId, tenant }: ClaimRequest, claim
 }
 
 /**
- * Converts `lease_seconds` to milliseconds, or returns undefined if the server's lease applies. Kron for Python workers always request 30
- * seconds and never send heartbeats, so the server's `--lease` has to override that value.
+ * Converts `lease_seconds` to milliseconds, or returns undefined if the server's lease applies. Kron for Python workers
+ * always request 30 seconds and never send heartbeats, so the server's `--lease` has to override that value.
  */
 function parseLeaseSeconds(seconds: number | null | undefined): number | undefined {
   return typeof seconds !== "number" || seconds === 30 ? undefined : Math.round(seconds * 1_000);

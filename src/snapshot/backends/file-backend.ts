@@ -1,6 +1,6 @@
 /**
- * The plain-file snapshot backend, for small snapshots and for machines or file systems where LMDB doesn't work. Every write rewrites the
- * whole file: first the changes, then the old file's unchanged values.
+ * The plain-file snapshot backend, for small snapshots and for machines or file systems where LMDB doesn't work. Every
+ * write rewrites the whole file: first the changes, then the old file's unchanged values.
  */
 
 import { createHash } from "node:crypto";
@@ -22,8 +22,8 @@ export interface FileBackendOptions {
 }
 
 /**
- * Verifies and opens the plain file at `path`. If there is none, the first write creates it. A reader keeps seeing the file it opened, even
- * if a writer replaces it.
+ * Verifies and opens the plain file at `path`. If there is none, the first write creates it. A reader keeps seeing the
+ * file it opened, even if a writer replaces it.
  *
  * Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`.
  */

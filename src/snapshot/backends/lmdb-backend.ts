@@ -1,11 +1,13 @@
 /**
- * The LMDB snapshot backend. A child process verifies the file (lmdb-verify.ts), the calling thread reads it, and a worker thread writes it
- * (lmdb-write.ts). Only the holder of the directory lock may write.
+ * The LMDB snapshot backend. A child process verifies the file (lmdb-verify.ts), the calling thread reads it, and a
+ * worker thread writes it (lmdb-write.ts). Only the holder of the directory lock may write.
  *
- * The verifier only sees what a read sees. Damage elsewhere, such as in the list of free pages, could make a write crash or overwrite live
- * data. So we only update files that this instance created: its first write copies the entries into a new file.
+ * The verifier only sees what a read sees. Damage elsewhere, such as in the list of free pages, could make a write
+ * crash or overwrite live data. So we only update files that this instance created: its first write copies the entries
+ * into a new file.
  *
- * LMDB holds a transaction in memory until it commits, so a large write also goes to a new file, where it can take many transactions.
+ * LMDB holds a transaction in memory until it commits, so a large write also goes to a new file, where it can take many
+ * transactions.
  */
 
 import { constants as fsConstants } from "node:fs";
@@ -39,8 +41,8 @@ export interface LmdbBackendOptions {
 }
 
 /**
- * Verifies and opens the LMDB file at `path`. If there is none, the first write creates it. Rejects with `KRON_SNAPSHOT_CORRUPT` or
- * `KRON_SNAPSHOT_FAILED`.
+ * Verifies and opens the LMDB file at `path`. If there is none, the first write creates it. Rejects with
+ * `KRON_SNAPSHOT_CORRUPT` or `KRON_SNAPSHOT_FAILED`.
  */
 export async function openLmdbBackend(path: string, options: LmdbBackendOptions): Promise<SnapshotBackend> {
   const { disk, readOnly = false, isVerified = false } = options;
@@ -60,8 +62,8 @@ export async function openLmdbBackend(path: string, options: LmdbBackendOptions)
 }
 
 /**
- * `verified` is safe to read, and `own` also to update. A failed update leaves the file `suspect`, unless the disk was full. The next write
- * then verifies and replaces it.
+ * `verified` is safe to read, and `own` also to update. A failed update leaves the file `suspect`, unless the disk was
+ * full. The next write then verifies and replaces it.
  */
 type FileState = "missing" | "verified" | "own" | "suspect";
 
@@ -201,7 +203,9 @@ class LmdbBackend implements SnapshotBackend {
     });
   }
 
-  /** Writes the current entries and the changes under a temporary name, so that the file at our path is always complete. */
+  /**
+   * Writes the current entries and the changes under a temporary name, so that the file at our path is always complete.
+   */
   async #replace(changes: LmdbChanges): Promise<void> {
     if (this.#state === "suspect") await verifyLmdb(this.#disk, this.#path);
 

@@ -1,8 +1,8 @@
 /**
  * Gives a reader a private copy of an LMDB file, in the system's temporary directory.
  *
- * Mapping the original isn't an option without the directory lock: a writer would reuse pages while we read them, and LMDB would put its
- * lock file in a directory that we must not, or can't, write to.
+ * Mapping the original isn't an option without the directory lock: a writer would reuse pages while we read them, and
+ * LMDB would put its lock file in a directory that we must not, or can't, write to.
  */
 
 import { constants, mkdtempSync, rmSync } from "node:fs";
@@ -57,7 +57,10 @@ export async function mapPrivateCopy(disk: Disk, path: string): Promise<Mapping>
   }
 }
 
-/** A transaction never overwrites pages of the one before it, so the copy is consistent as long as nothing was committed meanwhile. */
+/**
+ * A transaction never overwrites pages of the one before it, so the copy is consistent as long as nothing was committed
+ * meanwhile.
+ */
 async function copyBetweenCommits(disk: Disk, path: string, copy: string): Promise<void> {
   for (let attempt = 1; attempt <= maxCopyAttempts; attempt += 1) {
     const { pages } = readHeader(disk, path);

@@ -1,4 +1,7 @@
-/** Loads the lmdb package and opens files with it. Shared by the main thread, the writer thread and the verifier process. */
+/**
+ * Loads the lmdb package and opens files with it. Shared by the main thread, the writer thread and the verifier
+ * process.
+ */
 
 import { closeSync, openSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -31,8 +34,8 @@ const openOptions = {
 let loaded: Lmdb | undefined;
 
 /**
- * Returns the package as resolved from the module at `from`, or the reason it can't be loaded. Resolving it at run time keeps bundlers
- * away from its native binary.
+ * Returns the package as resolved from the module at `from`, or the reason it can't be loaded. Resolving it at run time
+ * keeps bundlers away from its native binary.
  */
 export function loadLmdb(from: string): Lmdb | string {
   try {
@@ -45,9 +48,11 @@ export function loadLmdb(from: string): Lmdb | string {
 }
 
 /**
- * Maps the file at `path`, whose lock file must exist. `close()` takes effect synchronously, because we make no asynchronous calls.
+ * Maps the file at `path`, whose lock file must exist. `close()` takes effect synchronously, because we make no
+ * asynchronous calls.
  *
- * lmdb shares one handle per file across all threads, so a process must not open a file for writing while it has it open for reading.
+ * lmdb shares one handle per file across all threads, so a process must not open a file for writing while it has it
+ * open for reading.
  */
 export function openDatabase(
   { open }: Lmdb,

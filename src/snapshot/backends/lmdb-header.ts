@@ -1,8 +1,9 @@
 /**
  * The two meta pages at the start of an LMDB file, which are the only part of its format that Kron knows.
  *
- * lmdb crashes whenever it fails to open or create a file, whatever the reason. Checking the header first tells a damaged file from a
- * machine that can't map it. The layout is that of LMDB data version 2 on 64-bit, little-endian machines.
+ * lmdb crashes whenever it fails to open or create a file, whatever the reason. Checking the header first tells a
+ * damaged file from a machine that can't map it. The layout is that of LMDB data version 2 on 64-bit, little-endian
+ * machines.
  */
 
 import type { Disk } from "../../ports.ts";
@@ -56,7 +57,9 @@ export function readHeader(disk: Disk, path: string): Header {
   }
 }
 
-/** Throws `KRON_SNAPSHOT_CORRUPT` unless LMDB can open a file with this header, and will pick its latest transaction. */
+/**
+ * Throws `KRON_SNAPSHOT_CORRUPT` unless LMDB can open a file with this header, and will pick its latest transaction.
+ */
 export function validateHeader(path: string, { pages, fileBytes }: Header): void {
   const isValid = (page: number): boolean =>
     constantFields.every(([at, size, value]) => pages.readUIntLE(page + at, size) === value) &&

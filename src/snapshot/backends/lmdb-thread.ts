@@ -1,12 +1,12 @@
 /**
  * A short-lived worker thread that performs one LMDB write.
  *
- * We use a thread for three reasons. Loading lmdb takes 40 ms, and a 100 MB transaction takes half a second. It lets us use lmdb's
- * synchronous transactions, which don't leave unhandled rejections behind when a commit fails. And the file is unmapped when the thread
- * exits, which frees the memory.
+ * We use a thread for three reasons. Loading lmdb takes 40 ms, and a 100 MB transaction takes half a second. It lets us
+ * use lmdb's synchronous transactions, which don't leave unhandled rejections behind when a commit fails. And the file
+ * is unmapped when the thread exits, which frees the memory.
  *
- * The thread never yields to its event loop while a transaction is open. If it were terminated mid-transaction, lmdb's cleanup would hang
- * forever, and so would the process. See lmdb-write.ts for how process exit waits for it.
+ * The thread never yields to its event loop while a transaction is open. If it were terminated mid-transaction, lmdb's
+ * cleanup would hang forever, and so would the process. See lmdb-write.ts for how process exit waits for it.
  */
 
 import { parentPort, workerData } from "node:worker_threads";

@@ -1,4 +1,7 @@
-/** `node lmdb-verify-process.js <path>` reads a whole LMDB file, and prints a `VerifierReport` at each stage. See lmdb-verify.ts. */
+/**
+ * `node lmdb-verify-process.js <path>` reads a whole LMDB file, and prints a `VerifierReport` at each stage. See
+ * lmdb-verify.ts.
+ */
 
 import { writeSync } from "node:fs";
 import { messageOf } from "../../primitives/errors.ts";

@@ -1,8 +1,9 @@
 /**
- * LMDB trusts its files, so a damaged one can crash whichever process reads it. We let a child process read the whole file first.
+ * LMDB trusts its files, so a damaged one can crash whichever process reads it. We let a child process read the whole
+ * file first.
  *
- * We check the header ourselves. After that, only a child that has opened the file can declare it damaged. If the child fails in any other
- * way, the error is `KRON_SNAPSHOT_FAILED`, which never causes a snapshot to be quarantined.
+ * We check the header ourselves. After that, only a child that has opened the file can declare it damaged. If the child
+ * fails in any other way, the error is `KRON_SNAPSHOT_FAILED`, which never causes a snapshot to be quarantined.
  */
 
 import type { Disk } from "../../ports.ts";
@@ -24,8 +25,9 @@ const verifyTimeoutMs = 600_000;
 const externalSignals: readonly unknown[] = ["SIGKILL", "SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT", "SIGXCPU"];
 
 /**
- * Checks the file at `path`, which nobody else may have open with LMDB. Errors name `originalPath`, in case it's a copy. Rejects with
- * `KRON_SNAPSHOT_CORRUPT`, `KRON_SNAPSHOT_FAILED`, or `KRON_DISK_FULL` if there's no room for the lock file.
+ * Checks the file at `path`, which nobody else may have open with LMDB. Errors name `originalPath`, in case it's a
+ * copy. Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_SNAPSHOT_FAILED`, or `KRON_DISK_FULL` if there's no room for the
+ * lock file.
  */
 export async function verifyLmdb(disk: Disk, path: string, originalPath = path): Promise<void> {
   validateHeader(originalPath, readHeader(disk, path));
@@ -43,7 +45,10 @@ export async function verifyLmdb(disk: Disk, path: string, originalPath = path):
   throw corruptError(originalPath, `Damaged data (LMDB crashed with ${exit})`);
 }
 
-/** Maps a file that has passed `verifyLmdb` into this process. The caller closes it. Throws `KRON_SNAPSHOT_FAILED` or `KRON_DISK_FULL`. */
+/**
+ * Maps a file that has passed `verifyLmdb` into this process. The caller closes it. Throws `KRON_SNAPSHOT_FAILED` or
+ * `KRON_DISK_FULL`.
+ */
 export function openVerified(disk: Disk, path: string): Database {
   const lmdb = loadLmdb(verifierPath(path));
   if (typeof lmdb === "string") throw unavailableError(path, lmdb);

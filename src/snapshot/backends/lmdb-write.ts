@@ -49,8 +49,8 @@ export async function withLockFile<T>(disk: Disk, path: string, work: () => Prom
 }
 
 /**
- * Creates a fresh lock file, since we never share one, and returns a function that removes it. Every byte is written up front: LMDB maps
- * the file, and would crash on a full disk. Throws a `writeError`.
+ * Creates a fresh lock file, since we never share one, and returns a function that removes it. Every byte is written up
+ * front: LMDB maps the file, and would crash on a full disk. Throws a `writeError`.
  */
 export function createLockFile(disk: Disk, path: string): () => void {
   const lock = lmdbLockPath(path);
@@ -129,10 +129,12 @@ async function runInWorker(job: LmdbJob): Promise<LmdbResult> {
 const maxProbeMs = 60_000;
 
 /**
- * Resolves to the reason LMDB doesn't work in `directory`, or undefined if it does. Its binary has to load, the file system has to support
- * mmap, and it has to accept our header. 32-bit builds don't, because they use a different layout.
+ * Resolves to the reason LMDB doesn't work in `directory`, or undefined if it does. Its binary has to load, the file
+ * system has to support mmap, and it has to accept our header. 32-bit builds don't, because they use a different
+ * layout.
  *
- * LMDB segfaults if it can't map a file, so the probe runs in a child process unless the directory already has an LMDB snapshot.
+ * LMDB segfaults if it can't map a file, so the probe runs in a child process unless the directory already has an LMDB
+ * snapshot.
  *
  * Rejects with `KRON_DISK_FULL` or `KRON_SNAPSHOT_FAILED` if a disk error prevents the probe.
  */

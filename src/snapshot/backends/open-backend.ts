@@ -1,12 +1,13 @@
 /**
  * Opens a directory's snapshot, and chooses the backend for later writes.
  *
- * A small snapshot is a plain file, which takes milliseconds to write. LMDB has to start a thread and load its binary for every checkpoint,
- * which costs about 250 ms of CPU. A larger snapshot uses LMDB if it works here, and otherwise stays a plain file.
+ * A small snapshot is a plain file, which takes milliseconds to write. LMDB has to start a thread and load its binary
+ * for every checkpoint, which costs about 250 ms of CPU. A larger snapshot uses LMDB if it works here, and otherwise
+ * stays a plain file.
  *
- * In `auto` mode, we don't probe LMDB until a write needs it, so a process that never gets there doesn't pay for it. Until then, the
- * existing file is read in whichever format it has. A write that switches backends copies everything across, and deletes the old file once
- * the new one is durable.
+ * In `auto` mode, we don't probe LMDB until a write needs it, so a process that never gets there doesn't pay for it.
+ * Until then, the existing file is read in whichever format it has. A write that switches backends copies everything
+ * across, and deletes the old file once the new one is durable.
  */
 
 import { ignoreErrors, removeIfExists } from "../../journal/fs/files.ts";
@@ -24,16 +25,23 @@ const loadFileBackend = lazily(() => import("./file-backend.ts"));
 const loadLmdbBackend = lazily(() => import("./lmdb-backend.ts"));
 const loadLmdbProbe = lazily(() => import("./lmdb-write.ts"));
 
-/** In `auto` mode, a plain file moves to LMDB once it reaches this size. It doesn't move back if the snapshot shrinks. */
+/**
+ * In `auto` mode, a plain file moves to LMDB once it reaches this size. It doesn't move back if the snapshot shrinks.
+ */
 export const maxPlainBytes = 4 * 1024 * 1024;
 
-/** The requested backend. `auto` uses a plain file while the snapshot is small, then switches to LMDB if it's available. */
+/**
+ * The requested backend. `auto` uses a plain file while the snapshot is small, then switches to LMDB if it's available.
+ */
 export type BackendPreference = "auto" | "lmdb" | "file";
 
 /** Options for `openSnapshotBackend`. */
 export interface OpenBackendOptions extends FileBackendOptions {
   readonly preference: BackendPreference;
-  /** Returns a number that's higher for newer content, such as the applied index. Breaks the tie if both kinds of file exist. */
+  /**
+   * Returns a number that's higher for newer content, such as the applied index. Breaks the tie if both kinds of file
+   * exist.
+   */
   readonly recency: (backend: SnapshotBackend) => number;
   /** Called once if LMDB doesn't work and we fall back to the plain file. */
   readonly onPlainFile?: (reason: string) => void;
@@ -46,8 +54,8 @@ export interface OpenBackendOptions extends FileBackendOptions {
 /**
  * Opens the snapshot in `directory`, which the caller must have locked, and cleans up after interrupted writes.
  *
- * Rejects with `KRON_SNAPSHOT_CORRUPT` (`details.path` names the file), `KRON_DATA_VERSION`, `KRON_DISK_FULL`, or `KRON_SNAPSHOT_FAILED`,
- * which includes LMDB being requested but unavailable.
+ * Rejects with `KRON_SNAPSHOT_CORRUPT` (`details.path` names the file), `KRON_DATA_VERSION`, `KRON_DISK_FULL`, or
+ * `KRON_SNAPSHOT_FAILED`, which includes LMDB being requested but unavailable.
  */
 export async function openSnapshotBackend(directory: string, options: OpenBackendOptions): Promise<SnapshotBackend> {
   const { disk, preference } = options;

@@ -1,12 +1,14 @@
 /**
- * The plain snapshot file format: the values, an index, and a SHA-256 of the whole file. See docs/internals/snapshot-format.md.
+ * The plain snapshot file format: the values, an index, and a SHA-256 of the whole file. See
+ * docs/internals/snapshot-format.md.
  *
  *     header   8 bytes "KRONPAGE", u32 version, u32 zero
  *     values   sealed values, back to back, in any order
  *     index    for each key, in order: u8 key size, key, u64 position and u32 size of its sealed value
  *     footer   u64 position of the index, u64 number of entries, 32-byte SHA-256 of everything before it
  *
- * All numbers are little-endian. Every version of the format starts with the magic and version number, and ends with the SHA-256.
+ * All numbers are little-endian. Every version of the format starts with the magic and version number, and ends with
+ * the SHA-256.
  */
 
 import { createHash, type Hash } from "node:crypto";
@@ -102,7 +104,10 @@ export class PagesFile {
     }
   }
 
-  /** Returns a function that reads an index entry's sealed value. Its result is unverified, and valid only until the next call. */
+  /**
+   * Returns a function that reads an index entry's sealed value. Its result is unverified, and valid only until the
+   * next call.
+   */
   reader(): (entry: number) => Uint8Array {
     const window = new ReadWindow((into, position) => readUpTo(this.#disk, this.path, this.#file, into, position));
     return (entry) => {
@@ -138,7 +143,10 @@ export class PagesFile {
   }
 }
 
-/** Verifies and opens the plain file at `path`. Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or `KRON_SNAPSHOT_FAILED`. */
+/**
+ * Verifies and opens the plain file at `path`. Rejects with `KRON_SNAPSHOT_CORRUPT`, `KRON_DATA_VERSION`, or
+ * `KRON_SNAPSHOT_FAILED`.
+ */
 export async function openPagesFile(disk: Disk, clock: Clock, path: string, isVerified = false): Promise<PagesFile> {
   const file = openToRead(disk, path);
   try {
@@ -209,7 +217,8 @@ function unexpectedEofError(path: string, position: number, bytes: number): Kron
   return corruptError(path, `Unexpected end of file (offset ${position}, length ${bytes})`);
 }
 
-// A plain file is written sequentially under a temporary name. Values are streamed out as they arrive, so only the index is held in memory.
+// A plain file is written sequentially under a temporary name. Values are streamed out as they arrive, so only the
+// index is held in memory.
 
 const bufferBytes = 256 * 1024;
 

@@ -1,6 +1,6 @@
 /**
- * The index of a plain snapshot file. It has an entry for every large payload, so entries stay packed in memory just as they are in the
- * file, at about 22 bytes each.
+ * The index of a plain snapshot file. It has an entry for every large payload, so entries stay packed in memory just as
+ * they are in the file, at about 22 bytes each.
  *
  *     entry   u8 key size, key, u64 position and u32 size of its sealed value
  */
@@ -25,7 +25,9 @@ export class PagesIndex {
   readonly #offsets = wordColumn();
   #size = 0;
 
-  /** Adopts the index that was read from a file whose values are in `[from, to)`, or returns a description of its fault. */
+  /**
+   * Adopts the index that was read from a file whose values are in `[from, to)`, or returns a description of its fault.
+   */
   static parse(packed: Buffer, entries: number, { from, to }: Record<"from" | "to", number>): PagesIndex | string {
     const index = new PagesIndex();
     index.#packed = packed;
@@ -121,7 +123,10 @@ export class PagesIndex {
     return this.#compare(at, this.#packed, otherAt + 1, this.#keyBytesAt(otherAt));
   }
 
-  /** Compares the key of the entry at offset `at` with `length` bytes of `other`. Keys are too short for `Buffer.compare` to pay off. */
+  /**
+   * Compares the key of the entry at offset `at` with `length` bytes of `other`. Keys are too short for
+   * `Buffer.compare` to pay off.
+   */
   #compare(at: number, other: Uint8Array, from: number, length: number): number {
     const keyBytes = this.#keyBytesAt(at);
     for (let i = 0; i < keyBytes && i < length; i++) {

@@ -101,8 +101,8 @@ export class ReadWindow {
   }
 
   /**
-   * Returns `count` bytes at `position`, or undefined if the file is too short. The result is valid until the next call. Errors from `read`
-   * propagate.
+   * Returns `count` bytes at `position`, or undefined if the file is too short. The result is valid until the next
+   * call. Errors from `read` propagate.
    */
   bytes(position: number, count: number): Uint8Array | undefined {
     if (!this.#contains(position, count)) this.#fill(position, count);
@@ -157,7 +157,10 @@ export function openToRead(disk: Disk, path: string): FileHandle {
   }
 }
 
-/** Like `SnapshotBackend.visit`, but yields to the event loop between time slices. The backend must not be written meanwhile. */
+/**
+ * Like `SnapshotBackend.visit`, but yields to the event loop between time slices. The backend must not be written
+ * meanwhile.
+ */
 export async function visitInSlices(
   backend: SnapshotBackend,
   { from, to }: SnapshotRange,

@@ -132,7 +132,8 @@ export function validateKey(key: Uint8Array): void {
 //     │ key CRC │ value CRC │ value      │
 //     └─────────┴───────────┴──────── … ─┘
 //
-// Both are zlib's CRC-32, little-endian. The key's checksum catches a damaged key, or a value stored under the wrong key.
+// Both are zlib's CRC-32, little-endian. The key's checksum catches a damaged key, or a value stored under the wrong
+// key.
 
 /** Size of the checksums that precede each value. */
 export const sealBytes = 8;

@@ -68,7 +68,10 @@ export function encodeMeta(meta: SnapshotMeta): Uint8Array {
   return packCopy(members === null ? fields : [...fields, members]);
 }
 
-/** The inverse of `encodeMeta`. Throws `KRON_DATA_VERSION` for an unsupported format, or `KRON_SNAPSHOT_CORRUPT` for an invalid value. */
+/**
+ * The inverse of `encodeMeta`. Throws `KRON_DATA_VERSION` for an unsupported format, or `KRON_SNAPSHOT_CORRUPT` for an
+ * invalid value.
+ */
 export function decodeMeta(bytes: Uint8Array): SnapshotMeta {
   const fields = unpackValue(bytes, 0, bytes.length);
   rejectPrerelease(fields);

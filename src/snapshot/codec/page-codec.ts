@@ -1,5 +1,6 @@
 /**
- * A page stores the timers at 32 consecutive indexes as a single value. See docs/internals/snapshot-format.md for the encoding.
+ * A page stores the timers at 32 consecutive indexes as a single value. See docs/internals/snapshot-format.md for the
+ * encoding.
  *
  *     page   version, then one row per timer index, up to the highest one ever used
  *     row    0, generation, position in the free list                                        a free index
@@ -46,7 +47,8 @@ const maxNumberFields = 32;
 const runStates: readonly RunState[] = ["waiting", "running", "retrying"];
 
 /**
- * Receives the live runs of any timer that has more than `maxRuns`. The encoder leaves them out, to be spliced into the page at `at` later.
+ * Receives the live runs of any timer that has more than `maxRuns`. The encoder leaves them out, to be spliced into the
+ * page at `at` later.
  */
 export interface BacklogSink {
   readonly maxRuns: number;
@@ -68,7 +70,10 @@ export class PageEncoder {
     assert(this.#numbers.length <= maxNumberFields, "every numeric field has a presence bit");
   }
 
-  /** Appends a page to the writer. Large payloads have their own keys, so that they aren't rewritten every time their timer runs. */
+  /**
+   * Appends a page to the writer. Large payloads have their own keys, so that they aren't rewritten every time their
+   * timer runs.
+   */
   encode(page: number): void {
     const { timers } = this.#state;
     this.#writer.byte(Math.min(this.#state.format, maxPageVersion));
@@ -209,7 +214,9 @@ export class PageDecoder {
     }
   }
 
-  /** Decodes a timer and returns its row's bits. Numeric fields are buffered, then restored for the whole page at once. */
+  /**
+   * Decodes a timer and returns its row's bits. Numeric fields are buffered, then restored for the whole page at once.
+   */
   #decodeTimer(timerIndex: number, row: number, flags: number, reader: ByteReader): number {
     const { timers } = this.#state;
     const numbers = this.#numbers;
@@ -265,8 +272,8 @@ export class PageDecoder {
 }
 
 /**
- * Restores a payload. Format 1 drew the line between small and large payloads elsewhere, so it may now be on the other side. If so, we mark
- * it dirty and the next checkpoint moves it.
+ * Restores a payload. Format 1 drew the line between small and large payloads elsewhere, so it may now be on the other
+ * side. If so, we mark it dirty and the next checkpoint moves it.
  */
 export function restorePayload(state: State, timerIndex: number, bytes: Uint8Array, hasOwnKey: boolean): void {
   state.timers.payloads.set(timerIndex, bytes as EncodedValue);
@@ -277,7 +284,10 @@ export function restorePayload(state: State, timerIndex: number, bytes: Uint8Arr
 }
 
 const minRunFields = 12;
-/** The optional fields are `worker`, `interruptions`, `process`, `waitedFor`, `metadata`, `isSnoozed`, and `cancellation`. */
+/**
+ * The optional fields are `worker`, `interruptions`, `process`, `waitedFor`, `metadata`, `isSnoozed`, and
+ * `cancellation`.
+ */
 const maxRunFields = 19;
 
 /** Encodes a live run. The result is valid until the next call. */
@@ -405,7 +415,9 @@ function decodeFormat1Failures(failures: readonly unknown[], reader: ByteReader)
   });
 }
 
-/** Returns `value` if it's an array of `minLength` to `maxLength` elements. Otherwise throws `KRON_SNAPSHOT_CORRUPT`. */
+/**
+ * Returns `value` if it's an array of `minLength` to `maxLength` elements. Otherwise throws `KRON_SNAPSHOT_CORRUPT`.
+ */
 function asArray(
   value: unknown,
   reader: ByteReader,

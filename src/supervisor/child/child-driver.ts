@@ -1,6 +1,6 @@
 /**
- * Executes the actions from a child's state table and feeds the results back as events. It spawns processes through an interface, manages
- * the single timer, and drains replaced processes.
+ * Executes the actions from a child's state table and feeds the results back as events. It spawns processes through an
+ * interface, manages the single timer, and drains replaced processes.
  */
 
 import { formatDuration } from "../../core/time/duration.ts";
@@ -115,8 +115,8 @@ export class ChildDriver {
   }
 
   /**
-   * Replaces the process, and resolves once the new one is ready. If it doesn't become ready, the old one keeps running and this rejects
-   * with `KRON_APP_FAILED`.
+   * Replaces the process, and resolves once the new one is ready. If it doesn't become ready, the old one keeps running
+   * and this rejects with `KRON_APP_FAILED`.
    */
   reload(): Promise<void> {
     return this.#replace({ kind: "reloadRequested" });
@@ -127,7 +127,10 @@ export class ChildDriver {
     return this.#replace({ kind: "restartRequested" });
   }
 
-  /** Reports that the process is over its memory limit, which triggers a reload if it's ready. Resolves to the reload's error, if any. */
+  /**
+   * Reports that the process is over its memory limit, which triggers a reload if it's ready. Resolves to the reload's
+   * error, if any.
+   */
   async onMemoryHigh(bytes: number): Promise<unknown> {
     if (this.state !== "ready") return undefined;
     return this.#replace({ kind: "memoryHigh", bytes }).catch((error: unknown) => error);

@@ -1,9 +1,9 @@
 /**
  * The state machine that keeps one child process alive, as a pure table with a cell for every state and event.
  *
- * A child is one instance of the app. It has at most two processes: the current one and, during a reload, the next one, which replaces it
- * once it's ready. `stepChild` returns the actions for an event, and `child-driver.ts` executes them and feeds the results back as events.
- * The table no longer tracks a process once it has been replaced.
+ * A child is one instance of the app. It has at most two processes: the current one and, during a reload, the next one,
+ * which replaces it once it's ready. `stepChild` returns the actions for an event, and `child-driver.ts` executes them
+ * and feeds the results back as events. The table no longer tracks a process once it has been replaced.
  *
  *            startRequested          ready           reloadRequested, memoryHigh
  *     idle ───────────────▶ starting ─────▶ ready ────────────────────────────▶ reloading
@@ -148,7 +148,8 @@ const reloadingRow: Row = {
     actions: [disarm, { kind: "promote" }, report({ kind: "reloaded" })],
   }),
   nextExited: (context, { exit }: Exited) => reloadFailed(context, { kind: "exited", exit }, []),
-  // Unlike at startup, outlasting the timeout never counts as ready, because a hung process must not replace a working one.
+  // Unlike at startup, outlasting the timeout never counts as ready, because a hung process must not replace a working
+  // one.
   readyTimeout: (context) =>
     reloadFailed(context, { kind: "not-ready", timeoutMs: context.policy.readyTimeoutMs }, [discard]),
   stopTimeout: ignore,

@@ -1,6 +1,6 @@
 /**
- * The types for a supervised child's state machine, and the policy that decides whether to restart it, after what delay, and when to give
- * up. All times are monotonic.
+ * The types for a supervised child's state machine, and the policy that decides whether to restart it, after what
+ * delay, and when to give up. All times are monotonic.
  */
 
 import { doubledMs } from "../../core/model/retry.ts";
@@ -133,12 +133,15 @@ export interface ChildPolicy {
   readonly restart: "always" | "on-failure" | "never";
   /** How long a process gets to become ready. */
   readonly readyTimeoutMs: number;
-  /** Whether to stop a process that isn't ready by then. Otherwise it's assumed to be ready, except during a reload, which fails. */
+  /**
+   * Whether to stop a process that isn't ready by then. Otherwise it's assumed to be ready, except during a reload,
+   * which fails.
+   */
   readonly waitReady: boolean;
   readonly stopTimeoutMs: number;
   /**
-   * The first restart is immediate, and the second comes after `backoffBaseMs`. The delay then doubles, up to `backoffCapMs`. It resets
-   * once a process has been ready for `stableMs`.
+   * The first restart is immediate, and the second comes after `backoffBaseMs`. The delay then doubles, up to
+   * `backoffCapMs`. It resets once a process has been ready for `stableMs`.
    */
   readonly backoffBaseMs: number;
   readonly backoffCapMs: number;

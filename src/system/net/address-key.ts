@@ -1,8 +1,8 @@
 import { isIPv6 } from "node:net";
 
 /**
- * Returns the key for per-client limits. An IPv4 address, even one mapped into IPv6, is used as is. An IPv6 address is reduced to its /64,
- * since one machine typically controls the whole prefix.
+ * Returns the key for per-client limits. An IPv4 address, even one mapped into IPv6, is used as is. An IPv6 address is
+ * reduced to its /64, since one machine typically controls the whole prefix.
  */
 export function addressKey(remoteAddress: string): string {
   const [address = ""] = remoteAddress.split("%", 1);

@@ -1,6 +1,6 @@
 /**
- * Tracks this process's `node:http` and `node:https` servers and their open requests through `diagnostics_channel`, whichever framework
- * created them. Node doesn't publish upgrades or HTTP/2 there, so a drain doesn't wait for those.
+ * Tracks this process's `node:http` and `node:https` servers and their open requests through `diagnostics_channel`,
+ * whichever framework created them. Node doesn't publish upgrades or HTTP/2 there, so a drain doesn't wait for those.
  */
 
 import { channel } from "node:diagnostics_channel";
@@ -29,7 +29,10 @@ const subscriptions = [
   [channel("http.server.response.finish"), (message: unknown) => onFinish(message as RequestMessage)],
 ] as const;
 
-/** Starts tracking, and returns a function to call once to stop. A server that's already listening is detected on its next request. */
+/**
+ * Starts tracking, and returns a function to call once to stop. A server that's already listening is detected on its
+ * next request.
+ */
 export function trackHttpActivity(): () => void {
   trackerCount += 1;
   if (trackerCount === 1) for (const [source, listener] of subscriptions) source.subscribe(listener);
@@ -44,7 +47,10 @@ export function trackHttpActivity(): () => void {
   };
 }
 
-/** Leaves one of Kron's servers out of `listeningServers`, since the application will never close it. Its requests still count. */
+/**
+ * Leaves one of Kron's servers out of `listeningServers`, since the application will never close it. Its requests still
+ * count.
+ */
 export function markOwnServer(server: Server): void {
   ownServers.add(server);
 }

@@ -40,7 +40,10 @@ export class ExchangeError extends Error {
   }
 }
 
-/** Many servers close idle connections after 5 s, so we close them sooner. A server's `Keep-Alive` header can shorten this further. */
+/**
+ * Many servers close idle connections after 5 s, so we close them sooner. A server's `Keep-Alive` header can shorten
+ * this further.
+ */
 export const agentOptions = { keepAlive: true, maxFreeSockets: 16, timeout: 4_000 } as const;
 
 /** A connection pool for any number of servers. */
@@ -56,8 +59,8 @@ export class HttpConnections {
   }
 
   /**
-   * Sends a request, and resolves once the response headers arrive. Rejects with an `ExchangeError` or with `signal.reason`, as does
-   * reading the response.
+   * Sends a request, and resolves once the response headers arrive. Rejects with an `ExchangeError` or with
+   * `signal.reason`, as does reading the response.
    *
    * Aborting `connecting` only has an effect until a connection is established.
    */

@@ -5,8 +5,8 @@ import { hostname } from "node:os";
 /**
  * Returns the host to listen on so that other machines can connect to `host`.
  *
- * Debian maps a machine's own name to 127.0.1.1, and some other systems to 127.0.0.1, while everyone else resolves it to a LAN address. We
- * can't tell which one, so in that case we listen on all of them.
+ * Debian maps a machine's own name to 127.0.1.1, and some other systems to 127.0.0.1, while everyone else resolves it
+ * to a LAN address. We can't tell which one, so in that case we listen on all of them.
  */
 export async function resolveListenHost(
   host: string,

@@ -22,7 +22,9 @@ export function pskServerOptions(secret: Uint8Array): TlsOptions {
   return { ...suite, pskCallback: () => derivePsk(secret) };
 }
 
-/** Whether a handshake failed because the two sides have different secrets. The alert depends on the OpenSSL version. */
+/**
+ * Whether a handshake failed because the two sides have different secrets. The alert depends on the OpenSSL version.
+ */
 export function isWrongSecret(error: unknown): boolean {
   return /ALERT_ILLEGAL_PARAMETER|ALERT_DECRYPT_ERROR|BINDER_DOES_NOT_VERIFY/.test(String(codeOf(error)));
 }

@@ -1,7 +1,7 @@
 /**
- * Proves knowledge of a token without sending it: HMAC-SHA-256 (RFC 2104), keyed with the token, over the role and the exact bytes of HELLO
- * and CHALLENGE. Those contain both nonces, so a proof is only valid for one handshake. The role prevents reflecting the other side's
- * proof, and a man in the middle can't alter the versions or the port.
+ * Proves knowledge of a token without sending it: HMAC-SHA-256 (RFC 2104), keyed with the token, over the role and the
+ * exact bytes of HELLO and CHALLENGE. Those contain both nonces, so a proof is only valid for one handshake. The role
+ * prevents reflecting the other side's proof, and a man in the middle can't alter the versions or the port.
  */
 
 import { createHash, createHmac, timingSafeEqual } from "node:crypto";

@@ -1,9 +1,10 @@
 /**
  * Limits the number and lifetime of a listener's unauthenticated connections.
  *
- * At the limit, we close the oldest connection from the address that has the most. Rejecting the newcomer instead would let anyone lock
- * everyone else out by holding idle sockets. This way an address can only displace its own connections, or those of an address with at
- * least as many, and clients that share an address (behind a proxy, or on a Unix socket) still get in if they authenticate promptly.
+ * At the limit, we close the oldest connection from the address that has the most. Rejecting the newcomer instead would
+ * let anyone lock everyone else out by holding idle sockets. This way an address can only displace its own connections,
+ * or those of an address with at least as many, and clients that share an address (behind a proxy, or on a Unix socket)
+ * still get in if they authenticate promptly.
  */
 
 import type { Socket } from "node:net";
@@ -19,7 +20,9 @@ export interface UnauthenticatedLimits {
 }
 
 const defaultLimits: UnauthenticatedLimits = { maxConnections: 256, timeoutMs: 10_000 };
-/** We count sweeps rather than elapsed time, so a blocked event loop doesn't time out clients that responded promptly. */
+/**
+ * We count sweeps rather than elapsed time, so a blocked event loop doesn't time out clients that responded promptly.
+ */
 const sweepsPerTimeout = 10;
 
 interface Entry {
@@ -99,7 +102,10 @@ export class UnauthenticatedConnections {
   }
 }
 
-/** Node has no public link from a TLS socket to its TCP socket, so we match them by their endpoints. Unix sockets have none. */
+/**
+ * Node has no public link from a TLS socket to its TCP socket, so we match them by their endpoints. Unix sockets have
+ * none.
+ */
 function connectionKey(socket: Socket): string | Socket {
   const { remoteAddress, remotePort } = socket;
   return remotePort === undefined ? socket : `${remoteAddress} ${remotePort}`;

@@ -1,6 +1,6 @@
 /**
- * Locates the files that Kron needs after startup: lazily loaded modules, and the entry points for threads and child processes. A
- * deployment may delete or replace them while a supervisor or runtime is still running.
+ * Locates the files that Kron needs after startup: lazily loaded modules, and the entry points for threads and child
+ * processes. A deployment may delete or replace them while a supervisor or runtime is still running.
  */
 
 import { existsSync, realpathSync } from "node:fs";
@@ -13,7 +13,10 @@ const loaders = new Set<() => Promise<unknown>>([async () => loadCronParser()]);
 /** The application's directory. The path may go through a symlink to the latest release. */
 let appDirectory: string | undefined;
 
-/** Resolves `name` relative to the module at `moduleUrl()`. Returns undefined if a bundler left the file out, or it has been deleted. */
+/**
+ * Resolves `name` relative to the module at `moduleUrl()`. Returns undefined if a bundler left the file out, or it has
+ * been deleted.
+ */
 export function packageFile(name: string, moduleUrl: () => string): string | undefined {
   try {
     const path = fileURLToPath(new URL(name, moduleUrl()));
@@ -38,8 +41,8 @@ export function lazily<Module>(load: () => Promise<Module>): () => Promise<Modul
 }
 
 /**
- * For a process that outlives deployments: preloads every `lazily` module. If Kron's directory is deleted later, new threads and processes
- * use the copy of Kron installed in `directory`. Never rejects.
+ * For a process that outlives deployments: preloads every `lazily` module. If Kron's directory is deleted later, new
+ * threads and processes use the copy of Kron installed in `directory`. Never rejects.
  */
 export async function preloadPackageFiles(directory: string): Promise<void> {
   appDirectory = directory;
@@ -47,7 +50,10 @@ export async function preloadPackageFiles(directory: string): Promise<void> {
   for (const loader of loaders) await loader().catch(() => undefined);
 }
 
-/** A thread can't start in a deleted working directory. After `preloadPackageFiles`, this moves the process to the latest release. */
+/**
+ * A thread can't start in a deleted working directory. After `preloadPackageFiles`, this moves the process to the
+ * latest release.
+ */
 export function leaveDeletedDirectory(): void {
   if (appDirectory === undefined) return;
   try {

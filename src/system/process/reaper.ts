@@ -1,9 +1,9 @@
 /**
  * Kills supervised apps, commands, and module hosts when this process exits, even if it's killed with SIGKILL.
  *
- * A shell in its own session reads each child's process group from a pipe. When the pipe closes, it sends SIGTERM to the remaining
- * groups, waits out the grace period, sends SIGKILL, and exits. It starts with the first child, and is restarted if it dies. Windows has no
- * process groups, so there the reaper does nothing, and logs that once.
+ * A shell in its own session reads each child's process group from a pipe. When the pipe closes, it sends SIGTERM to
+ * the remaining groups, waits out the grace period, sends SIGKILL, and exits. It starts with the first child, and is
+ * restarted if it dies. Windows has no process groups, so there the reaper does nothing, and logs that once.
  */
 
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
@@ -30,7 +30,9 @@ type ChildKind = "app" | "target";
 export interface PendingChild {
   /** An environment variable to pass to the process. */
   readonly variable: readonly [name: string, value: string];
-  /** Call if the process started, as the leader of group `pgid`. Returns a function to call once the group has exited. */
+  /**
+   * Call if the process started, as the leader of group `pgid`. Returns a function to call once the group has exited.
+   */
   watch(pgid: number): () => void;
   /** Call if the process failed to start. */
   drop(): void;
@@ -71,8 +73,8 @@ export class Reaper {
   }
 
   /**
-   * Announces a process before it's spawned, so that it can be found even if this process is killed before reporting its group. For an app,
-   * the reaper also kills descendants that have left the group.
+   * Announces a process before it's spawned, so that it can be found even if this process is killed before reporting
+   * its group. For an app, the reaper also kills descendants that have left the group.
    */
   prepareSpawn(kind: ChildKind = "target"): PendingChild {
     const mark = `${markPrefix(process.pid, kind)}${randomId(this.#random)}`;
@@ -170,8 +172,8 @@ export class Reaper {
 
     let shell: ChildProcess;
     try {
-      // Use a separate session, so that signals to this process's group or terminal don't reach the shell. Pass the script in an
-      // environment variable, because `ps` and `systemctl status` show all arguments.
+      // Use a separate session, so that signals to this process's group or terminal don't reach the shell. Pass the
+      // script in an environment variable, because `ps` and `systemctl status` show all arguments.
       shell = spawn("/bin/sh", ["-c", 'eval "$SCRIPT"', "kron-reaper", tenths], {
         cwd: "/",
         env: { PATH: process.env.PATH ?? "/usr/bin:/bin", SCRIPT: reaperScript },
@@ -222,8 +224,8 @@ function markPrefix(ownerPid: number, kind: ChildKind): string {
 }
 
 /**
- * The reaper itself: a POSIX shell script that tracks process groups while its owner is alive, and kills them when its stdin closes, which
- * happens however the owner exits. Its only argument is the grace period in tenths of a second.
+ * The reaper itself: a POSIX shell script that tracks process groups while its owner is alive, and kills them when its
+ * stdin closes, which happens however the owner exits. Its only argument is the grace period in tenths of a second.
  *
  * Input lines:
  *
@@ -232,9 +234,10 @@ function markPrefix(ownerPid: number, kind: ChildKind): string {
  * - `+ <pgid> [<mark>]`: it started, as the leader of this group.
  * - `- <pgid>`: the group has exited.
  *
- * If the owner is killed between spawning a process and sending its `+`, only the mark is left. Where `/proc` exists, the script then finds
- * the groups of all processes with that mark in their environment. Its stdin doesn't close until the new process has called exec, because
- * until then that process holds a copy of the pipe. The second search covers a kernel that's still in the middle of the exec.
+ * If the owner is killed between spawning a process and sending its `+`, only the mark is left. Where `/proc` exists,
+ * the script then finds the groups of all processes with that mark in their environment. Its stdin doesn't close until
+ * the new process has called exec, because until then that process holds a copy of the pipe. The second search covers a
+ * kernel that's still in the middle of the exec.
  */
 const reaperScript = `
 trap '' HUP INT QUIT TERM PIPE
@@ -298,8 +301,8 @@ done
 send KILL
 `;
 
-// Finds a child's descendants: those in its process group and, on Linux, those that have left it. The latter still have its mark in their
-// environment, unless they were given a fresh one.
+// Finds a child's descendants: those in its process group and, on Linux, those that have left it. The latter still have
+// its mark in their environment, unless they were given a fresh one.
 
 const minPollMs = 50;
 
@@ -314,13 +317,14 @@ export function liveGroups(pgid: number, mark: string): number[] {
 }
 
 /**
- * `spawn` options for a child that leads its own process group. Windows has no groups, so it gets a hidden console that Ctrl-C can't reach.
+ * `spawn` options for a child that leads its own process group. Windows has no groups, so it gets a hidden console that
+ * Ctrl-C can't reach.
  */
 export const ownProcessGroup = { detached: process.platform !== "win32", windowsHide: true } as const;
 
 /**
- * Signals an `ownProcessGroup` child and its descendants. Windows has no signals, so there they're all killed immediately. Throws like
- * `process.kill`.
+ * Signals an `ownProcessGroup` child and its descendants. Windows has no signals, so there they're all killed
+ * immediately. Throws like `process.kill`.
  */
 export function signalTree(child: ChildProcess, signal: NodeJS.Signals): void {
   const { pid, exitCode, signalCode } = child;
@@ -368,7 +372,9 @@ export function hasOrphans(ownerPid: number | undefined, kind: ChildKind): boole
   return liveProcesses().some(({ pid }) => pid !== process.pid && hasMark(pid, markPrefix(ownerPid, kind)));
 }
 
-/** How long orphans can survive. Their reaper counts its grace period in sleeps, which take longer on a busy machine. */
+/**
+ * How long orphans can survive. Their reaper counts its grace period in sleeps, which take longer on a busy machine.
+ */
 export const maxOrphanLifetimeMs = 2 * defaultGraceMs;
 
 interface LiveProcess {

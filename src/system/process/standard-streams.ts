@@ -12,8 +12,8 @@ const fullPipePauseMs = 5;
 let write: Write = writeAndWait;
 
 /**
- * Writes all of `bytes` before returning, because buffered output would be lost if the process exited right afterward. Throws system
- * errors.
+ * Writes all of `bytes` before returning, because buffered output would be lost if the process exited right afterward.
+ * Throws system errors.
  */
 export function writeStdio(file: StdioFd, bytes: Uint8Array): void {
   write(file, bytes);
@@ -40,7 +40,8 @@ export function writeSome(file: StdioFd, bytes: Uint8Array): number {
 }
 
 function writeAndWait(file: StdioFd, bytes: Uint8Array): void {
-  // A Windows console would interpret the bytes in its own code page. Node's stream converts them, and is also synchronous.
+  // A Windows console would interpret the bytes in its own code page. Node's stream converts them, and is also
+  // synchronous.
   const name = file === 1 ? "stdout" : "stderr";
   const stream = process.platform === "win32" ? process[name] : undefined;
   if (stream?.isTTY === true) {

@@ -47,9 +47,9 @@ export function listenForSignals({ stop, shouldIgnore, force }: SignalActions): 
 const startupExitDelayMs = 2_000;
 
 /**
- * Exits the process with its current exit code after 2 s, unless the returned function is called first. Use it for a signal during startup,
- * which may be stuck on an unresponsive database or process. No run has started yet, so the next start just recovers as it would from a
- * crash.
+ * Exits the process with its current exit code after 2 s, unless the returned function is called first. Use it for a
+ * signal during startup, which may be stuck on an unresponsive database or process. No run has started yet, so the next
+ * start just recovers as it would from a crash.
  */
 export function exitSoon(): () => void {
   return systemClock().wakeAfter(startupExitDelayMs, () => process.exit(), false);
@@ -70,9 +70,9 @@ let listeningRuntimeCount = 0;
 const heldListeners = new Map<StopSignal, NodeJS.SignalsListener>();
 
 /**
- * Next.js exits as soon as its HTTP server has closed, which would cut runs short, and it has no shutdown hook. We detach its listeners and
- * call them once every runtime has shut down. We recognize them by a debug message in their source (next/dist/server/lib/start-server.js),
- * because a standalone server doesn't set `NEXT_RUNTIME`.
+ * Next.js exits as soon as its HTTP server has closed, which would cut runs short, and it has no shutdown hook. We
+ * detach its listeners and call them once every runtime has shut down. We recognize them by a debug message in their
+ * source (next/dist/server/lib/start-server.js), because a standalone server doesn't set `NEXT_RUNTIME`.
  */
 function holdNextJsListeners(): void {
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
@@ -90,7 +90,10 @@ function restoreNextJsListeners(): void {
   heldListeners.clear();
 }
 
-/** Counts the application's listeners for `signal`. Excludes those from the signal-exit package, which only observe the exit. */
+/**
+ * Counts the application's listeners for `signal`. Excludes those from the signal-exit package, which only observe the
+ * exit.
+ */
 function countAppListeners(signal: StopSignal): number {
   const emitters: unknown[] = [
     Reflect.get(globalThis, Symbol.for("signal-exit emitter")),
@@ -104,9 +107,9 @@ function countAppListeners(signal: StopSignal): number {
 }
 
 /**
- * Shuts the runtime down on a signal, then exits with status 0, or 1 if the shutdown failed. If the application has its own listener for
- * the signal, exiting is left to the application. Once the shutdown has started, `onSignal` receives a function that reports whether that's
- * the case.
+ * Shuts the runtime down on a signal, then exits with status 0, or 1 if the shutdown failed. If the application has its
+ * own listener for the signal, exiting is left to the application. Once the shutdown has started, `onSignal` receives a
+ * function that reports whether that's the case.
  *
  * Returns a function that waits for a signal-triggered shutdown, if one is in progress.
  */
@@ -159,7 +162,8 @@ export function shutDownOnSignals(
 
     const nextJsListener = heldListeners.get(signal);
     detach();
-    // The last listener may have only just finished, in which case its re-sent signal would arrive after we've stopped listening.
+    // The last listener may have only just finished, in which case its re-sent signal would arrive after we've stopped
+    // listening.
     checkRemovals(signal);
 
     if (listeningRuntimeCount > 0) return;
@@ -169,8 +173,8 @@ export function shutDownOnSignals(
   };
 
   /**
-   * Returns whether any listeners were removed since the last check. NestJS and terminus remove theirs when they finish, then re-send the
-   * signal to terminate the process.
+   * Returns whether any listeners were removed since the last check. NestJS and terminus remove theirs when they
+   * finish, then re-send the signal to terminate the process.
    */
   const checkRemovals = (signal: StopSignal): boolean => {
     const count = countAppListeners(signal);

@@ -1,10 +1,13 @@
-/** Shortens names for a narrow column. Related names tend to share a long prefix, so cutting off their ends would make them look alike. */
+/**
+ * Shortens names for a narrow column. Related names tend to share a long prefix, so cutting off their ends would make
+ * them look alike.
+ */
 
 import { clipToWidth, displayWidth, graphemesOf } from "../../text/width.ts";
 
 /**
- * Fits `name` in `width` columns, keeping parts that no other name in `names` has: its two ends if possible, or else a stretch from the
- * middle. If nothing that short is unique, keeps the ends.
+ * Fits `name` in `width` columns, keeping parts that no other name in `names` has: its two ends if possible, or else a
+ * stretch from the middle. If nothing that short is unique, keeps the ends.
  */
 export function abbreviate(name: string, names: readonly string[], width: number): string {
   if (displayWidth(name) <= width) return name;

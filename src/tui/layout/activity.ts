@@ -1,4 +1,6 @@
-/** The activity chart: completed runs, failed attempts, and the backlog, on one time axis but each with its own scale. */
+/**
+ * The activity chart: completed runs, failed attempts, and the backlog, on one time axis but each with its own scale.
+ */
 
 import type { ActivityBucket, ActivitySeries } from "../../api/dashboard/activity-view.ts";
 import { formatCount } from "../../text/format.ts";
@@ -82,7 +84,10 @@ function failureTone({ dead }: ActivityBucket): Tone {
   return dead > 0 ? "bad" : "warn";
 }
 
-/** Stretches or shrinks `buckets` to `width` columns. A column that covers several gets the largest, so that spikes survive. */
+/**
+ * Stretches or shrinks `buckets` to `width` columns. A column that covers several gets the largest, so that spikes
+ * survive.
+ */
 function resample(buckets: ActivitySeries["buckets"], width: number, measure: Measure): (ActivityBucket | undefined)[] {
   if (buckets.length === 0) return [];
   return Array.from({ length: width }, (_, at) => {
@@ -92,7 +97,10 @@ function resample(buckets: ActivitySeries["buckets"], width: number, measure: Me
   });
 }
 
-/** Returns each line's spans, top line first. On the bottom line, zero is drawn as an underscore. Periods with no data are blank. */
+/**
+ * Returns each line's spans, top line first. On the bottom line, zero is drawn as an underscore. Periods with no data
+ * are blank.
+ */
 function barRows(
   buckets: readonly (ActivityBucket | undefined)[],
   rows: number,

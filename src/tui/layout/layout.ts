@@ -112,7 +112,9 @@ function connectionSpan({ connection, stats, statsAtMs, nowMs }: Model): Span {
   return state === "running" ? ["● live", "good"] : [`● ${state}`, "warn"];
 }
 
-/** The search and timer detail views add a temporary tab at the end. The queue and job views highlight the Queues tab. */
+/**
+ * The search and timer detail views add a temporary tab at the end. The queue and job views highlight the Queues tab.
+ */
 function viewTabs(model: Model, columns: number): Row {
   const current = model.view === "queue" || model.view === "job" ? "queues" : model.view;
   const tabs = visibleTabs(model).map(
@@ -134,7 +136,9 @@ function viewTabs(model: Model, columns: number): Row {
   return tabsRow(tabs, columns);
 }
 
-/** The status line: a text prompt, a connection problem, an action's result, a pause, or details of the selected row. */
+/**
+ * The status line: a text prompt, a connection problem, an action's result, a pause, or details of the selected row.
+ */
 function messageRow(model: Model): Row {
   const { overlay, connection, notice, zone, nowMs, timers } = model;
   if (overlay.kind === "filter") return row(["/", "accent"], [`${listFilter(model)}▏`, "strong"]);

@@ -74,7 +74,10 @@ function sortArrow(descending: boolean): string {
   return descending ? "▼" : "▲";
 }
 
-/** Computes column widths, dropping the least important columns on narrow terminals. Schedules get any space that IDs don't need. */
+/**
+ * Computes column widths, dropping the least important columns on narrow terminals. Schedules get any space that IDs
+ * don't need.
+ */
 function timerWidths(columns: number, shown: readonly TimerInfo[]): TimerWidths {
   const outcomeCount = columns >= 100 ? 20 : 10;
   const outcomes = columns >= 72 ? outcomeCount : 0;

@@ -1,6 +1,6 @@
 /**
- * Layout primitives, and compact formatting for numbers and times. A row is a list of text spans, each with a semantic tone that the screen
- * maps to a color.
+ * Layout primitives, and compact formatting for numbers and times. A row is a list of text spans, each with a semantic
+ * tone that the screen maps to a color.
  */
 
 import type { Times } from "../../api/dashboard/job-text.ts";
@@ -15,7 +15,10 @@ import type { ClickTarget, Model } from "../model/model.ts";
 /** A run of text with a single tone. */
 export type Span = readonly [text: string, tone: Tone];
 
-/** One line of the screen. `style` highlights the whole row, as a header (`bar`) or as the current selection (`selected`). */
+/**
+ * One line of the screen. `style` highlights the whole row, as a header (`bar`) or as the current selection
+ * (`selected`).
+ */
 export interface Row {
   readonly spans: readonly Span[];
   readonly style?: RowStyle;
@@ -37,7 +40,10 @@ export function cell(text: string, width: number, align: "left" | "right" = "lef
   return align === "right" ? padding + short : short + padding;
 }
 
-/** Pads or truncates a row to exactly `width` columns. Pass `isCovered` to omit the ellipsis when an overlay hides the rest. */
+/**
+ * Pads or truncates a row to exactly `width` columns. Pass `isCovered` to omit the ellipsis when an overlay hides the
+ * rest.
+ */
 export function fitRow(line: Row, width: number, { isCovered = false } = {}): Row {
   const spans: Span[] = [];
   const shorten = isCovered ? clip : cell;
@@ -55,7 +61,10 @@ export function fitRow(line: Row, width: number, { isCovered = false } = {}): Ro
   return { ...line, spans };
 }
 
-/** Replaces control characters. Also strips bidi isolates, which text shared with the web dashboard includes for browsers. */
+/**
+ * Replaces control characters. Also strips bidi isolates, which text shared with the web dashboard includes for
+ * browsers.
+ */
 function sanitize(text: string): string {
   return text.replace(/[\u2068\u2069]/g, "").replace(unsafeOnTerminal, "·");
 }
@@ -96,7 +105,10 @@ export interface TabLabel {
   readonly hit?: ClickTarget;
 }
 
-/** A row of clickable tabs. If they don't fit, the padding shrinks, and then the row scrolls to keep the active tab in view. */
+/**
+ * A row of clickable tabs. If they don't fit, the padding shrinks, and then the row scrolls to keep the active tab in
+ * view.
+ */
 export function tabsRow(tabs: readonly TabLabel[], columns: number): Row {
   const isTight = tabs.reduce((sum, { text }) => sum + displayWidth(text) + 2, 0) > columns;
   const labels = tabs.map(({ text, isActive }) => {

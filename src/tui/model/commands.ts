@@ -532,7 +532,9 @@ function pauseEntry(text: string): PaletteEntry | undefined {
   });
 }
 
-/** Parses a command such as `pause queue for:1h` or `limit queue concurrency:8`. Returns undefined for any other text. */
+/**
+ * Parses a command such as `pause queue for:1h` or `limit queue concurrency:8`. Returns undefined for any other text.
+ */
 function queueEntry(text: string): PaletteEntry | undefined {
   const commands = [
     ["pause queue", "for: until: reason:", confirmPause],
@@ -553,8 +555,8 @@ function queueEntry(text: string): PaletteEntry | undefined {
 }
 
 /**
- * Parses the `key:value` arguments that follow `name`. `keys` lists the allowed keys, and `run` receives their values. A key without a
- * value gets an empty string.
+ * Parses the `key:value` arguments that follow `name`. `keys` lists the allowed keys, and `run` receives their values.
+ * A key without a value gets an empty string.
  */
 function entryWithArgs(
   text: string,
@@ -584,7 +586,10 @@ function entryWithArgs(
   };
 }
 
-/** Returns the commands that match `text`: prefix matches first, then substring matches, then up to five queues and timers each. */
+/**
+ * Returns the commands that match `text`: prefix matches first, then substring matches, then up to five queues and
+ * timers each.
+ */
 export function paletteMatches(model: Model, text: string): readonly PaletteEntry[] {
   const selection = selectionEntry(text) ?? pauseEntry(text) ?? queueEntry(text);
   if (selection !== undefined) return [selection];

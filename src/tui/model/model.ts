@@ -43,7 +43,10 @@ export type ViewName =
 export type ConnectionState =
   | { readonly kind: "connecting" }
   | { readonly kind: "live" }
-  /** Reading from disk. `holder` is the PID that holds the data directory's lock, if any, or `unchecked` with `--offline`. */
+  /**
+   * Reading from disk. `holder` is the PID that holds the data directory's lock, if any, or `unchecked` with
+   * `--offline`.
+   */
   | { readonly kind: "files"; readonly holder: number | "unchecked" | undefined }
   | { readonly kind: "lost"; readonly sinceMs: number; readonly reason: string };
 
@@ -280,7 +283,10 @@ export type ClickTarget =
   | { readonly kind: "row"; readonly index: number }
   | { readonly kind: "key"; readonly key: string };
 
-/** An input to `update`. A key is either the character typed or a name such as `up`, `pagedown`, `enter`, `escape`, or `ctrl-c`. */
+/**
+ * An input to `update`. A key is either the character typed or a name such as `up`, `pagedown`, `enter`, `escape`, or
+ * `ctrl-c`.
+ */
 export type TuiEvent =
   | { readonly kind: "key"; readonly key: string }
   | { readonly kind: "hit"; readonly hit: ClickTarget }
@@ -351,8 +357,8 @@ export function tabAfter(model: Model, by: number): ViewName {
 }
 
 /**
- * Opens an overlay with the full error for the current timer, or the details of the selected search result. Does nothing if there's nothing
- * to show.
+ * Opens an overlay with the full error for the current timer, or the details of the selected search result. Does
+ * nothing if there's nothing to show.
  */
 export function showError(model: Model): Model {
   const { view, detail } = model;

@@ -1,4 +1,7 @@
-/** Key handling for the Overview, Queues, queue, and job views. Job actions come from `jobStateText`, as in the web dashboard. */
+/**
+ * Key handling for the Overview, Queues, queue, and job views. Job actions come from `jobStateText`, as in the web
+ * dashboard.
+ */
 
 import type { QueueView } from "../../api/contract/queue-schemas.ts";
 import { activityRanges } from "../../api/dashboard/activity-view.ts";
@@ -105,7 +108,9 @@ export function handleJobKey(model: Model, key: string, delta: number): UpdateRe
   return withoutEffects({ ...model, job: { ...job, scroll: Math.max(0, Math.min(maxScroll, job.scroll + delta)) } });
 }
 
-/** Returns the actions that `r` and `x` take on the selected job. Recurring timers have none outside the timer views. */
+/**
+ * Returns the actions that `r` and `x` take on the selected job. Recurring timers have none outside the timer views.
+ */
 export function selectedJobActions(model: Model): {
   readonly r?: JobAction | undefined;
   readonly x?: JobAction | undefined;
@@ -207,7 +212,10 @@ export function confirmPause(queue: QueueView, getArg: GetArg): Confirmation {
   };
 }
 
-/** Returns the confirmation for `limit queue`. The arguments replace all overrides, so an omitted limit reverts to its value in code. */
+/**
+ * Returns the confirmation for `limit queue`. The arguments replace all overrides, so an omitted limit reverts to its
+ * value in code.
+ */
 export function confirmLimits({ name, declared, limits: current }: QueueView, getArg: GetArg): Confirmation {
   const overrides = Object.entries(limitKeys).map(([key, limit]) => {
     const value = getArg(key) ?? null;

@@ -1,4 +1,7 @@
-/** Selection and navigation for the Overview, Queues, queue, and job views. Selections follow their item when a list is reordered. */
+/**
+ * Selection and navigation for the Overview, Queues, queue, and job views. Selections follow their item when a list is
+ * reordered.
+ */
 
 import { type JobRow, type JobState, jobStates } from "../../api/contract/job-views.ts";
 import type { QueueView } from "../../api/contract/queue-schemas.ts";

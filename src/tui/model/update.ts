@@ -1,6 +1,6 @@
 /**
- * `update` applies an event to the model, and `subscriptionsFor` returns the data that the current view needs. Both are pure, so the UI's
- * behavior can be tested without a terminal.
+ * `update` applies an event to the model, and `subscriptionsFor` returns the data that the current view needs. Both are
+ * pure, so the UI's behavior can be tested without a terminal.
  */
 
 import type { RuntimeStats } from "../../api/contract/results.ts";

@@ -1,4 +1,7 @@
-/** Every change in the operations table takes effect once, wherever the leader crashes and whatever happens before the resend. */
+/**
+ * Every change in the operations table takes effect once, wherever the leader crashes and whatever happens before the
+ * resend.
+ */
 
 import { rejects } from "node:assert/strict";
 import { equal, is, ok } from "uvu/assert";
@@ -146,7 +149,9 @@ class Leader extends ServiceRig {
     await this.rig.clock.settle();
   }
 
-  /** Makes the calls at once, and crashes after `entryCount` entries. Returns false if they had all finished by then. */
+  /**
+   * Makes the calls at once, and crashes after `entryCount` entries. Returns false if they had all finished by then.
+   */
   async crashDuring(calls: readonly (readonly [name: string, input: object])[], entryCount: number): Promise<boolean> {
     const { log, clock } = this.rig;
     log.isHeld = true;

@@ -31,7 +31,10 @@ async function rejectionOf(service: ServiceRig, input: Input): Promise<KronError
   return error as KronError;
 }
 
-/** Creates two report timers and jobs that are completed, dead or retrying. `sent` collects the payloads of successful jobs. */
+/**
+ * Creates two report timers and jobs that are completed, dead or retrying. `sent` collects the payloads of successful
+ * jobs.
+ */
 async function shop() {
   const service = new ServiceRig();
   const { rig } = service;

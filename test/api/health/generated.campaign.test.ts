@@ -1,6 +1,6 @@
 /**
- * Every workload, combined with every way of failing, on a virtual clock. An outage must be reported promptly, as one issue that lasts
- * until it's fixed. A healthy week must raise nothing critical.
+ * Every workload, combined with every way of failing, on a virtual clock. An outage must be reported promptly, as one
+ * issue that lasts until it's fixed. A healthy week must raise nothing critical.
  */
 
 import * as assert from "uvu/assert";
@@ -131,7 +131,8 @@ for (const workload of workloads) {
 
         // Snoozing may be deliberate, so it starts as a warning.
         const isReported = (issue: HealthIssue): boolean => fault === "snoozing" || isCritical(issue);
-        // One crash could have any cause, so there's no outage to report until the jobs have been allowed to start again.
+        // One crash could have any cause, so there's no outage to report until the jobs have been allowed to start
+        // again.
         const delayMs = fault === "crashing" ? (workload.restartDelayMs ?? 0) : 0;
         let hasBeenReported = false;
         for (let elapsedMs = 30_000; elapsedMs <= delayMs + 8 * minuteMs; elapsedMs += 30_000) {

@@ -1,4 +1,7 @@
-/** Raises and clears each health check on a virtual clock. The same scenarios run against `kron.health()` and against the dashboard. */
+/**
+ * Raises and clears each health check on a virtual clock. The same scenarios run against `kron.health()` and against
+ * the dashboard.
+ */
 
 import { once } from "node:events";
 import * as assert from "uvu/assert";
@@ -10,7 +13,9 @@ import type { VirtualClock } from "../../../src/testing.ts";
 export interface Lab {
   readonly kron: Kron;
   readonly clock: VirtualClock;
-  /** Asserts that exactly these issues are open, each written as `<severity> <kind> <subject>`, and returns the first. */
+  /**
+   * Asserts that exactly these issues are open, each written as `<severity> <kind> <subject>`, and returns the first.
+   */
   expect(...issues: readonly string[]): Promise<HealthIssue>;
 }
 

@@ -1,4 +1,7 @@
-/** Job dependencies, as an app sees them. The numbered tests are situations that BullMQ's users have reported with its flows. */
+/**
+ * Job dependencies, as an app sees them. The numbered tests are situations that BullMQ's users have reported with its
+ * flows.
+ */
 
 import assert from "node:assert/strict";
 import type { RunContext } from "../../../src/index.ts";

@@ -13,7 +13,10 @@ import { suite } from "../../support/suite.ts";
 
 const test = suite("systemd unit");
 
-/** Splits words like `extract_first_word`. With `hasCEscapes`, decodes C escapes; otherwise a backslash just escapes the next character. */
+/**
+ * Splits words like `extract_first_word`. With `hasCEscapes`, decodes C escapes; otherwise a backslash just escapes the
+ * next character.
+ */
 function splitWords(text: string, hasCEscapes: boolean): string[] {
   const found: string[] = [];
   let at = 0;

@@ -1,4 +1,7 @@
-/** Moves a deployment with `kron backup` and `kron restore`, in every direction among a directory, PostgreSQL, and a cluster. */
+/**
+ * Moves a deployment with `kron backup` and `kron restore`, in every direction among a directory, PostgreSQL, and a
+ * cluster.
+ */
 
 import { deepEqual, equal, match, ok } from "node:assert/strict";
 import { once } from "node:events";

@@ -150,7 +150,8 @@ test("shows progress on a pipe only with --progress, and never with --json", asy
   for (const extraArgs of [[], ["--json", "--progress"]]) {
     assert.is(kron(["journal", "verify", "--data-dir", dataDir, ...extraArgs]).stderr, "");
   }
-  // That command finishes before any progress would appear, so check the setting too. The test runner's stderr may be a terminal.
+  // That command finishes before any progress would appear, so check the setting too. The test runner's stderr may be a
+  // terminal.
   const { isTTY } = process.stderr;
   process.stderr.isTTY = false;
   const contexts = [{}, { progress: true }, { progress: true, json: true }].map((options) => createContext(options));

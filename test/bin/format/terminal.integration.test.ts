@@ -107,8 +107,8 @@ test("captures output written just before process.exit(), even if the app has fo
 });
 
 /**
- * Runs a command in a terminal whose output is stopped, as with Ctrl-S. Prints the command's PID and later its exit code, and closes the
- * terminal when stdin ends. Written in Python because Node.js can't open a pty.
+ * Runs a command in a terminal whose output is stopped, as with Ctrl-S. Prints the command's PID and later its exit
+ * code, and closes the terminal when stdin ends. Written in Python because Node.js can't open a pty.
  */
 const terminalProgram = `
 import os, pty, sys, termios, threading

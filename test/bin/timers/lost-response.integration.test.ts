@@ -1,4 +1,7 @@
-/** If the runtime exits during a write, the CLI falls back to the stored data. It must not apply a committed change a second time. */
+/**
+ * If the runtime exits during a write, the CLI falls back to the stored data. It must not apply a committed change a
+ * second time.
+ */
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

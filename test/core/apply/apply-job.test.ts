@@ -1,4 +1,6 @@
-/** How `apply` resolves races on a job. Each record here may have been planned before the previous record was applied. */
+/**
+ * How `apply` resolves races on a job. Each record here may have been planned before the previous record was applied.
+ */
 
 import * as assert from "uvu/assert";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
@@ -286,7 +288,10 @@ test("inherited options keep the payload, and don't overwrite a later edit", () 
   }
 });
 
-/** Runs and removes the job, and creates it again with the same due time. Returns the first job's key and the second job. */
+/**
+ * Runs and removes the job, and creates it again with the same due time. Returns the first job's key and the second
+ * job.
+ */
 function recreate(lab: JobLab): { key: string; timer: number } {
   const key = keyOf(lab.succeed(lab.start()));
   lab.do([Kind.TIMER_REMOVED, "a"]);

@@ -1,6 +1,7 @@
 /**
- * Model-based tests over random logs, both realistic and hostile. After every entry, the state must satisfy its invariants and agree with
- * an independent model of occurrences and runs. Replaying a log must produce the same digests.
+ * Model-based tests over random logs, both realistic and hostile. After every entry, the state must satisfy its
+ * invariants and agree with an independent model of occurrences and runs. Replaying a log must produce the same
+ * digests.
  */
 
 import { inspect } from "node:util";
@@ -176,7 +177,8 @@ class Model {
     const latest = this.#consumed.get(timerIndex) ?? 0;
     const number = timers.definition.get(timerIndex);
     const isRecurring = number !== 0 && !isOneShot(definitions.get(number));
-    // A later record in the same entry may have changed the definition, so the check only applies to single-record entries.
+    // A later record in the same entry may have changed the definition, so the check only applies to single-record
+    // entries.
     const isNew = isRecurring ? firstMs > latest : firstMs !== latest;
     this.#expect(isNew || !this.#isSingleRecordEntry, `occurrence ${firstMs} comes after ${latest}`);
     this.#consumed.set(timerIndex, Math.max(latest, lastMs));

@@ -17,7 +17,10 @@ interface Fixture {
   readonly lab: StateLab;
   readonly state: State;
   readonly timers: State["timers"];
-  /** Index of "a", an interval timer with a running, a retrying, and a waiting run. The evicted timer "gone" left an unused index. */
+  /**
+   * Index of "a", an interval timer with a running, a retrying, and a waiting run. The evicted timer "gone" left an
+   * unused index.
+   */
   readonly timerIndex: number;
   readonly running: Run;
   readonly retrying: Run;

@@ -1,6 +1,6 @@
 /**
- * A brute-force cron oracle. It visits every local minute in a range, maps each to its instants using the zone's offsets, and applies the
- * DST policy literally.
+ * A brute-force cron oracle. It visits every local minute in a range, maps each to its instants using the zone's
+ * offsets, and applies the DST policy literally.
  */
 
 import type { DstPolicy } from "../../../src/core/time/cron.ts";

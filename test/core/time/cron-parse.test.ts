@@ -109,7 +109,8 @@ test.slow("resolves H from the seed, within its range and step", () => {
 });
 
 test("parses stored expressions the same way as when they were accepted", () => {
-  // Never edit a line of readings.tsv. Definitions in existing journals depend on these results, even if cron-parser changes.
+  // Never edit a line of readings.tsv. Definitions in existing journals depend on these results, even if cron-parser
+  // changes.
   const lines = readFileSync(repositoryPath("test/golden/cron/readings.tsv"), "utf8").trimEnd().split("\n");
   assert.equal(lines.length, 91);
   for (const line of lines) {

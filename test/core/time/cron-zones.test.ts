@@ -14,7 +14,10 @@ const untilMs = Date.UTC(2038, 0, 1);
 /** The largest transition since 2015. Most are between 30 minutes and two hours. */
 const maxTransitionMs = 3 * hourMs;
 
-/** Counts the due times in [from, until), asserting that they increase, agree with `prev()`, and are at most `maxGapMs` apart. */
+/**
+ * Counts the due times in [from, until), asserting that they increase, agree with `prev()`, and are at most `maxGapMs`
+ * apart.
+ */
 function checkDueTimes(cron: Cron, zone: Zone, from: number, until: number, maxGapMs: number): number {
   const where = (at: number): string => `${cron.expression} in ${zone.name} at ${new Date(at).toISOString()}`;
   let count = 0;
@@ -29,7 +32,9 @@ function checkDueTimes(cron: Cron, zone: Zone, from: number, until: number, maxG
   return count;
 }
 
-/** Summarizes a zone's transitions in and around the test range. Zones with the same summary have the same due times. */
+/**
+ * Summarizes a zone's transitions in and around the test range. Zones with the same summary have the same due times.
+ */
 function transitionsOf(zone: Zone): string {
   const changes: string[] = [];
   let second = (fromMs - 100 * dayMs) / 1000;

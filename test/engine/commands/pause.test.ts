@@ -15,7 +15,10 @@ const timers = {
   once: { after: "1h" },
 } as const;
 
-/** Pauses one timer of each kind at midnight, resumes them at 9:00 the next day, and returns their run counts an hour later. */
+/**
+ * Pauses one timer of each kind at midnight, resumes them at 9:00 the next day, and returns their run counts an hour
+ * later.
+ */
 async function pauseOvernight(catchUp: boolean): Promise<{ readonly rig: EngineRig; readonly ran: string[] }> {
   const rig = new EngineRig();
   const { state } = rig.engine;

@@ -343,7 +343,8 @@ async function simulate(random: Seeded): Promise<void> {
   /** For each timer: the earliest true time of its first attempt, and the shortest gap between attempts. */
   const expectations = new Map<string, { earliestMs: number; gapMs: number }>();
   let isWrong = rig.clock.nowMs() !== startMs;
-  // A clock that's behind but later than every log entry is undetectable, so use only unset times until the log has seen the true time.
+  // A clock that's behind but later than every log entry is undetectable, so use only unset times until the log has
+  // seen the true time.
   let detectable: readonly string[] = unsetTimes;
   const oneTimeIds: string[] = [];
   await rig.clock.settle();

@@ -1,4 +1,7 @@
-/** How dependencies interact with time, batches, eviction, and retention. The lifecycle model covers the state changes themselves. */
+/**
+ * How dependencies interact with time, batches, eviction, and retention. The lifecycle model covers the state changes
+ * themselves.
+ */
 
 import { equal, is, ok } from "uvu/assert";
 import { defaultStateLimits } from "../../../src/core/state/state.ts";

@@ -24,7 +24,10 @@ interface Setup {
   readonly job?: object;
 }
 
-/** Starts an app on a backlog of jobs that take `workMs`, after showing the engine a 1 ms job and a 5 ms write. The log is left held. */
+/**
+ * Starts an app on a backlog of jobs that take `workMs`, after showing the engine a 1 ms job and a 5 ms write. The log
+ * is left held.
+ */
 async function startBacklog(workMs: number, setup: Setup = {}) {
   const rig = new EngineRig({ concurrency: 2 });
   const app = await RigApp.start(rig, setup.app ?? { concurrency: 2 });

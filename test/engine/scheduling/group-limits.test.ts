@@ -1,4 +1,7 @@
-/** `groupRate`, and pausing one group. The lifecycle model combines them with the other limits, in every deployment mode. */
+/**
+ * `groupRate`, and pausing one group. The lifecycle model combines them with the other limits, in every deployment
+ * mode.
+ */
 
 import { equal, is, ok } from "uvu/assert";
 import { GroupStarts } from "../../../src/core/state/group-starts.ts";

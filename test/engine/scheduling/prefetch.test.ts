@@ -38,8 +38,8 @@ interface JobSetup {
 }
 
 /**
- * Sets up two slots, a measured job duration of 1 ms, and a measured write time of 10 ms, then starts the first waiting jobs on `work`. The
- * log is held, so the test controls when further records commit.
+ * Sets up two slots, a measured job duration of 1 ms, and a measured write time of 10 ms, then starts the first waiting
+ * jobs on `work`. The log is held, so the test controls when further records commit.
  */
 async function rigWithJobs(workMs: number, setup: JobSetup = {}): Promise<{ rig: EngineRig; work: Work }> {
   const rig = new EngineRig({ concurrency: 2 });

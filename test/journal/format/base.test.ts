@@ -1,4 +1,7 @@
-/** Tests opening a journal from a snapshot: which segments are read, which are skipped, and which mismatches are rejected. */
+/**
+ * Tests opening a journal from a snapshot: which segments are read, which are skipped, and which mismatches are
+ * rejected.
+ */
 
 import { normalize } from "node:path";
 import { equal, instance, is, ok } from "uvu/assert";

@@ -211,7 +211,10 @@ test("doesn't mistake a zeroed or empty segment without a sync marker for an emp
   is(tryOpen(new Uint8Array(0)), "KRON_JOURNAL_CORRUPT");
 });
 
-/** Flips the bytes at `offsets` and reads from a snapshot at `index`. Returns the verdict, the last index, and the entry count. */
+/**
+ * Flips the bytes at `offsets` and reads from a snapshot at `index`. Returns the verdict, the last index, and the entry
+ * count.
+ */
 function readDamaged(frames: readonly Frame[], offsets: readonly number[], index: number, isNode = false): unknown[] {
   const bytes = segment(frames);
   for (const at of offsets) bytes[at] = (bytes[at] ?? 0) ^ 0x80;

@@ -1,9 +1,10 @@
 /**
- * Checks that old records are still readable and have the same effect. test/golden/journal/records holds a journal with every record kind
- * and target kind. Regenerate it with `KRON_WRITE_GOLDEN=1`, but only after appending to `entries`. Never change existing entries.
+ * Checks that old records are still readable and have the same effect. test/golden/journal/records holds a journal with
+ * every record kind and target kind. Regenerate it with `KRON_WRITE_GOLDEN=1`, but only after appending to `entries`.
+ * Never change existing entries.
  *
- * test/golden/formats describes the records and snapshots of each format version. Regenerating adds a missing description, but never
- * changes an existing one.
+ * test/golden/formats describes the records and snapshots of each format version. Regenerating adds a missing
+ * description, but never changes an existing one.
  */
 
 import { createHash } from "node:crypto";
@@ -383,7 +384,9 @@ function entriesOf(format: number): readonly Entry[] {
 
 const probes: readonly unknown[] = [-1, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 0.5, null, true, "text", [], {}];
 
-/** Records in `accepted` which probe values are valid at each position in `record`, and just past the end of each array. */
+/**
+ * Records in `accepted` which probe values are valid at each position in `record`, and just past the end of each array.
+ */
 function probe(record: LogRecord, format: number, accepted: Map<string, Set<number>>): void {
   const copy: unknown[] = structuredClone([...record]);
   const visit = (array: unknown[], path: string): void => {
@@ -413,7 +416,10 @@ function isAccepted(record: unknown, format: number): boolean {
   }
 }
 
-/** Describes a format as lines of text: each record's fields, the values they accept, and the state and snapshot after each example. */
+/**
+ * Describes a format as lines of text: each record's fields, the values they accept, and the state and snapshot after
+ * each example.
+ */
 async function describeFormat(format: number): Promise<string[]> {
   const lines = Object.entries(Kind).flatMap(([name, kind]) => {
     const fields = recordFields(kind, format)?.map(

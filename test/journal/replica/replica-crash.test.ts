@@ -1,6 +1,6 @@
 /**
- * Simulates power loss on a cluster node. However much of the last write reached the disk, recovery must find every earlier write plus a
- * prefix of the last one. Damage to a synced write must be rejected.
+ * Simulates power loss on a cluster node. However much of the last write reached the disk, recovery must find every
+ * earlier write plus a prefix of the last one. Damage to a synced write must be rejected.
  */
 
 import { equal, is, ok } from "uvu/assert";
@@ -39,7 +39,10 @@ function nextStep(model: Model, below: (limit: number) => number): Step {
   return { state: { term: stepTerm, vote, commit: commit + below(end - commit + 1) }, entries };
 }
 
-/** Lists the possible results of an interrupted write: nothing, only the hard state, or the hard state and a prefix of the entries. */
+/**
+ * Lists the possible results of an interrupted write: nothing, only the hard state, or the hard state and a prefix of
+ * the entries.
+ */
 function outcomes(model: Model, { state, entries }: Step): Model[] {
   const partial = Array.from({ length: entries.length + 2 }, (_, at) => model.after(state, entries, at - 1));
   return [model, ...partial];

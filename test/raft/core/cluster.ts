@@ -28,7 +28,9 @@ export const texts = (entries: readonly Entry[]): string[] =>
     .filter(({ type, data }) => type === "EntryNormal" && data.length > 0)
     .map(({ data }) => new TextDecoder().decode(data));
 
-/** Creates storage for a group of `voters`, with one uncommitted entry for each element of `terms`, starting at index 1. */
+/**
+ * Creates storage for a group of `voters`, with one uncommitted entry for each element of `terms`, starting at index 1.
+ */
 export function storageWith(
   voters: readonly number[],
   terms: readonly number[],

@@ -1,6 +1,7 @@
 /**
- * Bugs found in other Raft implementations, by number. Comments in the core cite the bug that a line prevents. Each has a test in
- * `test/raft` that cites its number, like `bug 5: …`. `known-bugs.test.ts` enforces that for all but `outsideCore`.
+ * Bugs found in other Raft implementations, by number. Comments in the core cite the bug that a line prevents. Each has
+ * a test in `test/raft` that cites its number, like `bug 5: …`. `known-bugs.test.ts` enforces that for all but
+ * `outsideCore`.
  */
 export const knownBugs: ReadonlyMap<number, string> = new Map([
   [1, "An earlier term's entry committed by counting replicas, as in figure 8 (LogCabin #44, async-raft #106)"],

@@ -1,4 +1,7 @@
-/** Log replication and commit rules. Titles cite sections of the Raft paper and dissertation, or bug numbers from known-bugs.ts. */
+/**
+ * Log replication and commit rules. Titles cite sections of the Raft paper and dissertation, or bug numbers from
+ * known-bugs.ts.
+ */
 
 import * as assert from "uvu/assert";
 import { isKronError } from "../../../src/primitives/errors.ts";

@@ -1,6 +1,6 @@
 /**
- * Text transcripts of cluster behavior. A transcript starts with a description, followed by commands prefixed with `> `. What each node did
- * is listed under each command. The commands are:
+ * Text transcripts of cluster behavior. A transcript starts with a description, followed by commands prefixed with
+ * `> `. What each node did is listed under each command. The commands are:
  *
  *   > cluster voters=1,2,3 learners=4 option=value …   Start a new cluster, with manual message delivery
  *   > elect 1                                          Elect a node without recording the election

@@ -1,6 +1,6 @@
 /**
- * Checks the transcripts in `test/golden/raft` against the core's behavior. After an intentional change, regenerate them with `node
- * dist/test/raft/core/transcripts.test.js write` and review the diff before committing.
+ * Checks the transcripts in `test/golden/raft` against the core's behavior. After an intentional change, regenerate
+ * them with `node dist/test/raft/core/transcripts.test.js write` and review the diff before committing.
  */
 
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";

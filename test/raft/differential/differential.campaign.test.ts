@@ -1,6 +1,7 @@
 /**
- * Runs our core and a reference implementation through the same elections, proposals, partitions, restarts, and transfers. After each step,
- * both must have the same terms, votes, leaders, and logs. `KRON_SEED=n` replays one history, and `KRON_ROUNDS=n` sets how many to run.
+ * Runs our core and a reference implementation through the same elections, proposals, partitions, restarts, and
+ * transfers. After each step, both must have the same terms, votes, leaders, and logs. `KRON_SEED=n` replays one
+ * history, and `KRON_ROUNDS=n` sets how many to run.
  */
 
 import * as assert from "uvu/assert";
@@ -132,7 +133,8 @@ class ClusterPair {
     const theirs = this.#ids.map((id) => this.#theirView(id)).join("\n");
     if (ours !== theirs) assert.is(ours, theirs, this.#formatHistory());
     for (const id of this.#ids) {
-      // Ours also learns the commit index from vote requests. The etcd version that the reference was ported from doesn't.
+      // Ours also learns the commit index from vote requests. The etcd version that the reference was ported from
+      // doesn't.
       const { committed } = this.#theirs.get(id).node.raft.raftLog;
       const { commit } = this.#ours.get(id).node.status();
       if (commit < committed)

@@ -1,7 +1,7 @@
 /**
- * Loads the reference implementation: the core of `@coaty/consensus.raft` (Apache-2.0), a third-party port of etcd-io/raft. We download it
- * at test time instead of depending on it, because the package pulls in a database and a messaging framework. Its core only needs two
- * stubs.
+ * Loads the reference implementation: the core of `@coaty/consensus.raft` (Apache-2.0), a third-party port of
+ * etcd-io/raft. We download it at test time instead of depending on it, because the package pulls in a database and a
+ * messaging framework. Its core only needs two stubs.
  */
 
 import { execFileSync } from "node:child_process";

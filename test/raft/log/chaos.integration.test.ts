@@ -1,6 +1,6 @@
 /**
- * Randomly crashes nodes (losing unsynced writes), cuts links, and transfers leadership. Committed entries must never change, and all nodes
- * must converge on a log that has every acknowledged entry.
+ * Randomly crashes nodes (losing unsynced writes), cuts links, and transfers leadership. Committed entries must never
+ * change, and all nodes must converge on a log that has every acknowledged entry.
  */
 
 import { ok } from "uvu/assert";

@@ -52,7 +52,10 @@ test("the only remaining voter leads even with a skewed clock", async () => {
   await rig.until(() => rig.hasLeader && rig.leader.id === 3, "node 3 leads", 10_000);
 });
 
-/** Cuts the power, then boots one node for each entry of `offsetsMs`, with its clock off by that much. The others stay down. */
+/**
+ * Cuts the power, then boots one node for each entry of `offsetsMs`, with its clock off by that much. The others stay
+ * down.
+ */
 async function powerCycle(rig: ClusterRig, offsetsMs: ReadonlyMap<number, number>): Promise<void> {
   rig.logTimeMs = rig.clock.nowMs();
   for (const node of rig.nodes) if (node.isUp) node.crash();

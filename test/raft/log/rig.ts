@@ -1,6 +1,6 @@
 /**
- * A deterministic in-process cluster, with the real replicated log and real journals on simulated disks, a fake clock, and a network that
- * can be partitioned. Time advances only in `run`.
+ * A deterministic in-process cluster, with the real replicated log and real journals on simulated disks, a fake clock,
+ * and a network that can be partitioned. Time advances only in `run`.
  */
 
 import { equal, ok } from "uvu/assert";

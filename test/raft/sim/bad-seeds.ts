@@ -1,6 +1,7 @@
 /**
- * Seeds that once found a bug. They run as regression tests, although changes to the core or the simulator may since have altered the
- * history they produce. They run in an "orderly" world, so a seed from `npm run sim` needs its own test in sim.test.ts.
+ * Seeds that once found a bug. They run as regression tests, although changes to the core or the simulator may since
+ * have altered the history they produce. They run in an "orderly" world, so a seed from `npm run sim` needs its own
+ * test in sim.test.ts.
  */
 export const badSeeds: readonly { readonly seed: number; readonly steps: number; readonly found: string }[] = [
   { seed: 1418, steps: 2_000, found: "a leader never learned the result of sending a snapshot" },

@@ -16,7 +16,10 @@ interface Read extends Write {
   index?: number;
 }
 
-/** Simulates concurrent clients and checks linearizability: a read sees every acknowledged write and never goes backward. */
+/**
+ * Simulates concurrent clients and checks linearizability: a read sees every acknowledged write and never goes
+ * backward.
+ */
 export class Client {
   #count = 0;
   readonly #writes = new Map<number, Write>();

@@ -1,6 +1,7 @@
 /**
- * Simulates nodes that lose their log and state but keep their vote. They recover as in `src/cluster/replace-state.ts`: the leader confirms
- * its leadership with a quorum and reports its last index, and the node restarts from a snapshot that reaches at least that far.
+ * Simulates nodes that lose their log and state but keep their vote. They recover as in `src/cluster/replace-state.ts`:
+ * the leader confirms its leadership with a quorum and reports its last index, and the node restarts from a snapshot
+ * that reaches at least that far.
  */
 
 import type { ReadState } from "../../../src/raft/core/message.ts";
@@ -12,7 +13,10 @@ const retryIntervalMs = 300;
 /** Longer than a client's read context, so the two can be told apart. */
 const contextBytes = 4;
 
-/** A node waiting for a snapshot. Responses meant for an earlier incarnation are ignored, since it has acknowledged more entries since. */
+/**
+ * A node waiting for a snapshot. Responses meant for an earlier incarnation are ignored, since it has acknowledged more
+ * entries since.
+ */
 interface Damaged {
   readonly node: SimNode;
   readonly incarnation: number;

@@ -9,8 +9,9 @@ type Write =
   | { readonly kind: "snapshot"; readonly snapshot: Snapshot };
 
 /**
- * A disk that loses unsynced data. The running node always reads its own writes. A crash keeps everything synced, plus what a real disk
- * might: a prefix of the log writes, possibly ending in a torn one, and an independent prefix of the hard state writes.
+ * A disk that loses unsynced data. The running node always reads its own writes. A crash keeps everything synced, plus
+ * what a real disk might: a prefix of the log writes, possibly ending in a torn one, and an independent prefix of the
+ * hard state writes.
  */
 export class SimDisk {
   /** What the running node sees. */

@@ -1,6 +1,7 @@
 /**
- * Checks Raft's safety properties (figure 3 in the paper) across all simulated nodes: at most one leader and one vote per term, matching
- * logs, committed entries that stay on a quorum's disks and in every later leader's log, and identical applied entries.
+ * Checks Raft's safety properties (figure 3 in the paper) across all simulated nodes: at most one leader and one vote
+ * per term, matching logs, committed entries that stay on a quorum's disks and in every later leader's log, and
+ * identical applied entries.
  */
 
 import type { ConfState, Entry, HardState } from "../../../src/raft/core/entry.ts";
@@ -94,8 +95,8 @@ export class InvariantChecker {
     if (type !== "MsgAppResp" && type !== "MsgVoteResp") return;
     if (disk.durableTerm < term)
       throw new InvariantViolation(`Node ${id} responded in term ${term} before persisting it`);
-    // A response from an earlier term may be released by the same write that overwrites its entries. It's late, but it was true at the
-    // time.
+    // A response from an earlier term may be released by the same write that overwrites its entries. It's late, but it
+    // was true at the time.
     if (reject || term < disk.durableTerm) return;
     if (type === "MsgAppResp" && disk.durableIndex < index)
       throw new InvariantViolation(`Node ${id} acknowledged entry ${index} before persisting it`);

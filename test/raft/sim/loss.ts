@@ -1,6 +1,6 @@
 /**
- * Liveness checks for a healthy cluster that loses its leader, or transfers leadership to a suspended node. A quorum remains, so it must
- * accept writes again, however slow its disks are.
+ * Liveness checks for a healthy cluster that loses its leader, or transfers leadership to a suspended node. A quorum
+ * remains, so it must accept writes again, however slow its disks are.
  */
 
 import { MemoryStorage } from "../memory-storage.ts";
@@ -47,8 +47,8 @@ function expectLeader(world: World, lost: SimNode | undefined, description: stri
 }
 
 /**
- * Starts a membership change and crashes the leader soon after, while dropping some messages. The leader restarts unless a quorum remains
- * under both configurations, so an election is always possible.
+ * Starts a membership change and crashes the leader soon after, while dropping some messages. The leader restarts
+ * unless a quorum remains under both configurations, so an election is always possible.
  */
 export function loseLeaderInChange(world: World): void {
   const { seeded, timeline, client, network, nodes } = world;
@@ -94,7 +94,10 @@ export function loseLeaderInChange(world: World): void {
   expectLeader(world, isPermanent ? leader : undefined, `during ${type} ${nodeId}`);
 }
 
-/** Waits for the cluster to be idle and returns its leader, or undefined on timeout or if there are fewer than `minVoters` voters. */
+/**
+ * Waits for the cluster to be idle and returns its leader, or undefined on timeout or if there are fewer than
+ * `minVoters` voters.
+ */
 function waitForIdleLeader(world: World, minVoters = 3): SimNode | undefined {
   const deadlineMs = world.timeline.nowMs + failoverTimeoutMs;
   for (; world.timeline.nowMs < deadlineMs; world.step()) {

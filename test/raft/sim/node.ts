@@ -164,7 +164,10 @@ export class SimNode implements ObservedNode {
     }
   }
 
-  /** Writes all queued appends with one sync. As in `ClusterNode`, the sync is skipped if there's no new term, vote, entry, or snapshot. */
+  /**
+   * Writes all queued appends with one sync. As in `ClusterNode`, the sync is skipped if there's no new term, vote,
+   * entry, or snapshot.
+   */
   #appendNext(): void {
     const batch = this.#appends.length;
     if (batch === 0) return;

@@ -3,8 +3,8 @@
  *
  *   npm run sim -- [--seed N] [--seeds N] [--steps M] [--damage]
  *
- * `--seed` alone runs that seed twice and compares the traces. `--seeds` runs that many consecutive seeds, starting at `--seed` or a random
- * one. With `--damage`, nodes lose everything on disk except their vote.
+ * `--seed` alone runs that seed twice and compares the traces. `--seeds` runs that many consecutive seeds, starting at
+ * `--seed` or a random one. With `--damage`, nodes lose everything on disk except their vote.
  */
 
 import { parseArgs } from "node:util";
@@ -51,7 +51,8 @@ const { acknowledged, servedReads, entries } = totals;
 console.log(
   `${totals.steps} steps, ${entries} entries, ${acknowledged} writes, ${servedReads} reads, ${seconds.toFixed(1)} s`,
 );
-// Guard against a vacuous pass: require an average of one acknowledged write per cluster, and at least one checked read.
+// Guard against a vacuous pass: require an average of one acknowledged write per cluster, and at least one checked
+// read.
 const isEnough = acknowledged > 0 && servedReads > 0 && acknowledged >= count - failed;
 if (failed > 0) console.log(`FAILED: ${failed} seeds`);
 else console.log(isEnough ? "no violations found" : "FAILED: too few operations completed");

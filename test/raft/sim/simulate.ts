@@ -14,14 +14,14 @@ export interface Report {
 }
 
 /**
- * How long a healthy cluster gets to converge, in simulated time. It allows for many elections: without pre-votes, most are started by
- * nodes that can't win, and failed elections back off up to fourfold.
+ * How long a healthy cluster gets to converge, in simulated time. It allows for many elections: without pre-votes, most
+ * are started by nodes that can't win, and failed elections back off up to fourfold.
  */
 const convergenceMs = 240_000;
 
 /**
- * Runs a cluster under faults for `steps` steps, then without faults until it converges, and then may lose a node or crash the leader.
- * Throws if an invariant is violated.
+ * Runs a cluster under faults for `steps` steps, then without faults until it converges, and then may lose a node or
+ * crash the leader. Throws if an invariant is violated.
  */
 export function simulate(seed: number, steps: number, kind: WorldKind = "usual"): Report {
   const world = new World(seed, kind);
@@ -71,7 +71,10 @@ function converge(world: World): void {
   }
 }
 
-/** Whether all members follow one leader and have applied the same entries. Also stops removed nodes in an "orderly" world. */
+/**
+ * Whether all members follow one leader and have applied the same entries. Also stops removed nodes in an "orderly"
+ * world.
+ */
 function hasConverged(world: World): boolean {
   const leader = world.leader();
   if (leader === undefined) {

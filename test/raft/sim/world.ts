@@ -1,6 +1,7 @@
 /**
- * A deterministic in-process cluster: Raft cores driven through `Ready`, on simulated disks, clocks, and a faulty network. Invariants are
- * checked at every step, and clients check their responses. Finally, the faults stop, and the cluster must converge and accept requests.
+ * A deterministic in-process cluster: Raft cores driven through `Ready`, on simulated disks, clocks, and a faulty
+ * network. Invariants are checked at every step, and clients check their responses. Finally, the faults stop, and the
+ * cluster must converge and accept requests.
  */
 
 import { isKronError } from "../../../src/primitives/errors.ts";

@@ -1,4 +1,7 @@
-/** Tests the transport over real sockets, including rejected connections and interrupted, corrupt, or truncated snapshot transfers. */
+/**
+ * Tests the transport over real sockets, including rejected connections and interrupted, corrupt, or truncated snapshot
+ * transfers.
+ */
 
 import { rejects } from "node:assert/strict";
 import { createHash } from "node:crypto";

@@ -22,8 +22,8 @@ const count = 6_000;
 test.after(removeDirectories);
 
 /**
- * Attaches two instances to a leader that creates timers and is killed before it has sent all the events. One instance becomes the leader
- * and the other attaches to it. Both must emit every event exactly once.
+ * Attaches two instances to a leader that creates timers and is killed before it has sent all the events. One instance
+ * becomes the leader and the other attaches to it. Both must emit every event exactly once.
  */
 async function checkEventsDelivered(
   options: KronOptions,
@@ -59,8 +59,8 @@ async function checkEventsDelivered(
 }
 
 /**
- * Suspends the leader just as a job finishes in `kron`, then kills it. Asserts that the job isn't repeated after `restart` provides a new
- * leader.
+ * Suspends the leader just as a job finishes in `kron`, then kills it. Asserts that the job isn't repeated after
+ * `restart` provides a new leader.
  */
 async function checkNotRepeated(kron: Kron, leader: ChildProcess, restart: () => Promise<unknown>): Promise<void> {
   let startCount = 0;

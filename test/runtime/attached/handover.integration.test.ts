@@ -31,8 +31,8 @@ class LongRun {
 }
 
 /**
- * Attaches to the leader as a standby. Each instance's `start` must be called from a different call site, or Kron treats it as a hot
- * reload.
+ * Attaches to the leader as a standby. Each instance's `start` must be called from a different call site, or Kron
+ * treats it as a hot reload.
  */
 async function attachAsStandby(start: (options?: { attach: boolean }) => Promise<void>): Promise<void> {
   is(await codeOf(() => start()), "KRON_DIR_LOCKED");
@@ -153,7 +153,8 @@ test("a leader that starts after a crash doesn't interrupt runs in attached apps
 });
 
 /**
- * Has `worker` finish a job while the leader is suspended, then kills the leader. Returns a getter for how many times the job has started.
+ * Has `worker` finish a job while the leader is suspended, then kills the leader. Returns a getter for how many times
+ * the job has started.
  */
 async function finishUnrecorded(
   leader: LiveProcess,

@@ -368,7 +368,9 @@ test("retries schedule() after a lost response, and creates only one run", async
   proxy.close();
 });
 
-/** Makes a call from an attached app and loses its response. The leader runs `interfere` before the call can be resent. */
+/**
+ * Makes a call from an attached app and loses its response. The leader runs `interfere` before the call can be resent.
+ */
 async function loseResponse(call: (attached: Kron) => Promise<unknown>, interfere: (leader: Kron) => Promise<unknown>) {
   const dataDir = scratchDirectory();
   const leader = createKron(dataDir);
@@ -546,7 +548,10 @@ async function startPair(): Promise<{ leader: Kron; attached: Kron; dataDir: str
   return { leader, attached: await attach(dataDir), dataDir };
 }
 
-/** Proxies the leader's socket. After `cutOnce`, it closes the connection instead of forwarding the leader's next message. */
+/**
+ * Proxies the leader's socket. After `cutOnce`, it closes the connection instead of forwarding the leader's next
+ * message.
+ */
 async function proxySocket(dataDir: string) {
   const [path, realPath] = ["kron.sock", "behind.sock"].map((name) => join(dataDir, name)) as [string, string];
   renameSync(path, realPath);

@@ -20,8 +20,8 @@ const appPath = fileURLToPath(new URL("../remote-app.js", import.meta.url));
 test.after(removeDirectories);
 
 /**
- * Starts an app whose process `kron` can't inspect. Asserts that it keeps a run while it's CPU-bound for longer than its lease, and loses
- * one while it's suspended.
+ * Starts an app whose process `kron` can't inspect. Asserts that it keeps a run while it's CPU-bound for longer than
+ * its lease, and loses one while it's suspended.
  */
 async function checkBusyVersusSuspended(kron: Kron, options: KronOptions, start: object): Promise<void> {
   const args = [appPath, JSON.stringify(options), JSON.stringify(start)];

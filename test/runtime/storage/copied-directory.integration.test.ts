@@ -39,7 +39,10 @@ function createApp(options: KronOptions) {
   return kron;
 }
 
-/** Starts a runtime and lets a job die. Returns each undelivered notification's failure count, and each timer's heartbeat. */
+/**
+ * Starts a runtime and lets a job die. Returns each undelivered notification's failure count, and each timer's
+ * heartbeat.
+ */
 async function hooksAfterFailure(kron: ReturnType<typeof createApp>) {
   await kron.start();
   await (await kron.enqueue("import")).finished();

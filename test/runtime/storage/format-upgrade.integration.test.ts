@@ -1,4 +1,7 @@
-/** Runs this version of Kron alongside the next: when the data format is upgraded, and how this version rejects upgraded data. */
+/**
+ * Runs this version of Kron alongside the next: when the data format is upgraded, and how this version rejects upgraded
+ * data.
+ */
 
 import { deepEqual, equal, match, rejects } from "node:assert/strict";
 import { appendFileSync, chmodSync, readdirSync, readFileSync, rmSync } from "node:fs";
@@ -22,7 +25,10 @@ const stores = new Stores(test);
 const next = await importNext<typeof Package>("index.js");
 const versionError = { code: "KRON_DATA_VERSION", hint: /a newer version of Kron wrote it/ };
 
-/** Starts the next version on this version's data. `wake` resolves once its engine has woken up and committed any pending decisions. */
+/**
+ * Starts the next version on this version's data. `wake` resolves once its engine has woken up and committed any
+ * pending decisions.
+ */
 async function startNext(options: Package.KronOptions) {
   const previous = new Kron({ ...options, logger: quiet });
   await previous.start();

@@ -1,7 +1,7 @@
 /**
- * Runs Kron for Python's `Client` and `Worker` against our server. The package is published as source and takes minutes to compile
- * (`python3 -m pip wheel --no-deps kron-scheduler==0.1.1`), so we use it only if pip has a cached wheel. Otherwise we use a stand-in that
- * sends the same requests.
+ * Runs Kron for Python's `Client` and `Worker` against our server. The package is published as source and takes minutes
+ * to compile (`python3 -m pip wheel --no-deps kron-scheduler==0.1.1`), so we use it only if pip has a cached wheel.
+ * Otherwise we use a stand-in that sends the same requests.
  */
 
 import { execFile } from "node:child_process";

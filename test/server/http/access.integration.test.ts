@@ -1,4 +1,6 @@
-/** Calls every route with every kind of token. The expected roles are deliberately restated here rather than imported. */
+/**
+ * Calls every route with every kind of token. The expected roles are deliberately restated here rather than imported.
+ */
 
 import { request } from "node:http";
 import * as assert from "uvu/assert";
@@ -11,8 +13,8 @@ import { openTestApi } from "./test-api.ts";
 const test = suite("HTTP access control");
 
 /**
- * Routes that don't follow the default of `reader` for GET and `operator` for everything else. Tenant tokens are also accepted, except on
- * `server` routes and `listTenants`.
+ * Routes that don't follow the default of `reader` for GET and `operator` for everything else. Tenant tokens are also
+ * accepted, except on `server` routes and `listTenants`.
  */
 const exceptions: Readonly<Record<string, Role | "server" | "anyone">> = {
   registerWorker: "worker",

@@ -280,7 +280,8 @@ test("rejects an oversized Content-Length before the body arrives", async () => 
 
 test("rejects a chunked body once it exceeds the limit", async () => {
   const full = `${maxPayloadBodyBytes.toString(16)}\r\n${"x".repeat(maxPayloadBodyBytes)}\r\n`;
-  // Send exactly one extra byte. A client that keeps writing could see the connection close before it reads the response.
+  // Send exactly one extra byte. A client that keeps writing could see the connection close before it reads the
+  // response.
   const response = await raw(`POST /v1/timers HTTP/1.1\r\n${head}transfer-encoding: chunked\r\n\r\n${full}1\r\nx\r\n`);
   assert.match(response, /^HTTP\/1\.1 413 .*"the body is too large"/s);
 });

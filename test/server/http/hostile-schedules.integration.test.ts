@@ -1,4 +1,6 @@
-/** Expensive schedules and filters. Each must get a response, and a long time zone scan must not block other callers. */
+/**
+ * Expensive schedules and filters. Each must get a response, and a long time zone scan must not block other callers.
+ */
 
 import * as assert from "uvu/assert";
 import { suite } from "../../support/suite.ts";

@@ -132,7 +132,10 @@ test("a poll can wait while the previous response is still being written", async
   assert.match(text, /"timer":"behind"/);
 });
 
-/** Starts a second server on the same API. Setting `token.now` overrides every request's token, to simulate a revoked or changed token. */
+/**
+ * Starts a second server on the same API. Setting `token.now` overrides every request's token, to simulate a revoked or
+ * changed token.
+ */
 async function startWithMutableToken(api = rig.api) {
   const clock = new VirtualClock();
   const token = { now: undefined as string | undefined, checks: 0 };

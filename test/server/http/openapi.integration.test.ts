@@ -1,4 +1,7 @@
-/** Checks the server against its own OpenAPI document, by generating requests from the document and validating the responses. */
+/**
+ * Checks the server against its own OpenAPI document, by generating requests from the document and validating the
+ * responses.
+ */
 
 import { readFileSync } from "node:fs";
 import { Ajv, type ValidateFunction } from "ajv";

@@ -1,4 +1,7 @@
-/** Generates values from a JSON Schema. Some constraints, such as string lengths, aren't enforced, so a value may be invalid. */
+/**
+ * Generates values from a JSON Schema. Some constraints, such as string lengths, aren't enforced, so a value may be
+ * invalid.
+ */
 
 import { fc } from "../../support/fast-check.ts";
 

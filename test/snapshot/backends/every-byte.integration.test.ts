@@ -1,6 +1,7 @@
 /**
- * Damages each byte of a data directory in turn, with snapshots at various indexes. Startup, reading, and repair may lose only a damaged
- * entry that no snapshot covers, plus the entries after it. Runs of identical bytes are sampled, as are the rest without `--all`.
+ * Damages each byte of a data directory in turn, with snapshots at various indexes. Startup, reading, and repair may
+ * lose only a damaged entry that no snapshot covers, plus the entries after it. Runs of identical bytes are sampled, as
+ * are the rest without `--all`.
  */
 
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
@@ -83,7 +84,10 @@ function flipped(disk: SimDisk, path: string, byteOffset: number): SimDisk {
 const filesOf = (disk: SimDisk): unknown => disk.paths().map((path) => [path, disk.contents(path)]);
 const digests = [...entries, later].map((_, count) => digest(stateOf(entries.slice(0, count))));
 
-/** Checks that reading, repair, and startup all retain the first `count` entries. Returns the kinds of notices reported at startup. */
+/**
+ * Checks that reading, repair, and startup all retain the first `count` entries. Returns the kinds of notices reported
+ * at startup.
+ */
 async function checkRecovered(disk: SimDisk, count: number, label: string): Promise<string[]> {
   const isComplete = count === entries.length;
   const { state, snapshot, journalResult } = await readDirectory(directory, disk, clock);

@@ -5,7 +5,9 @@ import { suite } from "../../support/suite.ts";
 const test = suite("snapshot/read-window");
 const pageBytes = 4_096;
 
-/** Creates a file of `pages` pages, each filled with its page number, and records the position and size of every read. */
+/**
+ * Creates a file of `pages` pages, each filled with its page number, and records the position and size of every read.
+ */
 function createFile(pages: number, extraBytes = 0) {
   const reads: [position: number, bytes: number][] = [];
   const content = new Uint8Array(pages * pageBytes + extraBytes);

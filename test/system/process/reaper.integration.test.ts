@@ -1,4 +1,7 @@
-/** Checks, with real processes, that no child outlives its parent. The tests kill the parent in each phase, and the reaper too. */
+/**
+ * Checks, with real processes, that no child outlives its parent. The tests kill the parent in each phase, and the
+ * reaper too.
+ */
 
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
