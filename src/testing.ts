@@ -201,7 +201,7 @@ function gatesOpenAtMs(delayedBy: string | undefined, nowMs: number): number {
     if (window !== undefined) return nowMs + parseDuration(window, "rate");
 
     const [, end] = /^group .* is paused until (\S+Z)/.exec(reason) ?? [];
-    return end === undefined ? 0 : Date.parse(end);
+    return end === undefined ? 0 : parseInstant(end, "until");
   });
   return Math.min(...timesMs);
 }
