@@ -1,11 +1,11 @@
 /**
- * Preloaded into a supervised app, including its threads and forks. It makes servers listen on the supervisor's sockets, reports when the
- * app is listening or has finished loading, drains its servers when a new process replaces it, and holds back SIGTERM while runs finish.
- * See `app-channel.ts` for the protocol.
+ * Preloaded into a supervised app, including its threads and forks. It makes servers listen on the supervisor's
+ * sockets, reports when the app is listening or has finished loading, drains its servers when a new process replaces
+ * it, and holds back SIGTERM while runs finish. See `app-channel.ts` for the protocol.
  *
- * We hook `_listen2`, which receives the normalized `listen()` arguments, and whose name Node preserves for code that wraps it. We don't
- * use `node:cluster`: its workers can't lead a process group, an app that uses it too wouldn't be the primary, and connections would pass
- * through the supervisor.
+ * We hook `_listen2`, which receives the normalized `listen()` arguments, and whose name Node preserves for code that
+ * wraps it. We don't use `node:cluster`: its workers can't lead a process group, an app that uses it too wouldn't be
+ * the primary, and connections would pass through the supervisor.
  */
 
 import type { Server as HttpServer, IncomingMessage, ServerResponse } from "node:http";
@@ -53,7 +53,10 @@ const supervisionVariable = "KRON_SUPERVISED";
 /** Identifies the pipes to the supervisor, so that the app's forks can recognize them. */
 const outputVariable = "KRON_APP_OUTPUT";
 const loadedEvent = Symbol.for("kron.loaded");
-/** While draining, idle connections are closed after this long. A request that arrives sooner gets a `connection: close` response. */
+/**
+ * While draining, idle connections are closed after this long. A request that arrives sooner gets a `connection: close`
+ * response.
+ */
 const idleMs = 1_000;
 const idleCheckIntervalMs = 1_000;
 const maxBusyMs = 100;
@@ -107,7 +110,10 @@ class Connection {
     }
   }
 
-  /** Requests a socket, and blocks until the supervisor has bound it. Returns undefined if the app has to bind it itself. */
+  /**
+   * Requests a socket, and blocks until the supervisor has bound it. Returns undefined if the app has to bind it
+   * itself.
+   */
   bind(binding: Binding): Partial<AddressInfo> | undefined {
     this.send({ kron: "bind", binding });
 
@@ -162,16 +168,19 @@ if (mayBeMain) {
 
 if (isMainThread) makeOutputBlocking();
 
-/** Returns the connection that this thread uses to report readiness and signals. Each shared socket has a connection of its own. */
+/**
+ * Returns the connection that this thread uses to report readiness and signals. Each shared socket has a connection of
+ * its own.
+ */
 function getStateConnection(): Connection {
   stateConnection ??= new Connection();
   return stateConnection;
 }
 
 /**
- * Node writes to pipes asynchronously, and `process.exit()` discards pending writes. We make writes to the supervisor blocking, which is
- * safe because it always reads. The app's forks do the same, because they share these pipes, and Node changes the mode for both processes
- * when it opens them.
+ * Node writes to pipes asynchronously, and `process.exit()` discards pending writes. We make writes to the supervisor
+ * blocking, which is safe because it always reads. The app's forks do the same, because they share these pipes, and
+ * Node changes the mode for both processes when it opens them.
  */
 function makeOutputBlocking(): void {
   const supervisorPipes = process.env[outputVariable]?.split(" ") ?? [];
@@ -240,14 +249,15 @@ function reportWhenIdle(): void {
 interface DelayedSigterm {
   hold(): void;
   /**
-   * Keeps the process alive until the signal arrives. With its servers closed, it would otherwise exit before its listeners were called.
+   * Keeps the process alive until the signal arrives. With its servers closed, it would otherwise exit before its
+   * listeners were called.
    */
   keepAlive(): void;
 }
 
 /**
- * systemd sends SIGTERM to every process in a service, but the app has to finish its runs first. We therefore let the supervisor decide
- * when the app sees the signal. This takes effect when the app loads Kron, or on `hold`.
+ * systemd sends SIGTERM to every process in a service, but the app has to finish its runs first. We therefore let the
+ * supervisor decide when the app sees the signal. This takes effect when the app loads Kron, or on `hold`.
  */
 function delaySigterm(): DelayedSigterm {
   let phase: "before" | "holding" | "signalled" | "after" = "before";
@@ -340,7 +350,10 @@ function sessionsOf(server: NetServer): ReadonlySet<Http2Session> {
   return sessions;
 }
 
-/** The socket arrives asynchronously. Until then the server gets a placeholder handle, so that it behaves as if it were listening. */
+/**
+ * The socket arrives asynchronously. Until then the server gets a placeholder handle, so that it behaves as if it were
+ * listening.
+ */
 function listenOnShared(
   server: Server,
   connection: Connection,
@@ -392,8 +405,8 @@ interface ConnectRequest {
 }
 
 /**
- * The OS refuses connections to a new socket until the app is listening on it, so we delay the app's outgoing connections until the
- * returned function is called.
+ * The OS refuses connections to a new socket until the app is listening on it, so we delay the app's outgoing
+ * connections until the returned function is called.
  */
 function holdConnects(): () => void {
   const { prototype } = net.Socket;
@@ -452,7 +465,7 @@ function drainServer(server: NetServer, sessions: ReadonlySet<Http2Session>): Pr
   server.prependListener("request", (request?: IncomingMessage, response?: ServerResponse) => {
     if (request?.httpVersionMajor === 1) response?.setHeader("connection", "close");
   });
-  // Mark the responses in progress too. Otherwise clients would send another request on a connection that's about to close.
+  // Mark the responses in progress too. Otherwise clients would reuse a connection that's about to close.
   for (const { server: handleServer, _httpMessage: response } of activeHandles()) {
     if (handleServer === server && response?.headersSent === false) response.setHeader("connection", "close");
   }

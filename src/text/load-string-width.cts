@@ -1,4 +1,7 @@
-/** Loads string-width on first use, since most output doesn't need it. Measuring is synchronous, which rules out `import()`. */
+/**
+ * Loads string-width on first use, since most output doesn't need it. Measuring is synchronous, which rules out
+ * `import()`.
+ */
 
 type StringWidth = (text: string) => number;
 

@@ -7,10 +7,10 @@
  *
  * A tombstone takes 16 bytes and identifies its ID by a keyed 64-bit hash. With 10 million tombstones and as many new
  * IDs each month, a false match happens once in 15,000 years. Twelve bits of the hash select a *part*, which is a
- * sorted array of entries:
+ * sorted array of little-endian entries:
  *
  *     0          4                                8             14                                   15
- *     | hash: 32 | hash: 20, hash of the task: 12 | lastRow: 48 | declared: 1, status: 3, outcome: 4 | rows: 8 |      little-endian
+ *     | hash: 32 | hash: 20, hash of the task: 12 | lastRow: 48 | declared: 1, status: 3, outcome: 4 | rows: 8 |
  *
  * Equal logs therefore produce equal bytes, and no change moves more than one part.
  *

@@ -3,30 +3,40 @@
  * is identified by its run number and fencing token.
  *
  * ```
- * engine → app   [START, run, token, timerId, task, …]     execute an attempt whose start is committed (see `startMessage`)
+ * engine → app   [START, run, token, timerId, task, …]     execute an attempt whose start is committed (see
+ *                                                          `startMessage`)
  *                [STOP, token, reason]                     abort the attempt
- *                [ACK, token, token, …]                    these attempts have a committed result: drop them and their reports
+ *                [ACK, token, token, …]                    these attempts have a committed result: drop them and their
+ *                                                          reports
  *                [FREE, timerId, timerId, …]               these timers have finished: release their callbacks
- *                [PING]                                    reply with PONG once all earlier attempts have started or been buffered
+ *                [PING]                                    reply with PONG once all earlier attempts have started or
+ *                                                          been buffered
  *                [CONFIRMED]                               the response to CONFIRM
  *                [RECALL, token, token, …]                 give these prefetched attempts back, unless they've started
- *                [POOLS, token, pools]                     the attempt now counts toward these pools (see `AttemptPools`)
+ *                [POOLS, token, pools]                     the attempt now counts toward these pools (see
+ *                                                          `AttemptPools`)
  *                [CURSOR_SAVED, token, error?]             the response to SAVE_CURSOR
  *
  * app → engine   [SUCCEEDED, run, token, durationUs, null?, note?, result?]
- *                [FAILED, run, token, durationUs, error, reason, isLost, termination]     reason: why it was aborted, or null
+ *                [FAILED, run, token, durationUs, error, reason, isLost, termination]
+ *                                                          reason: why it was aborted, or null
  *                [STARTED, run, token]                     a prefetched attempt has got a slot
- *                [EXPIRED, run, token]                     a prefetched attempt has waited too long: recall it and those behind it
+ *                [EXPIRED, run, token]                     a prefetched attempt has waited too long: recall it and
+ *                                                          those behind it
  *                [RELEASED, run, token]                    a prefetched attempt was given back, and will never start
- *                [OVERDUE, run, token]                     still running after its timeout, and no longer needs a shared slot
- *                [AWAITING, run, token, id]                waiting in `finished()` for this timer or run; null once it no longer is
+ *                [OVERDUE, run, token]                     still running after its timeout, and no longer needs a
+ *                                                          shared slot
+ *                [AWAITING, run, token, id]                waiting in `finished()` for this timer or run; null once it
+ *                                                          no longer is
  *                [ABANDONED, token, isExecuting]           an abandoned handler is still running, or has returned
  *                [LINE, run, token, atMs, level, text, fields]
  *                [PROGRESS, run, token, atMs, progress]
  *                [SAVE_CURSOR, run, token, cursor]         one at a time for each attempt, and resent after a reconnect
  *                [PONG]
- *                [CONFIRM]                                 checks that the lease is still valid after a long gap in messages
- *                [LEAVE]                                   every started attempt has been reported, and the app won't reconnect
+ *                [CONFIRM]                                 checks that the lease is still valid after a long gap in
+ *                                                          messages
+ *                [LEAVE]                                   every started attempt has been reported, and the app won't
+ *                                                          reconnect
  * ```
  *
  * Messages about finished attempts are ignored, since they may have crossed in flight. Any other violation closes the

@@ -5,8 +5,10 @@
  *   what's at the path                  what happens
  *   nothing, or only some files         the directory is recreated from its open files (retained-files.ts)
  *   the same, but recreating fails      writes are rejected, as on a full disk, until it succeeds
- *   nothing: it's moved or unmounted    the same, until it's back or deleted, because two copies of a journal would both run its timers
- *   another process's lock or files     the journal fails without touching them, and our deleted files are saved next to the directory
+ *   nothing: it's moved or unmounted    the same, until it's back or deleted, because two copies of a journal would
+ *                                       both run its timers
+ *   another process's lock or files     the journal fails without touching them, and our deleted files are saved next
+ *                                       to the directory
  *
  * We never create the parent directory, because `git clone` and `mv` need its name to be free. If the process exits
  * before it can recreate the directory, it also saves the files, in the temp directory if necessary.

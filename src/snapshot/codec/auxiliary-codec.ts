@@ -1,7 +1,8 @@
 /**
  * Encodes the auxiliary state (workers, handled requests, pauses, and so on) as a single msgpack value:
  *
- *     [worker, …]   [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost (0 or 1), queues or null?, process or null?, tags?]
+ *     [worker, …]   [number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost (0 or 1), queues or null?,
+ *                   process or null?, tags?]
  *     [request, …]  [id, atMs, [run, token, …]]
  *     [span, …]     [fromMs, toMs], the wall-clock ranges during which the log was written
  *     [starts, …]   [queue key, withinMs, [atMs, …]], recent start times in rate-limited queues

@@ -6,8 +6,8 @@
  *     row    0, generation, position in the free list                                        a free index
  *            flags, bits:4, id, a number per bit set, [evictableSince], [labels], [payload], [extras]    a timer
  *     labels tags and group, each as a block that may be empty
- *     extras [format 1's payload or null, retries or null, last error or null?, traceparent or null?, run count or null?,
- *            dependencies?], count of live runs, each as a block
+ *     extras [format 1's payload or null, retries or null, last error or null?, traceparent or null?,
+ *            run count or null?, dependencies?], count of live runs, each as a block
  *
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
