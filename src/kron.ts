@@ -429,9 +429,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     return this.#enqueueFor(null, { jobs }, this.#onJobsEnqueued);
   }
 
-  /**
-   * Not async, because thousands of calls may be pending, and every garbage collection would copy their frames.
-   */
+  /** Not async, because thousands of calls may be pending, and every garbage collection would copy their frames. */
   #enqueueFor<Enqueued>(
     tenant: Tenant,
     call: EnqueueCall,

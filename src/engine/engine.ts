@@ -600,8 +600,8 @@ export class Engine implements LogWriterListener {
   }
 
   /**
-   * Hands each running run to its executor: an HTTP worker, an attached app, or this process. Other runs are requeued
-   * if they're unfinished.
+   * Hands each running run to its executor: an HTTP worker, an attached app, or this process (worker 0). Other runs
+   * are requeued if they're unfinished.
    */
   #startAttempts({ runs }: Applied, isLeading: boolean): void {
     for (const run of runs) {
@@ -831,6 +831,7 @@ export class Engine implements LogWriterListener {
     });
   }
 
+  /** Starts the runs and maintenance that are due, then sets the timeout for whatever is next. */
   #pump(): void {
     if (this.#phase !== "following" && this.clockMonitor.check(this.scheduler)) this.healthSchedule.reset();
 

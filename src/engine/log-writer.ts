@@ -86,7 +86,9 @@ export class LogWriter implements LogSink {
   readonly #clock: Clock;
   #listener: LogWriterListener | undefined;
   #log: Log | undefined;
+  /** The next entry. Its first element is the timestamp, which `#flush` fills in. */
   #batch: Batch = [0];
+  /** One for each record, so `#settles[i]` belongs to `#batch[i + 1]`. */
   #settles: (Settle | undefined)[] = [];
   #batchBytes = 0;
   #isFlushQueued = false;
@@ -246,7 +248,8 @@ export class LogWriter implements LogSink {
   }
 
   #flush(atMs?: number): void {
-    if (this.#batch.length === 1) return;
+    const isEmpty = this.#batch.length === 1;
+    if (isEmpty) return;
 
     const entry = this.#batch;
     const settles = this.#settles;
@@ -357,6 +360,7 @@ export class LogWriter implements LogSink {
     return apply(this.state, index, term, checkEntry(entry, `index ${index}`));
   }
 
+  /** The log calls this for each durable entry, in order. Applies it, then tells its callers and the engine. */
   committed(index: number, term: number, entry: Entry): void {
     const settles = this.#inFlight.get(entry) ?? [];
     this.#inFlight.delete(entry);
@@ -380,6 +384,7 @@ export class LogWriter implements LogSink {
     for (const settle of settles.slice(settledCount)) settle?.(undefined, error);
   }
 
+  /** The log calls this after a series of `committed` calls, so that the engine schedules once for all of them. */
   settled(): void {
     if (!this.#isWritable) {
       this.#isWritable = true;

@@ -69,14 +69,16 @@ export async function waitForRunResult(
   const { engine, history, events } = runtime;
   const { state } = engine;
   const { timers } = state;
-  const last = timers.indexOf(awaited.id) === undefined ? await findEvictedResult(runtime, awaited) : undefined;
-  if (last !== undefined) return toResultEntry(last);
+
+  const evictedRow = timers.indexOf(awaited.id) === undefined ? await findEvictedResult(runtime, awaited) : undefined;
+  if (evictedRow !== undefined) return toResultEntry(evictedRow);
 
   const resolved = resolveRun(state, awaited);
   if (resolved.timerIndex === undefined) return await findResultByRunId(runtime, awaited.id, resolved.run);
 
   const { timerIndex, run } = resolved;
   const timerId = timers.idOf(timerIndex) ?? "";
+  // The timer may be evicted or removed while we wait, and its index reused. The reference detects that.
   const reference = timers.reference(timerIndex);
   const wasPending = isPending(state, timerIndex, run);
   const rowBefore = timers.lastRow.get(timerIndex);
@@ -87,6 +89,7 @@ export async function waitForRunResult(
   while (timers.resolve(reference) === timerIndex && (isPending(state, timerIndex, run) || isWaiting()))
     await nextTimerEvent(events, timerId, signal);
 
+  // Without a specific run, the result is the timer's last row. If the timer is gone, search from the newest row.
   const timerExists = timers.resolve(reference) === timerIndex;
   const lastSeq = timerExists ? timers.lastRow.get(timerIndex) : history.count;
   const above = timerExists && run === undefined ? Math.max(0, lastSeq - 1) : 0;

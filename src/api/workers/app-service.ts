@@ -244,7 +244,7 @@ export class AppService {
   #enqueue(params: unknown, connection: Connection): Promise<ScheduleResult[]> {
     const nowMs = this.#options.engine.clock.nowMs();
     const jobs = unpackJobs(params, nowMs).map((job) => keepInCallOrder(job, connection, nowMs));
-    return this.#jobs.enqueueOnce(jobs, false, (params as RawOptions).requestId);
+    return this.#jobs.enqueueOnce(jobs, /* areIdsNew */ false, (params as RawOptions).requestId);
   }
 
   #schedule(params: unknown, connection: Connection): Promise<ScheduleResult> {

@@ -152,7 +152,7 @@ export class Jobs {
 
     // A dependency may still be on its way to the log.
     const keys = hasDependencies ? [...idsOf(jobs), ...jobs.flatMap(dependencyIdsOf)] : idsOf(jobs);
-    const enqueue = () => this.#enqueue(jobs, false, call);
+    const enqueue = () => this.#enqueue(jobs, /* areIdsNew */ false, call);
     return this.#engine.admission.run({ keys, pipeline: "enqueue" }, () => call?.conclude(enqueue) ?? enqueue());
   }
 
@@ -208,6 +208,8 @@ export class Jobs {
   /** Writes the batch, and resolves to its outcome. Throws `KRON_QUEUE_FULL`. */
   #commit(batch: readonly PlannedJob[], receipt: Receipt | undefined): Promise<Outcome> {
     const { backPressure, mergesInFlight } = this.#engine;
+
+    // A job's dependencies go in a separate `TIMER_BLOCKED` record.
     const blocks = batch.filter(changesDependencies).map(blockRecord);
     const records = [...batch.map(({ record }) => record), ...blocks];
 
@@ -239,13 +241,16 @@ export class Jobs {
       // Until the log has a clock step, the job's history may look expired.
       await this.#engine.clockMonitor.shiftProvisional();
       const isRestored = await this.#engine.finishedTimers.restore(job.id);
-      if (isRestored === false && this.#hasOwnAge(job)) this.#replacingExpired.add(job);
+      if (isRestored === false && this.#hasOwnHistoryAge(job)) this.#replacingExpired.add(job);
     };
     return Promise.all(reused.map(restore));
   }
 
-  /** Such a job's tombstone can outlive it by weeks, so only the history knows whether the ID is still taken. */
-  #hasOwnAge(job: Registration): boolean {
+  /**
+   * Whether the job or its task sets a history age. Such a job's tombstone can outlive it by weeks, so only the history
+   * knows whether the ID is still taken.
+   */
+  #hasOwnHistoryAge(job: Registration): boolean {
     return this.#engine.taskDefaults.fill(job, tenantOf(job.id)).definition.history?.ageMs !== undefined;
   }
 
@@ -264,7 +269,7 @@ export class Jobs {
     if (previous === undefined || this.#restoreTried.has(job)) return false;
 
     const { status, isDeclared } = previous;
-    if (!isDeclared && this.#hasOwnAge(job)) return true;
+    if (!isDeclared && this.#hasOwnHistoryAge(job)) return true;
 
     const getsRun = job.intent === "coalesce" || status === Status.CANCELLED;
     return getsRun && (job.atMs !== undefined || isDeclared || status === Status.DEAD || status === Status.DISMISSED);

@@ -107,8 +107,9 @@ export class Scheduler implements SchedulerParts {
       this.timeline.advance(nowMs);
     }
 
-    this.timeline.hasNewWork = !this.starter.startAll(nowMs);
-    if (!this.timeline.hasNewWork) this.#deferRemaining(nowMs, monotonicMs);
+    const isDone = this.starter.startAll(nowMs);
+    this.timeline.hasNewWork = !isDone;
+    if (isDone) this.#deferRemaining(nowMs, monotonicMs);
   }
 
   /**

@@ -379,6 +379,7 @@ export class Starter {
     if (candidate === undefined || hasRate || this.next(candidate.executor) !== undefined) return false;
 
     const { worker } = candidate.executor;
+    // The job has no timer index until it's applied, so the start refers back to the record that creates it.
     const due = { timer: previousTimer, scheduledAtMs: dueMs, nextAtMs: 0, missedCount: 0 };
     const record = runDue(due, { start: RunStart.TASK_NOW, worker });
 
