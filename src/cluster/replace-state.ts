@@ -4,8 +4,9 @@
  *
  *     kron.fetched         the downloaded snapshot, possibly partial (an interrupted transfer resumes)
  *     history/….fetched    the downloaded history, up to the snapshot or beyond
- *     kron.needs-snapshot  marks a node that needs the state. Empty until the download completes, then holds the backend
- *                          kind, at which point the old files can be deleted. After a crash, the same steps are repeated.
+ *     kron.needs-snapshot  marks a node that needs the state. Empty until the download completes, then holds the
+ *                          backend kind, at which point the old files can be deleted. After a crash, the same steps
+ *                          are repeated.
  *
  * **Why this is safe.** A damaged node must not vote until it has regained every entry it acknowledged. So it first
  * requests the leader's last index, which the leader returns only after a majority confirms its leadership. Every entry

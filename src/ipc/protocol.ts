@@ -9,8 +9,8 @@
  *     PROOF  of the token           ──▶
  *                                   ◀──        WELCOME    limits
  *     REQUEST  method, params       ──▶
- *                                   ◀──        RESPONSE or ERROR            a call
- *                                   ◀──        ITEMS … END or ERROR         a stream; the client sends CREDIT and CANCEL
+ *                                   ◀──        RESPONSE or ERROR        a call
+ *                                   ◀──        ITEMS … END or ERROR     a stream; the client sends CREDIT and CANCEL
  *                                   ◀──        RESPONSE, then MESSAGES both ways until CLOSE    a link
  *
  * Header fields: `seq` is the request number, or 0 for the connection itself. `term` is the session's epoch, or 0

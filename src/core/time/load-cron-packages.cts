@@ -1,6 +1,6 @@
 /**
- * Loads the cron packages on first use, so that apps without cron expressions don't pay for them. cron-parser takes 30
- * ms and 8 MB.
+ * Loads the cron packages on first use, so that apps without cron expressions don't pay for them. cron-parser takes
+ * 30 ms and 8 MB.
  *
  * Their callers are synchronous, which rules out `import()`. This file is CommonJS because bundlers and file tracers
  * follow a plain `require()`, but not `createRequire()`.

@@ -3,8 +3,8 @@
  * is identified by its run number and fencing token.
  *
  * ```
- * engine → app   [START, run, token, timerId, task, …]     execute an attempt whose start is committed (see
- *                                                          `startMessage`)
+ * engine → app   [START, run, token, timerId, task, …]     execute an attempt whose start is committed
+ *                                                          (see `startMessage`)
  *                [STOP, token, reason]                     abort the attempt
  *                [ACK, token, token, …]                    these attempts have a committed result: drop them and their
  *                                                          reports
@@ -13,8 +13,8 @@
  *                                                          been buffered
  *                [CONFIRMED]                               the response to CONFIRM
  *                [RECALL, token, token, …]                 give these prefetched attempts back, unless they've started
- *                [POOLS, token, pools]                     the attempt now counts toward these pools (see
- *                                                          `AttemptPools`)
+ *                [POOLS, token, pools]                     the attempt now counts toward these pools
+ *                                                          (see `AttemptPools`)
  *                [CURSOR_SAVED, token, error?]             the response to SAVE_CURSOR
  *
  * app → engine   [SUCCEEDED, run, token, durationUs, null?, note?, result?]

@@ -3,8 +3,8 @@
  *
  *   id          bigint, in call order
  *   created_at  when the row was written
- *   job         the arguments to `enqueue` or `schedule` as one JSON object, such as {"task": "receipt", "payload": 4711},
- *               plus `tenant` if there is one
+ *   job         the arguments to `enqueue` or `schedule` as one JSON object, such as
+ *               {"task": "receipt", "payload": 4711}, plus `tenant` if there is one
  *   error       why Kron rejected the job; the row then stays until it's deleted manually
  */
 
