@@ -7,7 +7,6 @@ import type { Health } from "../../core/health/health.ts";
 import { type HistoryFilter, newestRun } from "../../core/model/history.ts";
 import {
   decodeTenantScope,
-  encodeTenantScope,
   isInScope,
   splitScopedId,
   type Tenant,
@@ -410,7 +409,7 @@ async function taskMetrics(
     const counters = tenant === undefined ? stats.ofTask(task) : undefined;
     const knownMs = Math.max(load.succeededAtMs, counters?.succeededAtMs ?? 0);
     const filter = { task, tenant };
-    const subject = `task ${encodeTenantScope(tenant)} ${task}`;
+    const subject = `task ${JSON.stringify(filter)}`;
     const lastMs = await lastRuns.find("SUCCEEDED", subject, filter, 0, knownMs);
     const knownDeadMs = Math.max(load.diedAtMs, counters?.diedAtMs ?? 0);
     const lastDeadMs = await lastRuns.find("DEAD", subject, filter, 0, knownDeadMs);
