@@ -3,6 +3,7 @@
 import { equal, is, not, ok } from "uvu/assert";
 import type { JobRow, JobState } from "../../../src/api/contract/job-views.ts";
 import type { InputOf, ResponseOf } from "../../../src/api/contract/operations.ts";
+import { Deadline } from "../../../src/api/dashboard/aggregates.ts";
 import { explainJob } from "../../../src/api/dashboard/job-text.ts";
 import { executeOperation, type HandlerName } from "../../../src/api/handlers/handlers.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
@@ -472,6 +473,24 @@ test("job.explain explains that a dead job's error isn't retried, even after evi
     ok((await explain("declined")).includes("isn't retried"), stage);
     not((await explain("exhausted")).includes("isn't retried"), stage);
     await shop.evict();
+  }
+});
+
+test("a page that runs out of time ends early, and the next one picks up from there", async () => {
+  const shop = new Shop();
+  await shop.enqueue(["a", "b"], { after: "1h" });
+  const original = Object.getOwnPropertyDescriptors(Deadline.prototype);
+  Object.defineProperty(Deadline.prototype, "isExpired", { get: () => true });
+
+  try {
+    const first = await shop.call("job.list", { state: ["scheduled"] });
+    const second = await shop.call("job.list", { state: ["scheduled"], cursor: first.cursor });
+    equal(
+      [first, second].map(({ items }) => items.map(({ id }) => id)),
+      [["a"], ["b"]],
+    );
+  } finally {
+    Object.defineProperties(Deadline.prototype, original);
   }
 });
 
