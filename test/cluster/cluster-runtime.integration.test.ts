@@ -296,13 +296,19 @@ test("the leader upgrades the format only once all members support it, then reje
   await until(() => leader.isLeading, "the first node is the leader");
   const [newer, older] = [await Node.create([leader], undefined, next), await Node.create([leader])];
   await until(() => leader.journal.membership?.members.confState.voters.length === 3, "all nodes are voters");
+  // The nodes share one event loop, so a long stall on a busy machine can cause an election.
+  const keepLeading = async (): Promise<boolean> => {
+    if (!leader.isLeading) await leader.host.cluster?.transferLeadership(1).catch(() => undefined);
+    return leader.isLeading;
+  };
   const formatAfterWake = async (id: string): Promise<number> => {
     let hasRun = false;
+    await until(keepLeading, "the first node is the leader");
     await leader.schedule(id, { after: 20 }, () => {
       hasRun = true;
     });
     await until(
-      () => hasRun,
+      async () => (await keepLeading()) && hasRun,
       () =>
         `${id} has run (the engine is ${leader.host.engine.phase}). Recent log lines:\n${infoLines.slice(-20).join("\n")}`,
     );
