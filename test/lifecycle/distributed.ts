@@ -33,6 +33,8 @@ function createSkippingClock(): Clock & { readonly zeroMs: number; skip(): void 
     ...systemClock(),
     zeroMs,
     nowMs: () => Date.now() + offsetMs,
+    // The time really passes, as on a suspended machine. Otherwise Kron would see a correction, and preserve delays.
+    uptimeMs: () => Date.now() + offsetMs - zeroMs,
     // This marks the clock as virtual, so that a store doesn't replace it with the database's.
     onIdle: () => () => undefined,
     onJump(listener) {
