@@ -180,8 +180,9 @@ test("a server can join as a fourth node, and a removed node fails", async () =>
   const server = new KronProcess(["server", "start", ...flags], { env: { KRON_CLUSTER_TOKEN: secret } });
   await waitForVoters("n1,n2,n3,n4");
   const failed = new Promise<KronError>((resolve) => nodes.n1.once("error", resolve));
-  // A named node can't be removed by its internal number.
-  assert.equal((await kronAsync(["cluster", "leave", "2", "--data-dir", directories.n3])).exitCode, 2);
+  // A named node can't be removed by its internal number, including the one that n1 had before it rejoined.
+  for (const number of ["1", "2", "3"])
+    assert.equal((await kronAsync(["cluster", "leave", number, "--data-dir", directories.n3])).exitCode, 2);
   assert.equal((await kronAsync(["cluster", "leave", "n1", "--data-dir", directories.n3])).exitCode, 0);
   assert.equal((await failed).code, "KRON_NODE_REPLACED");
   await nodes.n1.shutdown();

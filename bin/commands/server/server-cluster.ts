@@ -125,7 +125,8 @@ function findNodeId({ nodes }: ClusterView, text: string): number {
   const id = Number(text);
   // Numbers follow the join order, so someone who types 3 for n3 could otherwise remove a different node.
   const hasName = nodes.some((node) => node.id === id && node.name !== undefined);
-  if (Number.isSafeInteger(id) && id > 0 && !hasName) return id;
+  const usesNumbers = nodes.some(({ name }) => name === undefined);
+  if (Number.isSafeInteger(id) && id > 0 && usesNumbers && !hasName) return id;
 
   const message = `The cluster has no node named ${printable(text)}`;
   throw new CommandError(ExitCode.USAGE, message, "Run `kron cluster status` to list the nodes");
