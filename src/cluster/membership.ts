@@ -62,6 +62,11 @@ export class Membership {
     return this.#node.status();
   }
 
+  /** Whether this node has applied its own promotion. */
+  get isVoter(): boolean {
+    return this.members.confState.voters.includes(this.status.id);
+  }
+
   /** Starts polling for membership changes and, while this node is the leader, for learners to promote. */
   start(): void {
     const { heartbeatMs, electionMs } = this.#timing;

@@ -90,6 +90,19 @@ test("with keepAlive: false, the process exits once its calls have returned", as
   assert.equal(stdout, "created\n");
 });
 
+test("start() resolves only once the node can vote, so it's safe to stop another", async () => {
+  const ownPeers = await allocatePeers("a", "b", "c");
+  const instances = ["a", "b", "c"].map((id) => createNode(id, ownPeers));
+  try {
+    await Promise.all(instances.map((kron) => kron.start()));
+
+    const metrics = await Promise.all(instances.map((kron) => kron.metrics({ maxTimers: 0 })));
+    assert.match(metrics.join(""), /^kron_cluster_voters 3$/m);
+  } finally {
+    await stopAll(instances);
+  }
+});
+
 test("a new cluster waits for every node, and rejects one with the wrong secret or peers", async () => {
   // The node with existing data bootstraps, even though it doesn't have the lowest ID.
   const standalone = createKron({ dataDir: directories.n2 });

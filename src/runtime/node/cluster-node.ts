@@ -13,6 +13,8 @@ import { toKronError } from "../../ipc/protocol.ts";
 import { toDirectoryError } from "../../journal/opening.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import { timings } from "../../raft/log/node.ts";
+import { systemClock } from "../../system/system.ts";
+import { sleep } from "../../system/waiting.ts";
 import { watchTicks } from "../event-loop-ticks.ts";
 import { FailureLog } from "../warnings.ts";
 import { deriveClusterKey } from "./cluster-key.ts";
@@ -21,6 +23,7 @@ import type { ClusterNodeSpec, NodeContext } from "./node-messages.ts";
 import type { NodeThreadListener } from "./node-thread.ts";
 
 const catchUpTimeoutMs = 5_000;
+const promotionPollMs = 100;
 const ignore = (): undefined => undefined;
 
 /** Keeps an `EngineNode` open until it fails or is closed. */
@@ -121,11 +124,12 @@ export class ClusterNode {
     // Counters start with the first query, and must not miss what this node applies before the next scrape.
     if (this.#hasMetrics) (await import("../../api/telemetry/server-stats.ts")).statsOf(node.service);
     await node.serve().catch(onError);
-    node.log?.onLeaderChange(() => this.#reportLeader(node));
-    // After reopening, the app keeps its connection until this node knows who the leader is.
-    if (node.log?.leaderAddress !== undefined) this.#reportLeader(node);
 
+    const stopped = new AbortController();
+    this.#followLeader(node, stopped.signal).catch((cause) => onError(toKronError(cause)));
     const error = await Promise.race([failed, this.#closeRequested]);
+    stopped.abort();
+
     phase = "draining";
     if (error === undefined) return await node.host.close(this.#drainMs);
     await node.host.close(0).catch(ignore);
@@ -145,6 +149,22 @@ export class ClusterNode {
         else if (name === "warning" && !isLeading) this.#context.warn(event as KronError);
       },
     });
+  }
+
+  /**
+   * Reports each leader to the app, which can't finish starting without one. A learner reports none, because it isn't
+   * safe to stop another node until this one can vote.
+   */
+  async #followLeader(node: EngineNode, signal: AbortSignal): Promise<void> {
+    const { log } = node;
+    while (log?.membership.isVoter === false) {
+      await sleep(systemClock(), promotionPollMs, signal);
+      if (signal.aborted) return;
+    }
+
+    log?.onLeaderChange(() => this.#reportLeader(node));
+    // After reopening, the app keeps its connection until this node knows who the leader is.
+    if (log?.leaderAddress !== undefined) this.#reportLeader(node);
   }
 
   #reportLeader({ log, host }: EngineNode): void {
