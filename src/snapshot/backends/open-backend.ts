@@ -19,7 +19,14 @@ import { maxKeyBytes } from "../codec/keys.ts";
 import { writeError } from "../errors.ts";
 import type { FileBackendOptions } from "./file-backend.ts";
 import type { LmdbBackendOptions } from "./lmdb-backend.ts";
-import { backendKinds, removeLeftovers, snapshotPath, visitInSlices, WriteGuard } from "./snapshot-files.ts";
+import {
+  backendKinds,
+  olderSnapshotPath,
+  removeLeftovers,
+  snapshotPath,
+  visitInSlices,
+  WriteGuard,
+} from "./snapshot-files.ts";
 
 const loadFileBackend = lazily(() => import("./file-backend.ts"));
 const loadLmdbBackend = lazily(() => import("./lmdb-backend.ts"));
@@ -160,17 +167,18 @@ class SwitchingBackend implements SnapshotBackend {
       else await this.#switchBackend(old, kind, fill);
       if (this.#lastWrittenKind === kind) return;
 
-      // Any file from the other backend is now stale.
-      const stalePath = snapshotPath(this.#directory, kind === "lmdb" ? "file" : "lmdb");
-      ignoreErrors(() => removeIfExists(this.#options.disk, stalePath));
+      this.#removeStaleFile(snapshotPath);
       this.#lastWrittenKind = kind;
     });
   }
 
   copyTo(path: string): Promise<void> {
     return this.#guard.run(async () => {
-      if (this.#backend !== undefined) return this.#backend.copyTo(path);
-      throw new KronError("KRON_SNAPSHOT_FAILED", `There is no snapshot to copy in ${this.#directory}`);
+      if (this.#backend === undefined)
+        throw new KronError("KRON_SNAPSHOT_FAILED", `There is no snapshot to copy in ${this.#directory}`);
+
+      await this.#backend.copyTo(path);
+      if (path === olderSnapshotPath(this.#directory, this.kind)) this.#removeStaleFile(olderSnapshotPath);
     });
   }
 
@@ -197,6 +205,12 @@ class SwitchingBackend implements SnapshotBackend {
     this.#largeSnapshotKind = unavailableReason === undefined ? "lmdb" : "file";
     if (unavailableReason !== undefined) this.#options.onPlainFile?.(unavailableReason);
     return this.#largeSnapshotKind;
+  }
+
+  /** Deletes the other backend's file for a generation that this backend has just written. */
+  #removeStaleFile(pathOf: typeof snapshotPath): void {
+    const path = pathOf(this.#directory, this.kind === "lmdb" ? "file" : "lmdb");
+    ignoreErrors(() => removeIfExists(this.#options.disk, path));
   }
 
   /** Switches backends, by writing the contents of `old` and then the changes to a new file. */

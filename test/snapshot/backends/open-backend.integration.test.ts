@@ -12,7 +12,7 @@ import { openFileBackend } from "../../../src/snapshot/backends/file-backend.ts"
 import { openLmdbBackend } from "../../../src/snapshot/backends/lmdb-backend.ts";
 import { probeLmdb } from "../../../src/snapshot/backends/lmdb-write.ts";
 import { type OpenBackendOptions, openSnapshotBackend } from "../../../src/snapshot/backends/open-backend.ts";
-import { quarantine } from "../../../src/snapshot/backends/snapshot-files.ts";
+import { olderSnapshotPath, quarantine } from "../../../src/snapshot/backends/snapshot-files.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { SimDisk } from "../../support/sim-disk.ts";
 import { suite } from "../../support/suite.ts";
@@ -61,6 +61,21 @@ test("auto uses a plain file for a small snapshot and switches to LMDB as it gro
     await put(store, { c: "3" });
     deepEqual([store.kind, readdirSync(directory)], ["lmdb", ["kron.snapshot"]]);
     equal(pairsOf(store).length, 3);
+    await store.close();
+  }));
+
+test("after a switch, the other backend's older generation is deleted once it has been replaced", () =>
+  inDirectory(async (directory) => {
+    const store = await open(directory, { maxPlainBytes: 50_000 });
+    await put(store, { a: "x".repeat(60_000) });
+    await store.copyTo(olderSnapshotPath(directory, "file"));
+
+    await put(store, { b: "2" });
+    await store.copyTo(join(directory, "copy"));
+    deepEqual(readdirSync(directory), ["copy", "kron.snapshot", "kron.snapshot.pages.1"]);
+
+    await store.copyTo(olderSnapshotPath(directory, "lmdb"));
+    deepEqual(readdirSync(directory), ["copy", "kron.snapshot", "kron.snapshot.1"]);
     await store.close();
   }));
 
