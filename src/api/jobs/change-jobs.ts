@@ -351,9 +351,7 @@ class BulkChange {
     const { finishedTimers } = this.#context.engine;
     const restores = batch.map(({ id, state, evicted }) => {
       if (!changesFinishedTimer(state, this.#options.input)) return undefined;
-      // A job with a single row doesn't need another read.
-      const timer = evicted?.tombstone.rowCount === 1 ? evictedTimerOf(evicted.tombstone, [evicted.row]) : undefined;
-      return finishedTimers.restore(id, timer);
+      return finishedTimers.restore(id, evicted && evictedTimerOf(evicted.tombstone, [evicted.row]));
     });
     await Promise.all(restores);
   }

@@ -87,8 +87,7 @@ export class EvictedDependents {
 
   #restoreJob(job: EvictedTimer): Promise<boolean> | undefined {
     const [, id] = job.record;
-    // A job with a single row doesn't need another read.
-    return this.#deps.finishedTimers.restore(id, job.tombstone.rowCount === 1 ? job : undefined);
+    return this.#deps.finishedTimers.restore(id, job);
   }
 }
 

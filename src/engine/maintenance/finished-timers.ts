@@ -294,7 +294,7 @@ export class FinishedTimers {
    * there's nothing to do, and resolves to false if the history no longer has the timer. Rejects like
    * `readEvictedTimer`, or if the log isn't accepting changes.
    *
-   * If you've just read the timer, pass it as `evicted` to avoid a second read.
+   * If you've just built the timer from its last row, pass it as `evicted`. That saves a read if it has no other rows.
    */
   restore(id: string, evicted?: EvictedTimer): Promise<boolean> | undefined {
     const { timers, tombstones } = this.#state;
@@ -335,7 +335,8 @@ export class FinishedTimers {
   }
 
   async #restore(id: string, evicted: EvictedTimer | undefined): Promise<boolean> {
-    const record = (evicted ?? (await this.#read(id)))?.record;
+    const timer = evicted?.tombstone.rowCount === 1 ? evicted : await this.#read(id);
+    const record = timer?.record;
     if (record === undefined) return this.#state.timers.indexOf(id) !== undefined;
 
     this.#deps.requireWritable();
