@@ -70,7 +70,13 @@ import {
   type TaskModuleOptions,
   type TaskOptions,
 } from "./core/options/job-options.ts";
-import { optionError, type RawOptions, rejectOptions, validateOptions } from "./core/options/option-parser.ts";
+import {
+  optionError,
+  parseDrainOptions,
+  type RawOptions,
+  rejectOptions,
+  validateOptions,
+} from "./core/options/option-parser.ts";
 import { parseQueueName, type QueueOptions } from "./core/options/queue-options.ts";
 import type { Storable } from "./core/options/storable.ts";
 import type { ScheduleOptions } from "./core/options/timer-options.ts";
@@ -93,7 +99,6 @@ import type { Received } from "./runners/received.ts";
 import {
   checkCallback,
   type DrainOptions,
-  parseDrainOptions,
   parseId,
   parseShutdownOptions,
   parseTrigger,

@@ -20,7 +20,7 @@ import {
 import {
   isPlainObject,
   optionError,
-  parseDrain,
+  parseDrainOptions,
   parseInteger,
   parseNonEmptyString,
   parseWorkerLease,
@@ -231,8 +231,7 @@ export class Worker implements AsyncDisposable {
     options: { readonly drain?: DurationInput | undefined } = {},
   ): Promise<void> {
     const name = parseTaskName(nameOf(task), "task");
-    const { drain } = validateOptions(options, "the stopTask() options", "", new Set(["drain"]));
-    const drainMs = parseDrain(drain, "drain");
+    const drainMs = parseDrainOptions(options);
 
     const entry = this.#tasks.get(name);
     if (entry === undefined) return;
@@ -281,8 +280,7 @@ export class Worker implements AsyncDisposable {
    * retry those runs.
    */
   async shutdown(options: { readonly drain?: DurationInput | undefined } = {}): Promise<void> {
-    const { drain } = validateOptions(options, "the shutdown() options", "", new Set(["drain"]));
-    const drainMs = parseDrain(drain, "drain");
+    const drainMs = parseDrainOptions(options);
     this.#stopping ??= this.#stop(drainMs);
     await this.#stopping;
   }

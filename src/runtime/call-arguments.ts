@@ -8,6 +8,7 @@ import {
   parseBoolean,
   parseDataDir,
   parseDrain,
+  parseDrainOptions,
   parseTriggerOptions,
   validateOptions,
 } from "../core/options/option-parser.ts";
@@ -100,11 +101,6 @@ export function parseStartOptions(
 function parseSignals(value: unknown): StartSettings["signals"] {
   if (isPlainObject(value)) return { drainMs: parseDrainOptions(value) };
   return parseBoolean(value, "signals") && { drainMs: parseDrainOptions({}) };
-}
-
-/** Returns the timeout in `DrainOptions`, in milliseconds. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
-export function parseDrainOptions(options: unknown): number {
-  return parseDrain(validateOptions(options, "the drain options", "", new Set(["drain"])).drain, "drain");
 }
 
 /** Returns `shutdown`'s drain timeout in milliseconds. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */

@@ -169,6 +169,11 @@ export function parseDrain(value: unknown, label: string): number {
   return value === undefined ? defaultDrainMs : parseDuration(value, label, { maxMs: 24 * 86_400_000 });
 }
 
+/** Returns the timeout in `DrainOptions`, in milliseconds. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
+export function parseDrainOptions(options: unknown): number {
+  return parseDrain(validateOptions(options, "the drain options", "", new Set(["drain"])).drain, "drain");
+}
+
 /** Parses how long a worker keeps its runs without a heartbeat, from 1 second to a day. Defaults to 30 seconds. */
 export function parseWorkerLease(value: unknown, label: string): number {
   return parseDuration(value ?? 30_000, label, { minMs: 1_000, maxMs: 86_400_000 });
