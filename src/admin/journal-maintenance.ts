@@ -218,7 +218,7 @@ async function compact(options: CompactOptions, { mayRepair = true } = {}): Prom
   } catch (error) {
     if (!isKronError(error, "KRON_DIR_LOCKED")) throw error;
     throw new KronError(error.code, error.message, {
-      hint: "Kron compacts automatically while it's running. The running process doesn't accept CLI commands, so stop it to compact manually",
+      hint: "Kron compacts automatically while it's running. That process is too busy to respond, or has ipc: false. Try again, or stop it to compact manually",
       cause: error,
       details: error.details,
     });
