@@ -16,7 +16,7 @@ import { availableParallelism } from "node:os";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { findTestFiles, type Tier, tiers } from "./support/find-test-files.ts";
+import { findTestFiles, type Tier, tierOf, tiers } from "./support/find-test-files.ts";
 import { type FileResult, killTestProcesses, runTestFile } from "./support/run-test-file.ts";
 import { freshSeed } from "./support/seeded.ts";
 
@@ -69,16 +69,22 @@ async function main(): Promise<number> {
     process.env.KRON_BASE_SEED ??= String(freshSeed());
     console.log(`KRON_BASE_SEED=${process.env.KRON_BASE_SEED}`);
   }
+
   const results: FileResult[] = [];
-  const queue = [...files];
-  const work = async (): Promise<void> => {
+  const work = async (queue: string[]): Promise<void> => {
     for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
       const result = await runTestFile(values.root, file, selectedTiers, idleTimeoutMs);
       results.push(result);
       print(result);
     }
   };
-  await Promise.all(Array.from({ length: jobs }, work));
+
+  // A campaign keeps several processes busy. With too many at once, they miss Kron's own deadlines.
+  const campaigns = files.filter((file) => tierOf(file) === "campaign");
+  await Promise.all(Array.from({ length: Math.ceil(jobs / 2) }, () => work(campaigns)));
+
+  const others = files.filter((file) => tierOf(file) !== "campaign");
+  await Promise.all(Array.from({ length: jobs }, () => work(others)));
   return summarize(results, unmatched, !values["no-skips"]);
 }
 
