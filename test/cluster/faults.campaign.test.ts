@@ -53,7 +53,7 @@ test.after(() => lab.close());
 
 test("a five-node cluster survives losing its leader and one other node", async () => {
   const cluster = await ClusterLab.start(5, random);
-  await cluster.withLogsOnFailure(async () => {
+  const loseTwoNodes = async (): Promise<void> => {
     const { leader, others } = await cluster.roles();
     const lost = [leader, random.pick(others)];
     await Promise.all(lost.map((node) => node.kill()));
@@ -61,7 +61,8 @@ test("a five-node cluster survives losing its leader and one other node", async 
     await cluster.checkProgress();
     await Promise.all(lost.map((node) => node.restart()));
     await cluster.stopAndVerify();
-  });
-  await cluster.close();
+  };
+
+  await cluster.withLogsOnFailure(loseTwoNodes).finally(() => cluster.close());
 });
 test.run();
