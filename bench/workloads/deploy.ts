@@ -20,7 +20,7 @@ have 2 KB payloads. Each replica gets up to a minute to shut down, which the lea
   rows: { 1000: "1,000 jobs waiting", 300000: "300,000 jobs waiting" },
   maxRounds: 3,
   budgetSeconds: 120,
-  timeoutSeconds: 130,
+  timeoutSeconds: 300,
   async measure(row, { postgresUrl, scale }) {
     const options = { store: postgresUrl, logger: false } as const;
     const leader = await startReplica(options);

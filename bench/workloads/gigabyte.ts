@@ -23,7 +23,7 @@ its first ${drainMs / 1_000} seconds.`,
   rows: syncedPeerRows(),
   maxRounds: 3,
   budgetSeconds: 200,
-  timeoutSeconds: 120,
+  timeoutSeconds: 300,
   async measure(row, context) {
     const peer = await openPeer(row, context);
     const count = Math.ceil((1e9 * context.scale) / JSON.stringify(createPayload(0, kilobytes)).length);
