@@ -3,8 +3,9 @@
  * and kills, on a shared data directory or on PostgreSQL. Nothing may be lost, only a killed process's finished work
  * may be repeated, and memory, disk use, and latency must stay flat.
  *
- * A restart would hide a leak, so after the first third, the leader and one follower are spared until the end. The last
- * line is the verdict.
+ * A restart would hide a leak, so after the first sixth, the leader and one follower are spared until the end. Growth
+ * is measured over the second half. A new leader starts with a tightly packed snapshot, which takes about ten minutes
+ * to reach its working size, and the journal and the older generation follow it. The last line is the verdict.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
@@ -33,9 +34,7 @@ const limits = {
   checkpoint: { size: "2MiB" },
   history: { size: "8MiB" },
 };
-/**
- * How much each metric may rise from the first half of the spared period to the second: by a factor, plus a constant.
- */
+/** How much each metric may rise from the earlier samples to the later ones: by a factor, plus a constant. */
 const tolerances = {
   "leader heap MB": [1.05, 0.5],
   "follower heap MB": [1.05, 0.5],
@@ -69,7 +68,7 @@ async function soak(fleet: Fleet): Promise<readonly string[]> {
     const stepEnded = sleep(stepMs);
     const leader = await fleet.leader();
     const [follower, other] = apps.filter((app) => app !== leader) as [App, App];
-    if (elapsedMinutes() > minutes / 3) spared ??= [leader, follower];
+    if (elapsedMinutes() > minutes / 6) spared ??= [leader, follower];
     const candidates =
       spared === undefined ? [leader, leader, follower, other] : apps.filter((app) => !spared?.includes(app));
     const signal = random.pick(["SIGTERM", "SIGKILL"] as const);
@@ -84,7 +83,7 @@ async function soak(fleet: Fleet): Promise<readonly string[]> {
     await fleet.audit();
     const current = await fleet.leader();
     const sample = await measure(fleet, spared ?? [current, current === follower ? other : follower]);
-    if (spared !== undefined) samples.push(sample);
+    if (elapsedMinutes() > minutes / 2) samples.push(sample);
     const summary = Object.entries(sample).map(([name, value]) => `${name} ${value.toFixed(1)}`);
     console.log(`${elapsedMinutes().toFixed(1)} min: ${ledger.acknowledgedCount} jobs, ${summary.join(", ")}`);
   }
