@@ -31,6 +31,8 @@ export interface HostDeps extends RunnerDeps {
    * seconds.
    */
   readonly unresponsiveTimeoutMs?: number;
+  /** How long a host gets to terminate a thread before we kill it. Defaults to 2 seconds. */
+  readonly terminateTimeoutMs?: number;
 }
 
 /** What a host sends: its pool's messages and its resident memory. The first report also signals that it's ready. */
@@ -49,8 +51,8 @@ const readyTimeoutMs = 60_000;
 const defaultUnresponsiveTimeoutMs = 30_000;
 /** An idle host exits after this long. */
 const idleTimeoutMs = 60_000;
-/** How long a host gets to terminate a thread, and to exit, before we kill it. */
-const terminateTimeoutMs = 2_000;
+const defaultTerminateTimeoutMs = 2_000;
+/** How long a host gets to exit before we kill it. */
 const exitTimeoutMs = 5_000;
 /** A host's memory limit isn't enforced until it has been up this long. */
 const memoryCheckDelayMs = 2_000;
@@ -184,9 +186,10 @@ class Host implements ExecutionPool {
     if (request.kind === "task") this.#child?.ref();
 
     if (request.kind !== "terminate") return;
+    const { clock, terminateTimeoutMs = defaultTerminateTimeoutMs } = this.#deps;
     this.#terminations.set(
       request.id,
-      this.#deps.clock.wakeAfter(terminateTimeoutMs, () => this.#signal("SIGKILL")),
+      clock.wakeAfter(terminateTimeoutMs, () => this.#signal("SIGKILL")),
     );
   }
 

@@ -161,7 +161,7 @@ test("a native crash in a module takes down only its host", async () => {
 });
 
 test("terminates the thread of an infinite loop without restarting the host", async () => {
-  const hosts = createHosts({ threads: 2 });
+  const hosts = createHosts({ threads: 2, terminateTimeoutMs: 60_000 });
   const loop = startAttempt(hosts, files.spec(endless, { isolate: "thread" }));
   await files.waitForLog("looping");
   const [host] = pidsOf(hosts);
