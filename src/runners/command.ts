@@ -379,7 +379,7 @@ function hintFor(code: string | undefined, { command: argv, shell }: CommandTarg
         ? "Pass each argument as a separate string, or add shell: true"
         : "Use the program's full path, or add its directory to PATH. For a script, check the #! line";
     case "EACCES":
-      return "Make the file executable by the user that Kron runs as";
+      return "Check that the program exists, and that the user Kron runs as can execute it and access each directory in PATH";
     case "E2BIG":
       return "Pass large data as the payload, which is sent to stdin, instead of in arguments or environment variables";
     default:

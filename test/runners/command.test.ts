@@ -108,13 +108,15 @@ test("an external signal fails the attempt and is reported", async () => {
 });
 
 test("a missing program is named in the failure", async () => {
-  const { outcome, printed } = await run({ command: ["no-such-program-anywhere", "x"] });
+  // The error would be EACCES if PATH had a directory that this user can't access, as it may after `su`.
+  const env = { PATH: rig.directory };
+  const { outcome, printed } = await run({ command: ["no-such-program-anywhere", "x"], env });
   const { code, message, details } = failureOf(outcome);
   assert.is(code, "KRON_COMMAND_FAILED");
   assert.match(message, /"no-such-program-anywhere"/);
   assert.is(details.cause, "ENOENT");
   assert.is(printed(), undefined);
-  const unsplit = failureOf((await run({ command: ["pg_dump --file x.sql"] })).outcome);
+  const unsplit = failureOf((await run({ command: ["pg_dump --file x.sql"], env })).outcome);
   assert.match(unsplit.hint, /shell: true/);
 });
 
