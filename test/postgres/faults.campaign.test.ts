@@ -34,12 +34,16 @@ test.after(() => server.remove());
 
 test("fails over without waiting for the lease when the leader is killed", async () => {
   const first = await startApplication(server.url, "killed", "1h");
-  const second = await startApplication(server.url, "killed", "1h");
   await until(() => linesAfter(first, "run").length > 1, "the first process runs the timer");
-  is(linesAfter(second, "run").length, 0);
+  const second = await startApplication(server.url, "killed", "1h");
+
+  // A follower gets runs too, so only those that are due after the kill prove a failover.
   await killApplication(first);
-  await until(() => linesAfter(second, "end").length > 1, "the second process runs the timer");
+  const killedAtMs = Date.now();
+  const laterRuns = () => linesAfter(second, "end").filter((scheduledAtMs) => Number(scheduledAtMs) > killedAtMs);
+  await until(() => laterRuns().length > 1, "the second process runs the timer");
   checkNoDuplicateRuns(first, second);
+
   await killApplication(second);
   const third = await startApplication(server.url, "killed", "1h");
   await until(() => linesAfter(third, "end").length > 0, "a new process on the same machine runs the timer");
