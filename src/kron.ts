@@ -744,6 +744,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
       const wait = async (linked?: AbortSignal) => {
         if (producer?.hasPendingRows) await producer.whenDelivered(linked);
+        const caughtUp = this.#lifecycle.catchUp([timerId]);
+        if (caughtUp !== undefined) await caughtUp;
+
         return runtime.finished(timerId, { runId, signal: linked });
       };
 

@@ -192,7 +192,7 @@ export class Lifecycle {
   }
 
   /**
-   * Makes a change in its turn: after `validation`, a start in progress, and this instance's earlier changes that
+   * Makes a change in its turn: after `validation`, `catchUp`, and this instance's earlier changes that
    * conflict with `scope`. Call it before any `await`. A shutdown waits for the change.
    */
   admit<Result>(scope: Scope, change: () => Promise<Result>, validation?: Promise<unknown>): Promise<Result> {
@@ -209,10 +209,20 @@ export class Lifecycle {
    * there.
    */
   #admitJobs<Result>(scope: Scope, change: () => Promise<Result>, validation?: Promise<unknown>): Promise<Result> {
-    const starting = this.#starting;
-    const ready = validation?.then(() => starting) ?? starting;
+    const caughtUp = this.catchUp(scope.keys);
+    const ready = validation && caughtUp ? Promise.all([validation, caughtUp]) : (validation ?? caughtUp);
     // A producer's calls take two routes, so they can't be pipelined.
     return this.#admission.run(this.producer ? { ...scope, pipeline: undefined } : scope, change, ready);
+  }
+
+  /**
+   * Waits for a start in progress, then picks up what this instance has committed through `within`, if a call about
+   * `ids` (by default, any) could overtake that. Returns undefined if there's nothing to wait for.
+   */
+  catchUp(ids: readonly string[] | undefined): Promise<unknown> | undefined {
+    const { outbox } = this.#deps;
+    if (this.#state === "new" || !outbox?.mayHoldOwnRows(ids)) return this.#starting;
+    return Promise.resolve(this.#starting).then(() => outbox.flush());
   }
 
   /**
@@ -296,7 +306,11 @@ export class Lifecycle {
   /** Like `call`, but before `start()` it reads from a copy of the stored state. */
   read<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
     const query = (runtime: TimerCalls) => runtime.execute(name, input);
-    return this.#isBeforeStart ? this.beforeStart.query(query) : this.call(query);
+    if (this.#isBeforeStart) return this.beforeStart.query(query);
+
+    const { id } = input as { readonly id?: string };
+    const ids = id === undefined ? undefined : [id];
+    return this.call((runtime) => this.catchUp(ids)?.then(() => query(runtime)) ?? query(runtime));
   }
 
   /** Runs the health checks. Before `start()`, they run on the stored state. */

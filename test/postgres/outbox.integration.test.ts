@@ -409,6 +409,69 @@ test("a change that looks for its timer in the outbox isn't overtaken by a later
   await kron.shutdown();
 });
 
+/** Each scenario makes a call right after `commit`, which schedules the timer `due` for `committedAt`. */
+const committedAt = new Date("2100-01-01T00:00:00Z");
+const otherAt = new Date("2101-01-01T00:00:00Z");
+const callsAfterCommit: Record<string, (kron: Kron, commit: () => Promise<void>) => Promise<void>> = {
+  async "jobs.count()"(kron, commit) {
+    is(await kron.jobs.count({ tags: ["committed"] }), 0);
+    await commit();
+    is(await kron.jobs.count({ tags: ["committed"] }), 1);
+  },
+  async "jobs.cancel()"(kron, commit) {
+    // The first bulk change loads its code, which would give the reader time to catch up.
+    await kron.jobs.cancel({ task: "note" });
+    await commit();
+    await kron.jobs.cancel({ task: "note" });
+    is((await kron.status("job"))?.state, "cancelled");
+  },
+  async "schedule()"(kron, commit) {
+    await commit();
+    await kron.schedule("due", { task: "note", at: otherAt });
+    await kron.status("job");
+    is((await kron.status("due"))?.nextRunAtMs, otherAt.getTime());
+  },
+  async "cancel() of an existing timer"(kron, commit) {
+    await kron.schedule("due", { task: "note", at: otherAt });
+    await commit();
+    await kron.cancel("due");
+    await kron.status("job");
+    is((await kron.status("due"))?.state, "cancelled");
+  },
+  async "status() of an existing timer"(kron, commit) {
+    await kron.schedule("due", { task: "note", at: otherAt });
+    await commit();
+    is((await kron.status("due"))?.nextRunAtMs, committedAt.getTime());
+  },
+  async "finished() of a timer that ran before"(kron, commit) {
+    await kron.schedule("due", { task: "note", after: 0 });
+    await kron.finished("due");
+    await commit();
+
+    const finished = kron.finished("due");
+    await kron.status("job");
+    await kron.cancel("due");
+    is((await finished).state, "cancelled");
+  },
+};
+
+for (const [call, scenario] of Object.entries(callsAfterCommit)) {
+  test(`${call} doesn't overtake a transaction that has committed`, async () => {
+    for (const storage of ["outbox", "store"]) {
+      const database = { url: server.url, schema: newSchema() };
+      const { kron } = await start(storage === "store" ? { store: database, ...noFiles } : { outbox: database });
+
+      // Looking up `job` waits for the outbox, so it's how a scenario knows that both rows were picked up.
+      const commit = () =>
+        inTransaction("commit", async (tx) => {
+          await kron.within(tx).schedule("due", { task: "note", at: committedAt });
+          await kron.within(tx).enqueue("note", null, { id: "job", at: committedAt, tags: ["committed"] });
+        });
+      await scenario(kron, commit).finally(() => kron.shutdown());
+    }
+  });
+}
+
 test("status() finds a timer as soon as its transaction has committed", async () => {
   const schema = newSchema();
   const { kron } = await start({ outbox: { url: server.url, schema } });

@@ -85,6 +85,8 @@ export class OutboxReader {
   #pollIntervalMs = minPollIntervalMs;
   #cancelWait: CancelWait | undefined;
   #polling: Promise<void> | undefined;
+  /** A flush that has yet to start its poll, so more calls can share it. */
+  #nextFlush: Promise<void> | undefined;
   /** The first error in the current poll. */
   #failure: unknown;
   /** The first error in the last completed poll. */
@@ -127,23 +129,24 @@ export class OutboxReader {
    * promptly even if the database is unresponsive. Resolves to the error, if any, that may have left jobs in the table.
    */
   async flush(): Promise<unknown> {
-    let failure: unknown;
-    const drain = async (): Promise<void> => {
-      // A poll that's already in progress may have missed the latest jobs.
-      await this.#polling;
-      if (!this.#isOpen) return;
-      await (this.#polling ?? this.#pollNow({ isForced: true }));
-      failure = this.#failure;
-      if (this.#database !== undefined) await waitUntilDrained(this.#database, this.#deps.schema, this.#clock);
-    };
-
     // A producer has no regular poll that would notice a recovery.
     if (this.#isUnavailable && this.#deps.settings.role !== "producer") return this.#lastFailure;
 
+    this.#nextFlush ??= this.#flushAfterPoll();
+    if (!(await resolvesWithin(this.#clock, this.#nextFlush, databaseTimeoutMs))) this.#isUnavailable = true;
+    return this.#lastFailure;
+  }
+
+  async #flushAfterPoll(): Promise<void> {
+    // A poll that's already in progress may have missed the latest jobs.
+    await this.#polling;
+    this.#nextFlush = undefined;
+    if (!this.#isOpen) return;
+
+    await (this.#polling ?? this.#pollNow({ isForced: true }));
     // The next poll will report any database error.
-    const settled = drain().catch(ignore);
-    if (!(await resolvesWithin(this.#clock, settled, databaseTimeoutMs))) this.#isUnavailable = true;
-    return failure;
+    if (this.#database !== undefined)
+      await waitUntilDrained(this.#database, this.#deps.schema, this.#clock).catch(ignore);
   }
 
   /** Stops polling, and resolves after the current batch. */

@@ -43,6 +43,7 @@ import { withActiveTrace } from "../../engine/execution/tracing.ts";
 import type { Clock } from "../../ports.ts";
 import type { Database } from "../../postgres/database.ts";
 import { commitToOutbox, findLastWaiting, insertIntoOutbox } from "../../postgres/tables/outbox-table.ts";
+import { ChurnSet } from "../../primitives/churn-map.ts";
 import { describe } from "../../primitives/describe.ts";
 import { codeOf, KronError } from "../../primitives/errors.ts";
 import type { Received } from "../../runners/received.ts";
@@ -97,12 +98,16 @@ export interface OutboxDeps extends Omit<OutboxReaderDeps, "schema" | "connect">
 const maxConnections = 3;
 /** How long a call waits to look up existing timers. The app's transaction is held open in the meantime. */
 const lookupTimeoutMs = 500;
+/** We can't see when a transaction ends, so `mayHoldOwnRows` goes by this many of the latest IDs, a full batch. */
+const maxWrittenIds = 10_000;
 
 /** One process's view of the outbox. */
 export class Outbox {
   readonly #deps: OutboxDeps;
   readonly #clock: Clock = systemClock();
   readonly #reader: OutboxReader;
+  /** The latest IDs that were written through `within`, oldest first. */
+  readonly #writtenIds = new ChurnSet<string>();
   #isOpen = false;
   #database: Database | undefined;
   /** Connects and creates the table. Reset to undefined on failure. */
@@ -126,6 +131,7 @@ export class Outbox {
 
       for (const [index, job] of jobs.entries()) await tasks.check(job, schemas[index]);
       await this.#ensureTable();
+      for (const { id } of jobs) this.#rememberId(id);
       await execute(insertIntoOutbox(outbox.schema, rows));
       this.#reader.pollSoon();
     };
@@ -161,6 +167,18 @@ export class Outbox {
         return { timerId: splitScopedId(timer.id).name, action: "queued" };
       },
     };
+  }
+
+  /** Whether the table may have a row from this instance's `within` for one of `ids` or, without them, for any ID. */
+  mayHoldOwnRows(ids: readonly string[] | undefined): boolean {
+    return this.#writtenIds.size > 0 && (ids === undefined || ids.some((id) => this.#writtenIds.has(id)));
+  }
+
+  #rememberId(id: string): void {
+    const ids = this.#writtenIds;
+    ids.delete(id);
+    ids.add(id);
+    if (ids.size > maxWrittenIds) ids.delete(ids.first() as string);
   }
 
   /** Validates `enqueue`'s arguments, and throws the same errors. */
