@@ -186,6 +186,8 @@ async function startKron({ kronOptions, queues, canAttach, isTest }: ModuleSetti
 
   // Every app starts here, so a microservice next to an HTTP app would look like a reload of it.
   if (canAttach) internalsOf(kron).disableHotReload();
+  if (!isTest) internalsOf(kron).deferSupervisedReady();
+
   await kron.start().catch((error: unknown) => {
     if (!canAttach || !isKronError(error, "KRON_DIR_LOCKED")) throw error;
     return kron.start({ attach: true });
@@ -256,6 +258,8 @@ class KronHandlersModule {
       if (this.#settings.kronOptions.role !== "producer") await this.#schedule(timers);
       for (const { label, task, options, call } of tasks)
         await withLabel(label, () => this.#kron.task(task as string, options, call));
+
+      await internalsOf(this.#kron).ready();
     } catch (error) {
       // Nest doesn't close an app that failed to start.
       await this.onModuleDestroy();

@@ -11,8 +11,8 @@ import type { Runtime } from "./runtime.ts";
 
 /** What they need beyond the public API. */
 export interface KronInternals
-  extends Pick<Runtime, "execute" | "ready">,
-    Pick<Lifecycle, "configureAsService" | "disableHotReload"> {
+  extends Pick<Runtime, "execute">,
+    Pick<Lifecycle, "configureAsService" | "deferSupervisedReady" | "disableHotReload" | "ready"> {
   /** Describes where the data is stored. */
   readonly source: string | undefined;
   readonly logger: Logger;
@@ -26,7 +26,8 @@ const internalsKey = Symbol.for("kron.watch");
 export function registerInternals(kron: object, lifecycle: Lifecycle): void {
   const getInternals = (): KronInternals => ({
     execute: (name, input) => lifecycle.call((runtime) => runtime.execute(name, input)),
-    ready: () => lifecycle.requireRuntime().ready(),
+    ready: () => lifecycle.ready(),
+    deferSupervisedReady: () => lifecycle.deferSupervisedReady(),
     configureAsService: (drainMs) => lifecycle.configureAsService(drainMs),
     disableHotReload: () => lifecycle.disableHotReload(),
     source: lifecycle.settings.store === undefined ? lifecycle.dataDir : "PostgreSQL",

@@ -109,6 +109,8 @@ export class Lifecycle {
   /** Set once a start has found the directory locked by another process. */
   #canLead = false;
   #isService = false;
+  /** Whether the caller, rather than the start, invokes the runtime's `ready`. */
+  #isReadyDeferred = false;
   /** Whether the start is waiting for the calls that were made before it. */
   #hasEarlyCalls = false;
   #drainMs = (): number => defaultDrainMs;
@@ -378,15 +380,29 @@ export class Lifecycle {
 
   /**
    * Call before `start` to run as `kron runtime start`: every timer counts as declared, and no run starts until the
-   * caller invokes the runtime's `ready`. `drainMs` returns the drain timeout for a shutdown requested by a command.
+   * caller invokes `ready`. `drainMs` returns the drain timeout for a shutdown requested by a command.
    */
   configureAsService(drainMs: () => number): void {
     this.#isService = true;
+    this.#isReadyDeferred = true;
     this.#settings = fromConfigFile(this.#settings);
     this.#drainMs = drainMs;
 
     // A service logs every event itself.
     this.#stopLoggingFailures();
+  }
+
+  /**
+   * Call before `start` if the app can still fail to boot afterward. Its supervisor, if it has one, then keeps the
+   * previous process until `ready` is called.
+   */
+  deferSupervisedReady(): void {
+    this.#isReadyDeferred = supervision !== undefined;
+  }
+
+  /** Lets runs start, unless `start` already has. */
+  async ready(): Promise<void> {
+    if (this.#isReadyDeferred) await this.requireRuntime().ready();
   }
 
   /** Call before `start`, so that this instance neither replaces nor is replaced by one that the same code starts. */
@@ -556,7 +572,7 @@ export class Lifecycle {
       await this.producer.whenDelivered(this.#startAbort.signal);
     await this.beforeStart.applyTo(this.#runtime);
 
-    if (!this.#isService && !this.#isStopping) await this.#runtime.ready();
+    if (!this.#isReadyDeferred && !this.#isStopping) await this.#runtime.ready();
     if (!this.#isStopping) outbox?.start();
   }
 

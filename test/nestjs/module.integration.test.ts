@@ -1,7 +1,8 @@
 /** Tests the module in this process. `registry/nestjs.test.ts` covers decorator syntax, Nest 12, and signals. */
 
-import { existsSync } from "node:fs";
+import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { Inject, type LoggerService, type ModuleMetadata } from "@nestjs/common";
 import { NestFactory, REQUEST } from "@nestjs/core";
 import * as assert from "uvu/assert";
@@ -19,6 +20,9 @@ import {
   Task,
 } from "../../src/nestjs.ts";
 import { type TestKron, VirtualClock } from "../../src/testing.ts";
+import { KronProcess, kronAsync } from "../bin/kron-process.ts";
+import { clusterSecret } from "../cluster/node-network.ts";
+import { allocatePeers, isLeader } from "../support/modes.ts";
 import { codeOf, freshDirectory, noop, removeDirectories } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 
@@ -287,6 +291,53 @@ test("a second app in the process attaches, instead of replacing the first as in
   assert.equal([first.kron.state, second.kron.state], ["running", "running"]);
   await second.app.close();
   await first.app.close();
+});
+
+test("apps in a cluster keep running jobs and timers after their leader closes", async () => {
+  const peers = await allocatePeers("n1", "n2", "n3");
+  const providers = [service(() => "done", Task("work")), service(() => "sent", Cron("0 9 * * *", { name: "digest" }))];
+  const bootNode = (id: string) =>
+    bootWith({ app: "shop", dataDir: freshDirectory(), cluster: { id, peers, secret: clusterSecret } }, providers);
+  const nodes = await Promise.all(Object.keys(peers).map(bootNode));
+
+  const findLeader = async () => nodes[(await Promise.all(nodes.map(({ kron }) => isLeader(kron)))).indexOf(true)];
+  const leader = await until(findLeader, "a node leads");
+  await leader.app.close();
+
+  const survivors = nodes.filter((node) => node !== leader);
+  for (const { kron } of survivors) {
+    assert.is(await (await kron.enqueue("work")).result(), "done");
+    assert.is(await (await kron.trigger("digest")).result(), "sent");
+  }
+  await Promise.all(survivors.map(({ app }) => app.close()));
+});
+
+test("a supervisor keeps the old release if the new one fails to bootstrap", async () => {
+  const cwd = freshDirectory();
+  const dataDir = join(cwd, ".kron");
+  const reloadWith = async (release: string) => {
+    writeFileSync(join(cwd, "release"), release);
+    return (await kronAsync(["reload", "--data-dir", dataDir])).exitCode;
+  };
+
+  mkdirSync(cwd);
+  writeFileSync(join(cwd, "release"), "first");
+  const program = fileURLToPath(new URL("./supervised-app.js", import.meta.url));
+  const supervisor = new KronProcess(["supervise", "--data-dir", dataDir, program], { cwd });
+  await supervisor.waitForStderr(/is ready/);
+
+  const producer = new Kron({ dataDir, role: "producer" });
+  await producer.start();
+  const runningRelease = async () => (await producer.enqueue("release")).result();
+
+  assert.is(await reloadWith("broken"), 1);
+  assert.is(await runningRelease(), "first");
+  assert.is(await reloadWith("second"), 0);
+  assert.is(await runningRelease(), "second");
+
+  await producer.shutdown();
+  supervisor.child.kill("SIGTERM");
+  assert.is((await supervisor.exited()).exitCode, 0);
 });
 
 if (postgresMissing !== undefined) test.skipRest(postgresMissing);
