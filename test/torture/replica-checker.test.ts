@@ -2,7 +2,7 @@
 
 import { equal, match } from "uvu/assert";
 import { suite } from "../support/suite.ts";
-import { ReplicaChecker, type ReplicaFact } from "./replica-checker.ts";
+import { type Change, ReplicaChecker, type ReplicaFact } from "./replica-checker.ts";
 
 const test = suite("torture/replica-checker");
 
@@ -23,10 +23,7 @@ const row = (run: string | undefined, firstMs = 0): ReplicaFact => ({
   firstMs,
   lastMs: firstMs,
 });
-const change = (
-  status: "requested" | "acknowledged" | "unchanged" | "rejected",
-  action: "paused" | { mark: string },
-): ReplicaFact => ({
+const change = (status: "requested" | "acknowledged" | "unchanged" | "rejected", action: Change): ReplicaFact => ({
   kind: "change",
   id: "t",
   action,
@@ -158,6 +155,20 @@ test("lets a job vanish only if it was enqueued while the database could lose it
     checker.record({ kind: "not-found", mark: "a" });
     equal(checker.problems, mayLoseWrites ? [] : ["Job a was created but no longer exists"]);
   }
+});
+
+test("only a job's pause can outlast its cancellation", () => {
+  const check = (isJob: boolean, ...actions: readonly Change[]): string => {
+    const changes = actions.flatMap((action) =>
+      (["requested", "acknowledged"] as const).map((status) => ({ ...change(status, action), isJob })),
+    );
+    return findProblems(...created, ...changes, timer("paused", "m2"));
+  };
+
+  equal(check(true, "paused", "cancelled", { mark: "m2" }), "");
+  match(check(false, "paused", "cancelled", { mark: "m2" }), "should be active");
+  match(check(true, "cancelled", { mark: "m2" }), "should be active");
+  match(check(true, "paused", "cancelled", "active", { mark: "m2" }), "should be active");
 });
 
 test.run();

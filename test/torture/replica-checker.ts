@@ -19,7 +19,14 @@ type RequestStatus = "requested" | "acknowledged" | "unchanged" | "rejected" | "
 /** An enqueued job (with its timer ID, once known), or a change to a timer. */
 export type RequestFact =
   | { readonly kind: "job"; readonly mark: string; readonly status: RequestStatus; readonly timer?: string }
-  | { readonly kind: "change"; readonly id: string; readonly action: Change; readonly status: RequestStatus };
+  | {
+      readonly kind: "change";
+      readonly id: string;
+      readonly action: Change;
+      readonly status: RequestStatus;
+      /** Whether the timer was a one-time job before the change. */
+      readonly isJob?: boolean;
+    };
 
 /** One line of a replica's report. */
 export type ReplicaFact =
@@ -77,6 +84,8 @@ interface KnownTimer {
   /** `exists` means either active or paused. */
   readonly state: "absent" | "active" | "paused" | "exists" | "cancelled";
   readonly mark: string | undefined;
+  /** A cancelled job keeps its pause until its last attempt has finished. */
+  readonly mayKeepPause?: boolean;
 }
 
 const tickMs = 1_000;
@@ -258,11 +267,11 @@ export class ReplicaChecker {
     }
   }
 
-  #change({ id, action, status }: Extract<RequestFact, { kind: "change" }>): void {
+  #change({ id, action, status, isJob = false }: Extract<RequestFact, { kind: "change" }>): void {
     const { confirmed, possible = confirmed } = this.#timers.get(id) ?? {
       confirmed: { state: "absent", mark: undefined },
     };
-    if (status === "requested") this.#timers.set(id, { confirmed, possible: applyChange(confirmed, action) });
+    if (status === "requested") this.#timers.set(id, { confirmed, possible: applyChange(confirmed, action, isJob) });
     else {
       const isApplied = status === "acknowledged" || (status === "unchanged" && confirmed.state !== "cancelled");
       this.#timers.set(id, { confirmed: isApplied ? possible : confirmed });
@@ -312,8 +321,12 @@ export class ReplicaChecker {
   }
 }
 
-function applyChange({ state, mark }: KnownTimer, action: Change): KnownTimer {
-  if (typeof action !== "object") return { state: action, mark };
+function applyChange({ state, mark, mayKeepPause = false }: KnownTimer, action: Change, isJob: boolean): KnownTimer {
+  const mayBePaused = state === "paused" || state === "exists" || mayKeepPause;
   // A paused timer stays paused, unless its last run has finished in the meantime.
-  return { state: state === "paused" || state === "exists" ? "exists" : "active", mark: action.mark };
+  if (typeof action === "object") return { state: mayBePaused ? "exists" : "active", mark: action.mark };
+  if (action === "cancelled") return { state: action, mark, mayKeepPause: isJob && mayBePaused };
+
+  // A job that's still running can be paused or resumed, which doesn't undo its cancellation.
+  return state === "cancelled" ? { state, mark, mayKeepPause: action === "paused" } : { state: action, mark };
 }

@@ -188,7 +188,7 @@ async function reportResult(mark: string, finished: Promise<{ readonly result: u
 async function change(index: number): Promise<void> {
   const id = ownTimerIds[index] ?? "";
   const applyChange = (action: Change, work: () => Promise<unknown>): Promise<void> =>
-    request({ kind: "change", id, action, status: "requested" }, work);
+    request({ kind: "change", id, action, status: "requested", isJob: ownJobIds.has(id) }, work);
   switch (random.int(0, 5)) {
     case 0:
       return applyChange("paused", () => kron.pause(id));
