@@ -114,7 +114,9 @@ test("the sample test passes in Jest as CommonJS", () => {
 });
 
 test("the testing guide passes in Jest and Vitest, with fake timers", () => {
-  const [tasks = "", tests = ""] = blocksOf(readFileSync(repositoryPath("docs/guide/testing.md"), "utf8"), "js");
+  const guide = readFileSync(repositoryPath("docs/guide/testing.md"), "utf8");
+  const [tasks = ""] = blocksOf(guide, "js file=tasks.js");
+  const [tests = ""] = blocksOf(guide, "js file=tasks.test.js");
   writeFileSync(join(directory, "tasks.js"), tasks);
 
   for (const [module, api, command] of [
