@@ -79,9 +79,9 @@ async function main(): Promise<number> {
     }
   };
 
-  // A campaign keeps several processes busy. With too many at once, they miss Kron's own deadlines.
+  // A campaign keeps several processes busy. With more than one per core, they miss Kron's own deadlines.
   const campaigns = files.filter((file) => tierOf(file) === "campaign");
-  await Promise.all(Array.from({ length: Math.ceil(jobs / 2) }, () => work(campaigns)));
+  await Promise.all(Array.from({ length: Math.min(jobs, availableParallelism()) }, () => work(campaigns)));
 
   const others = files.filter((file) => tierOf(file) !== "campaign");
   await Promise.all(Array.from({ length: jobs }, () => work(others)));
