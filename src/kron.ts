@@ -540,6 +540,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       call: (request) => this.#lifecycle.call(request),
       finished: (id, options) => this.finished(id, options),
       starting: () => this.#lifecycle.starting,
+      earlierChanges: (scope) => this.#lifecycle.earlierChanges(scope),
       isPrimaryPoller: () =>
         store === undefined || (!settings.isOutboxInStore && this.#lifecycle.runtime?.hasEngine === true),
     });
@@ -740,15 +741,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const result = await this.#lifecycle.call((runtime) => {
       const timerId = parseId(id);
       const { runId, signal } = parseFinishedOptions(options);
-      const { producer } = this.#lifecycle;
-
-      const wait = async (linked?: AbortSignal) => {
-        if (producer?.hasPendingRows) await producer.whenDelivered(linked);
-        const caughtUp = this.#lifecycle.catchUp([timerId]);
-        if (caughtUp !== undefined) await caughtUp;
-
-        return runtime.finished(timerId, { runId, signal: linked });
-      };
+      const wait = (linked?: AbortSignal) => this.#lifecycle.finished(runtime, timerId, { runId, signal: linked });
 
       // Derive a new signal for each call, because Node warns when one signal has more than ten listeners.
       return lendSlotUntil(id, signal === undefined ? wait() : withLinkedSignal([signal], wait));

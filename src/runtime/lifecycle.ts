@@ -5,8 +5,9 @@
  * `modes/open-runtime.ts` decides which kind of runtime a start opens.
  */
 
-import { EventEmitter } from "node:events";
+import { EventEmitter, once } from "node:events";
 import { dependencyKeysOf } from "../api/contract/call-order.ts";
+import type { FinishedOptions, RunResult } from "../api/contract/finished.ts";
 import type { InputOf, ResponseOf } from "../api/contract/operations.ts";
 import type { Metric, RuntimeView } from "../api/contract/results.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
@@ -224,7 +225,16 @@ export class Lifecycle {
   catchUp(ids: readonly string[] | undefined): Promise<unknown> | undefined {
     const { outbox } = this.#deps;
     if (this.#state === "new" || !outbox?.mayHoldOwnRows(ids)) return this.#starting;
+    // Without a leader, a producer has nobody to pass the rows to, and its jobs follow them into the table.
+    if (this.#isProducer && this.#runtime?.isConnected === false) return this.#starting;
+
     return Promise.resolve(this.#starting).then(() => outbox.flush());
+  }
+
+  /** Waits for the changes in flight that conflict with `scope`, or returns undefined if it's idle. Never rejects. */
+  earlierChanges(scope: Scope): Promise<void> | undefined {
+    if (this.#admission.isIdle) return undefined;
+    return this.#admission.run(scope, () => Promise.resolve()).catch(() => undefined);
   }
 
   /**
@@ -310,9 +320,25 @@ export class Lifecycle {
     const query = (runtime: TimerCalls) => runtime.execute(name, input);
     if (this.#isBeforeStart) return this.beforeStart.query(query);
 
-    const { id } = input as { readonly id?: string };
+    const { timerId, id = timerId } = input as { readonly id?: string; readonly timerId?: string };
     const ids = id === undefined ? undefined : [id];
     return this.call((runtime) => this.catchUp(ids)?.then(() => query(runtime)) ?? query(runtime));
+  }
+
+  /** Waits for a run's result, once this instance's earlier jobs have left the outbox. */
+  async finished(runtime: Runtime, timerId: string, options: FinishedOptions): Promise<RunResult> {
+    const { signal } = options;
+    // An app that awaits its own job while it boots would otherwise never become ready.
+    if (this.#isReadyDeferred) await this.ready();
+    if (this.producer?.hasPendingRows) await this.producer.whenDelivered(signal);
+
+    const caughtUp = signal?.aborted ? undefined : this.catchUp([timerId]);
+    if (caughtUp !== undefined) {
+      await (signal === undefined ? caughtUp : Promise.race([caughtUp, once(signal, "abort")]));
+      signal?.throwIfAborted();
+    }
+
+    return runtime.finished(timerId, options);
   }
 
   /** Runs the health checks. Before `start()`, they run on the stored state. */
@@ -400,9 +426,11 @@ export class Lifecycle {
     this.#isReadyDeferred = supervision !== undefined;
   }
 
-  /** Lets runs start, unless `start` already has. */
+  /** Lets runs start, unless they already can. */
   async ready(): Promise<void> {
-    if (this.#isReadyDeferred) await this.requireRuntime().ready();
+    if (!this.#isReadyDeferred) return;
+    this.#isReadyDeferred = false;
+    await this.requireRuntime().ready();
   }
 
   /** Call before `start`, so that this instance neither replaces nor is replaced by one that the same code starts. */

@@ -334,6 +334,7 @@ test("a supervisor keeps the old release if the new one fails to bootstrap", asy
   assert.is(await runningRelease(), "first");
   assert.is(await reloadWith("second"), 0);
   assert.is(await runningRelease(), "second");
+  assert.is(await reloadWith("warming"), 0, "an app that awaits a job while it boots must not hang");
 
   await producer.shutdown();
   supervisor.child.kill("SIGTERM");

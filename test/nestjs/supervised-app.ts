@@ -1,7 +1,11 @@
-/** A Nest worker with no HTTP server. Its task returns the contents of the file `release`, which may say "broken". */
+/**
+ * A Nest worker with no HTTP server. Its task returns the contents of the file `release`. A "broken" release fails to
+ * bootstrap, and a "warming" one waits for its own job.
+ */
 
 import { readFileSync } from "node:fs";
 import { NestFactory } from "@nestjs/core";
+import { Kron } from "../../src/index.ts";
 import { KronModule, Task } from "../../src/nestjs.ts";
 
 const release = readFileSync("release", "utf8");
@@ -17,6 +21,12 @@ class Service {
 }
 Task("release")(Service.prototype, "run", { value: Service.prototype.run });
 
-const root = { module: class AppModule {}, imports: [KronModule.forRoot()], providers: [Service] };
+const warmUp = {
+  provide: "warm-up",
+  inject: [Kron],
+  useFactory: async (kron: Kron) => release === "warming" && (await kron.task("warm", () => 1).enqueue()).result(),
+};
+
+const root = { module: class AppModule {}, imports: [KronModule.forRoot()], providers: [Service, warmUp] };
 const app = await NestFactory.createApplicationContext(root, { logger: false });
 app.enableShutdownHooks();

@@ -472,6 +472,18 @@ for (const [call, scenario] of Object.entries(callsAfterCommit)) {
   });
 }
 
+test("a transaction doesn't overtake a change that's waiting for the outbox", async () => {
+  const { kron } = await start({ outbox: { url: server.url, schema: newSchema() } });
+  await kron.within(pool).schedule("due", { task: "note", at: otherAt });
+
+  const cancelled = kron.cancel("due");
+  await kron.within(pool).schedule("due", { task: "note", at: committedAt });
+  await cancelled;
+
+  is((await kron.status("due"))?.nextRunAtMs, committedAt.getTime());
+  await kron.shutdown();
+});
+
 test("status() finds a timer as soon as its transaction has committed", async () => {
   const schema = newSchema();
   const { kron } = await start({ outbox: { url: server.url, schema } });
@@ -799,6 +811,7 @@ test("logs a failure to read the outbox once, and picks up the jobs after recove
     tasks: { check: () => undefined },
     finished: () => Promise.reject(new Error("Unexpected call")),
     starting: () => undefined,
+    earlierChanges: () => undefined,
     isPrimaryPoller: () => true,
     call: (operation) => operation({ enqueue } as unknown as Runtime),
   });

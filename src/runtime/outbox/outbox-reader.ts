@@ -144,9 +144,10 @@ export class OutboxReader {
     if (!this.#isOpen) return;
 
     await (this.#polling ?? this.#pollNow({ isForced: true }));
+    if (this.#database === undefined || this.#lastFailure !== undefined) return;
+
     // The next poll will report any database error.
-    if (this.#database !== undefined)
-      await waitUntilDrained(this.#database, this.#deps.schema, this.#clock).catch(ignore);
+    await waitUntilDrained(this.#database, this.#deps.schema, this.#clock).catch(ignore);
   }
 
   /** Stops polling, and resolves after the current batch. */

@@ -43,6 +43,7 @@ import { withActiveTrace } from "../../engine/execution/tracing.ts";
 import type { Clock } from "../../ports.ts";
 import type { Database } from "../../postgres/database.ts";
 import { commitToOutbox, findLastWaiting, insertIntoOutbox } from "../../postgres/tables/outbox-table.ts";
+import type { Scope } from "../../primitives/admission-queue.ts";
 import { ChurnSet } from "../../primitives/churn-map.ts";
 import { describe } from "../../primitives/describe.ts";
 import { codeOf, KronError } from "../../primitives/errors.ts";
@@ -92,6 +93,8 @@ export interface OutboxDeps extends Omit<OutboxReaderDeps, "schema" | "connect">
   readonly finished: (id: string, options: FinishedOptions) => Promise<RunResult>;
   /** The `start()` in progress, if any. */
   readonly starting: () => Promise<void> | undefined;
+  /** See `Lifecycle.earlierChanges`. */
+  readonly earlierChanges: (scope: Scope) => Promise<void> | undefined;
 }
 
 /** One of them may be listening for notifications. */
@@ -131,7 +134,13 @@ export class Outbox {
 
       for (const [index, job] of jobs.entries()) await tasks.check(job, schemas[index]);
       await this.#ensureTable();
-      for (const { id } of jobs) this.#rememberId(id);
+
+      // A change that's flushing the outbox would pick up these rows too, and then undo them.
+      const ids = jobs.map(({ id }) => id);
+      const earlier = this.#deps.earlierChanges({ keys: ids, tenant });
+      if (earlier !== undefined) await resolvesWithin(this.#clock, earlier, databaseTimeoutMs);
+
+      for (const id of ids) this.#rememberId(id);
       await execute(insertIntoOutbox(outbox.schema, rows));
       this.#reader.pollSoon();
     };
