@@ -27,6 +27,8 @@ const backlogBytes = Number(process.env.KRON_BACKLOG_MB ?? 1_000) * 1e6;
 /** Leaves room for Node's own code, and for the child process that verifies an LMDB file. */
 const limitMb = 512 - 64;
 const maxWaitingMb = 200;
+/** V8 sizes the young generation from the machine's memory too: 3 MB in such a container, and up to 192 outside one. */
+const heapFlags = ["--max-old-space-size=256", "--max-semi-space-size=1"];
 const timeoutMs = 900_000;
 
 const test = suite("a backlog on disk", timeoutMs);
@@ -45,7 +47,7 @@ class LimitedProcess {
 
   constructor(name: string, script: string, args: readonly string[]) {
     const env = { ...process.env, TMPDIR: directory };
-    const child = fork(repositoryPath(script), args, { execArgv: ["--max-old-space-size=256"], env, silent: true });
+    const child = fork(repositoryPath(script), args, { execArgv: heapFlags, env, silent: true });
     killOnExit(child);
     running.add(this);
     for (const stream of [child.stdout, child.stderr]) stream?.on("data", (text) => this.#onOutput(String(text)));
