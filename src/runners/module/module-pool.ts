@@ -36,6 +36,11 @@ export interface PoolDeps {
 export type PoolListener = (message: PoolMessage, acknowledge?: () => void) => void;
 
 const defaultLoadTimeoutMs = 10_000;
+/**
+ * A thread at its heap limit gets 16 MB more to stop in, and aborts the whole process if that isn't enough. With the
+ * default in Node.js 24, one collection can promote 64 MB.
+ */
+const maxYoungGenerationSizeMb = 12;
 /** Idle threads exit after this long. A pool of reusable threads keeps its last one. */
 const idleTimeoutMs = 30_000;
 /**
@@ -166,7 +171,7 @@ export class ModulePool implements ExecutionPool {
       // another.
       atomics: "disabled",
       recordTiming: false,
-      ...(maxHeapMb > 0 && { resourceLimits: { maxOldGenerationSizeMb: maxHeapMb } }),
+      ...(maxHeapMb > 0 && { resourceLimits: { maxOldGenerationSizeMb: maxHeapMb, maxYoungGenerationSizeMb } }),
     });
 
     piscina.on("message", (message: { readonly kronMessage?: ThreadOutput } | null | undefined) => {
