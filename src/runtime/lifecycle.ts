@@ -195,8 +195,8 @@ export class Lifecycle {
   }
 
   /**
-   * Makes a change in its turn: after `validation`, `catchUp`, and this instance's earlier changes that
-   * conflict with `scope`. Call it before any `await`. A shutdown waits for the change.
+   * Makes a change in its turn: after `validation`, `#catchUp`, and this instance's earlier changes that conflict with
+   * `scope`. Call it before any `await`. A shutdown waits for the change.
    */
   admit<Result>(scope: Scope, change: () => Promise<Result>, validation?: Promise<unknown>): Promise<Result> {
     const { producer } = this;
@@ -212,7 +212,7 @@ export class Lifecycle {
    * there.
    */
   #admitJobs<Result>(scope: Scope, change: () => Promise<Result>, validation?: Promise<unknown>): Promise<Result> {
-    const caughtUp = this.catchUp(scope.keys);
+    const caughtUp = this.#catchUp(scope.keys);
     const ready = validation && caughtUp ? Promise.all([validation, caughtUp]) : (validation ?? caughtUp);
     // A producer's calls take two routes, so they can't be pipelined.
     return this.#admission.run(this.producer ? { ...scope, pipeline: undefined } : scope, change, ready);
@@ -222,7 +222,7 @@ export class Lifecycle {
    * Waits for a start in progress, then picks up what this instance has committed through `within`, if a call about
    * `ids` (by default, any) could overtake that. Returns undefined if there's nothing to wait for.
    */
-  catchUp(ids: readonly string[] | undefined): Promise<unknown> | undefined {
+  #catchUp(ids: readonly string[] | undefined): Promise<unknown> | undefined {
     const { outbox } = this.#deps;
     if (this.#state === "new" || !outbox?.mayHoldOwnRows(ids)) return this.#starting;
     // Without a leader, a producer has nobody to pass the rows to, and its jobs follow them into the table.
@@ -322,7 +322,7 @@ export class Lifecycle {
 
     const { timerId, id = timerId } = input as { readonly id?: string; readonly timerId?: string };
     const ids = id === undefined ? undefined : [id];
-    return this.call((runtime) => this.catchUp(ids)?.then(() => query(runtime)) ?? query(runtime));
+    return this.call((runtime) => this.#catchUp(ids)?.then(() => query(runtime)) ?? query(runtime));
   }
 
   /** Waits for a run's result, once this instance's earlier jobs have left the outbox. */
@@ -332,7 +332,7 @@ export class Lifecycle {
     if (this.#isReadyDeferred) await this.ready();
     if (this.producer?.hasPendingRows) await this.producer.whenDelivered(signal);
 
-    const caughtUp = signal?.aborted ? undefined : this.catchUp([timerId]);
+    const caughtUp = signal?.aborted ? undefined : this.#catchUp([timerId]);
     if (caughtUp !== undefined) {
       await (signal === undefined ? caughtUp : Promise.race([caughtUp, once(signal, "abort")]));
       signal?.throwIfAborted();
