@@ -137,4 +137,12 @@ test("eviction doesn't lose an edit that was made while a superseded attempt was
   return checkSequence({ seed: 0, hangs: false, evicts: true, steps }, new Embedded());
 });
 
+test("a bulk change finds a job that finishes and is evicted after it's selected", () => {
+  const steps = [
+    calls({ id, op: "enqueue", when: { after: 0 }, settings, unique: "waiting" }),
+    calls({ id, op: "end", ending: "die" }, { id, op: "cancel", bulk: "ids", abort: true }),
+  ];
+  return checkSequence({ seed: 0, hangs: true, evicts: true, steps }, new Embedded());
+});
+
 test.run();

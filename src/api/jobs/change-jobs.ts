@@ -179,7 +179,13 @@ class BulkChange {
     this.#ids = options.matcher.ids && new Set(options.matcher.ids);
   }
 
-  async apply(): Promise<BulkResult> {
+  apply(): Promise<BulkResult> {
+    // A job that's named by its ID still matches if it finishes in the meantime, so it has to stay in memory.
+    const { finishedTimers } = this.#context.engine;
+    return this.#ids === undefined ? this.#apply() : finishedTimers.withPinned(this.#ids, () => this.#apply());
+  }
+
+  async #apply(): Promise<BulkResult> {
     const { matcher, input, progress } = this.#options;
     await matcher.scanAll(
       (timerIndex, status) => this.#visit(timerIndex, status),
@@ -308,6 +314,9 @@ class BulkChange {
   async #change(batch: readonly Match[]): Promise<void> {
     const { engine, commands, call } = this.#context;
     const { input, progress, planOf } = this.#options;
+
+    // A pin doesn't stop an eviction that has already been proposed.
+    if (batch.some(({ state }) => isFinishedState(state))) await engine.finishedTimers.evictionInFlight;
     if (input.dryRun !== true && input.action !== "remove") await this.#restore(batch);
 
     const plans = new Map<string, TimerPlan>();
@@ -315,7 +324,7 @@ class BulkChange {
       const isPredictable =
         isEvicted(engine.state, id) && (input.dryRun === true || !changesFinishedTimer(state, input));
       if (isPredictable) progress.add(this.#nameOf(id), predictOutcome(state, input), true);
-      else plans.set(id, this.#withRecheck(id, await planOf(id)));
+      else plans.set(id, this.#withRecheck({ id, state }, await planOf(id)));
     }
     if (plans.size === 0) return;
 
@@ -357,11 +366,15 @@ class BulkChange {
   }
 
   /** Wraps a plan so that it throws if its job no longer matches. */
-  #withRecheck(id: string, plan: ChangePlan): TimerPlan {
+  #withRecheck({ id, state: selectedState }: Match, plan: ChangePlan): TimerPlan {
     const { state } = this.#context.engine;
     const { input, matcher } = this.#options;
     return (planning) => {
-      if (input.action === "remove" && isEvicted(state, id)) return [[Kind.TIMER_REMOVED, id]];
+      if (isEvicted(state, id)) {
+        if (!isFinishedState(selectedState))
+          throw new KronError(changedSinceSelected.code, changedSinceSelected.reason);
+        if (input.action === "remove") return [[Kind.TIMER_REMOVED, id]];
+      }
 
       const timerIndex = findTimer(state, id);
       const status = matcher.match(timerIndex, planning.nowMs);
