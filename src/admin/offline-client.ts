@@ -58,7 +58,7 @@ export function createOfflineClient(
     ...context,
     disk: nodeDisk,
     realClock: clock,
-    snapshots: { snapshotIndex: 0, compact: () => Promise.reject(notRunning()), onWritten: () => noop },
+    snapshots: { snapshotIndex: 0, compact: () => Promise.reject(notRunning()), addSubscriber: () => noop },
     phase: () => (runtime.state === "never" ? "new" : "stopped"),
     isRunningElsewhere: runtime.state === "running",
     drainMs: () => 0,

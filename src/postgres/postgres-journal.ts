@@ -11,6 +11,7 @@ import type { JournalOptions, LockedLog } from "../journal/journal.ts";
 import type { CancelWait, Disk, SnapshotBackend } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { backendKinds, olderSnapshotPath, snapshotPath } from "../snapshot/backends/snapshot-files.ts";
+import type { Checkpointer } from "../snapshot/checkpointer.ts";
 import { throwStoreError } from "./database.ts";
 import { PostgresLog } from "./postgres-log.ts";
 import type { Standby, StandbyState } from "./standby.ts";
@@ -89,7 +90,7 @@ export class PostgresJournal implements RuntimeJournal {
   #nextQuietPeriodMs: number;
   #hasRequestedStandby = false;
   #cancelQuietCheck: CancelWait | undefined;
-  #recheckSnapshot = (): void => undefined;
+  #snapshots: Checkpointer | undefined;
   #abortUpload = (): void => undefined;
   #isDrained = false;
 
@@ -227,8 +228,11 @@ export class PostgresJournal implements RuntimeJournal {
     const before = this.writtenBytes;
     const check = (): void => {
       this.#cancelQuietCheck = undefined;
-      this.#isQuiet = this.writtenBytes - before < busyBytes && this.#excessBytes >= 0;
-      this.#recheckSnapshot();
+
+      // If this process dies with events unsent, subscribers need the entries that a snapshot would delete.
+      const isBusy = this.writtenBytes - before >= busyBytes || this.#snapshots?.hasLaggingSubscriber === true;
+      this.#isQuiet = !isBusy && this.#excessBytes >= 0;
+      this.#snapshots?.onApplied();
     };
 
     this.#cancelQuietCheck = this.#opened.options.clock.wakeAfter(this.#nextQuietPeriodMs, check, false);
@@ -238,7 +242,7 @@ export class PostgresJournal implements RuntimeJournal {
   async startEngine({ engine, runtimeId, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
     const { table, options, leaderTerm } = this.#opened;
     this.#backend = snapshot.backend;
-    this.#recheckSnapshot = () => snapshots.onApplied();
+    this.#snapshots = snapshots;
     this.lease.onLost(() => engine.step("yield"));
 
     const log = new PostgresLog({

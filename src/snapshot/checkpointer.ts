@@ -44,6 +44,14 @@ export interface CheckpointedJournal {
   isCompactionDue?(): boolean;
 }
 
+/** An event subscriber in another process, which replays the journal from its last position if it has to reconnect. */
+export interface ResumableSubscriber {
+  /** Whether it has events that haven't been sent yet. */
+  isLagging(): boolean;
+  /** Called after each checkpoint, before old entries are dropped. */
+  onCheckpoint(): void;
+}
+
 /** Dependencies of `Checkpointer`. */
 export interface CheckpointerContext {
   readonly state: State;
@@ -108,7 +116,7 @@ export class Checkpointer {
   #failures = 0;
   #notBeforeMs = Number.NEGATIVE_INFINITY;
   #isClosed = false;
-  readonly #listeners = new Set<() => void>();
+  readonly #subscribers = new Set<ResumableSubscriber>();
 
   constructor(context: CheckpointerContext, last: LastCheckpoint) {
     this.#context = context;
@@ -130,11 +138,16 @@ export class Checkpointer {
     return this.#lastIndex;
   }
 
-  /** Calls `listener` after each checkpoint, before old entries are dropped. Returns an unsubscribe function. */
-  onWritten(listener: () => void): () => void {
-    this.#listeners.add(listener);
+  /** Whether a subscriber would need entries that have already been applied, if this process died now. */
+  get hasLaggingSubscriber(): boolean {
+    return [...this.#subscribers].some((subscriber) => subscriber.isLagging());
+  }
+
+  /** Returns a function that removes the subscriber. */
+  addSubscriber(subscriber: ResumableSubscriber): () => void {
+    this.#subscribers.add(subscriber);
     return () => {
-      this.#listeners.delete(listener);
+      this.#subscribers.delete(subscriber);
     };
   }
 
@@ -362,7 +375,7 @@ export class Checkpointer {
     this.#lastHistoryBytes = historyBytes;
     this.#lastWrittenAtMs = meta.writtenAtMs;
     if (!isCompacting && !this.#mustReplaceOlderSnapshot) this.#resetBackoff();
-    for (const listener of this.#listeners) listener();
+    for (const subscriber of this.#subscribers) subscriber.onCheckpoint();
 
     const isCopyRequired = isCompacting || this.#mustReplaceOlderSnapshot || journal.isCompactionDue?.() === true;
     // Unless a copy is required, only make one if it frees at least as much space as it uses.

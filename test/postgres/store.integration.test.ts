@@ -1,5 +1,6 @@
 /** Several Kron instances sharing one database. */
 
+import { Readable } from "node:stream";
 import { setImmediate } from "node:timers/promises";
 import { promiseHooks, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -10,6 +11,7 @@ import { quiet } from "../../scripts/harness/quiet.ts";
 import { parseStore } from "../../src/config/store-options.ts";
 import { parseRunId } from "../../src/core/model/run.ts";
 import type { Kron, RunContext } from "../../src/index.ts";
+import { IpcClient } from "../../src/ipc/client.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { startHeldJob } from "../runtime/held-job.ts";
@@ -41,8 +43,12 @@ async function fill(kron: Kron, megabytes: number): Promise<void> {
   }
 }
 
-async function hasRow(tableAndCondition: string): Promise<boolean> {
-  return (await stores.pool.query(`select from ${stores.schema}.${tableAndCondition}`)).rows.length > 0;
+async function hasRow(tableAndCondition: string, schema = stores.schema): Promise<boolean> {
+  return (await stores.pool.query(`select from ${schema}.${tableAndCondition}`)).rows.length > 0;
+}
+
+async function isPruned(schema: string): Promise<boolean> {
+  return !(await hasRow("log where last = 1 and frames is not null", schema));
 }
 
 /**
@@ -234,8 +240,34 @@ test("takes a snapshot within a megabyte of entries, so a successor has little t
   const kron = stores.createFactory()();
   await kron.start();
   await fill(kron, 0.8);
-  await until(async () => !(await hasRow("log where last = 1 and frames is not null")), "the first entry is pruned");
+  await until(() => isPruned(stores.schema), "the first entry is pruned");
   await kron.shutdown();
+});
+
+test("a lull doesn't prune entries whose events are still waiting to be sent", async () => {
+  const kron = stores.createFactory()();
+  const { url, schema } = stores;
+  await kron.start();
+  const deps = { clock: systemClock(), random: systemRandom() };
+  const follower = await StoreNode.open(parseStore({ url, schema }), deps);
+  const client = await IpcClient.overSocket((await follower.dial()).socket, deps);
+  const events = client.stream("events", { begin: true }, { window: 1 });
+  await events.next();
+  await fill(kron, 0.8);
+
+  // By the time that another store has been filled and pruned, this one has had its lull.
+  const control = stores.createFactory()();
+  await control.start();
+  await fill(control, 0.8);
+  await until(() => isPruned(stores.schema), "the store without a subscriber is pruned");
+  const wasPrunedEarly = await isPruned(schema);
+
+  const reading = Readable.from(events).toArray();
+  await until(() => isPruned(schema), "the store is pruned once its subscriber catches up");
+  await Promise.all([events.return?.(), reading]);
+  await client.close();
+  await Promise.all([follower.close(), kron.shutdown(), control.shutdown()]);
+  is(wasPrunedEarly, false);
 });
 
 test("while a snapshot is overdue, a standby tails the log and uses that state when it becomes leader", async () => {

@@ -84,7 +84,7 @@ export class ServiceRig {
   readonly rig: EngineRig;
   readonly methods: Map<string, IpcMethod>;
   readonly runtime: ServedRuntime;
-  readonly #onWritten = new Set<() => void>();
+  readonly #onCheckpoint = new Set<() => void>();
 
   constructor(options: RigOptions & { readonly dataDir?: string } = {}) {
     const events = new EventHub({ has: () => false, emit: () => undefined });
@@ -105,11 +105,11 @@ export class ServiceRig {
       snapshots: {
         snapshotIndex: 0,
         compact: async () => {
-          for (const listener of this.#onWritten) listener();
+          for (const listener of this.#onCheckpoint) listener();
         },
-        onWritten: (listener) => {
-          this.#onWritten.add(listener);
-          return () => void this.#onWritten.delete(listener);
+        addSubscriber: ({ onCheckpoint }) => {
+          this.#onCheckpoint.add(onCheckpoint);
+          return () => void this.#onCheckpoint.delete(onCheckpoint);
         },
       },
       phase: () => "running",

@@ -39,7 +39,7 @@ export interface ServedRuntime {
   readonly engine: Engine;
   readonly commands: Commands;
   readonly history: HistorySource;
-  readonly snapshots: Pick<Checkpointer, "snapshotIndex" | "compact" | "onWritten">;
+  readonly snapshots: Pick<Checkpointer, "snapshotIndex" | "compact" | "addSubscriber">;
   readonly events: EventHub;
   readonly disk: Disk;
   /** Real time, even if the engine has a virtual clock. Used for waits and time slices on behalf of clients. */

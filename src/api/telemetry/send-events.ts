@@ -6,6 +6,7 @@
 import { endOfEntry, nextPosition } from "../../engine/events/event-position.ts";
 import { eventTypeNames, eventTypes } from "../../engine/events/event-types.ts";
 import type { IpcStream } from "../../ipc/methods.ts";
+import type { ResumableSubscriber } from "../../snapshot/checkpointer.ts";
 import type { InputOf } from "../contract/operations.ts";
 import type { FeedItem } from "../contract/results.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
@@ -86,11 +87,15 @@ export function sendEvents(
     onDrop,
   });
 
-  // Moving an idle client's position forward spares it from replaying entries that the checkpoint is about to prune.
-  const stopWatching = runtime.snapshots.onWritten(() => {
-    isCheckpointPending = begin;
-    flushBetweenEntries();
-  });
+  const subscriber: ResumableSubscriber = {
+    isLagging: () => cursor.peek() !== undefined,
+    // Moving an idle client's position forward spares it from replaying entries that are about to be pruned.
+    onCheckpoint: () => {
+      isCheckpointPending = true;
+      flushBetweenEntries();
+    },
+  };
+  const removeSubscriber = begin ? runtime.snapshots.addSubscriber(subscriber) : undefined;
 
   const finish = (): void => {
     isReplaced = true;
@@ -105,7 +110,7 @@ export function sendEvents(
   stream.signal.addEventListener("abort", () => {
     if (streamId !== undefined && finishers.get(streamId) === finish) finishers.delete(streamId);
     cursor.close();
-    stopWatching();
+    removeSubscriber?.();
   });
   stream.onCredit(flushBetweenEntries);
   flush();
