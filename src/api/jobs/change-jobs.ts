@@ -321,8 +321,11 @@ class BulkChange {
 
     const plans = new Map<string, TimerPlan>();
     for (const { id, state } of batch) {
+      // The state of a job that has finished since it was selected is out of date, so that's left to the recheck.
       const isPredictable =
-        isEvicted(engine.state, id) && (input.dryRun === true || !changesFinishedTimer(state, input));
+        isFinishedState(state) &&
+        isEvicted(engine.state, id) &&
+        (input.dryRun === true || !changesFinishedTimer(state, input));
       if (isPredictable) progress.add(this.#nameOf(id), predictOutcome(state, input), true);
       else plans.set(id, this.#withRecheck({ id, state }, await planOf(id)));
     }

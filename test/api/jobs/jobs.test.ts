@@ -6,6 +6,7 @@ import type { InputOf, ResponseOf } from "../../../src/api/contract/operations.t
 import { Deadline } from "../../../src/api/dashboard/aggregates.ts";
 import { explainJob } from "../../../src/api/dashboard/job-text.ts";
 import { executeOperation, type HandlerName } from "../../../src/api/handlers/handlers.ts";
+import { changedSinceSelected } from "../../../src/api/jobs/bulk-progress.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import { NonRetriableError } from "../../../src/core/model/retry.ts";
@@ -302,6 +303,39 @@ test("a selection excludes a job that was re-enqueued after asOf", async () => {
   await shop.enqueue("again", { after: "1h", unique: "waiting" });
   is((await shop.change("cancel", { state: ["scheduled"], asOf })).changedCount, 1);
   equal(await shop.ids("scheduled"), ["again"]);
+});
+
+/** Removes `old` and `late`. While that reads the history, `late` dies and other jobs crowd it out of memory. */
+async function removeWhileJobDies(selection: Partial<InputOf<"job.change">>) {
+  const shop = new Shop();
+  await shop.enqueue("old");
+  await shop.evict();
+  await shop.enqueue("late", { after: "1m", payload: "Down" });
+
+  const history = shop.rig.runHistory;
+  const read = history.read.bind(history);
+  history.read = async function* (filter) {
+    history.read = read;
+    await shop.rig.clock.advance(60_000);
+    await shop.enqueue(
+      Array.from({ length: 20 }, (_, number) => `other-${number}`),
+      { payload: "Down" },
+    );
+    yield* read(filter);
+  };
+
+  const { changedCount, items } = await shop.start("job.change", { action: "remove", tenant: "", ...selection });
+  const reasons = items.flatMap(({ reason }) => reason ?? []);
+  return { changedCount, reasons, isKept: (await shop.ids("dead")).includes("late") };
+}
+
+test("a bulk removal keeps a job that stops matching and is evicted midway", async () => {
+  const result = await removeWhileJobDies({ state: ["scheduled", "completed"] });
+  equal(result, { changedCount: 1, reasons: [changedSinceSelected.reason], isKept: true });
+});
+
+test("a bulk removal by ID includes a job that finishes midway", async () => {
+  equal(await removeWhileJobDies({ ids: ["old", "late"] }), { changedCount: 2, reasons: [], isKept: false });
 });
 
 test("a dismissed job stays dismissed through eviction and restarts, and can be retried", async () => {
