@@ -41,9 +41,7 @@ const snapshotSizeFraction = 1 / 16;
  */
 const busyBytes = 64 << 10;
 const quietPeriodMs = 500;
-/**
- * After a failover, other processes replay the events that they missed from the entries that a snapshot would delete.
- */
+/** After a failover, subscribers need time to reconnect before we can tell whether they're behind. */
 const quietPeriodAfterFailoverMs = 20_000;
 /** Once a snapshot is overdue by this many bytes, we request a standby (see `standby.ts`). */
 const overdueBytes = 2 << 20;
@@ -101,7 +99,7 @@ export class PostgresJournal implements RuntimeJournal {
     this.archive = new HistoryTable(opened.table, opened.lease.epoch);
     this.#snapshotSeq = opened.storedSnapshot?.seq ?? 0;
     this.#bytesAtSnapshot = -opened.bytes;
-    this.#nextQuietPeriodMs = opened.bytes < busyBytes ? quietPeriodMs : quietPeriodAfterFailoverMs;
+    this.#nextQuietPeriodMs = opened.leaderTerm.seq === 0 ? quietPeriodMs : quietPeriodAfterFailoverMs;
   }
 
   /**
@@ -225,11 +223,12 @@ export class PostgresJournal implements RuntimeJournal {
   #watchLoad(): void {
     if (this.#cancelQuietCheck !== undefined || this.#isDrained) return;
 
+    // If this process dies, a subscriber that's behind needs the entries that a snapshot would delete.
+    if (this.#snapshots?.hasLaggingSubscriber === false) this.#snapshots.sendPositions();
+
     const before = this.writtenBytes;
     const check = (): void => {
       this.#cancelQuietCheck = undefined;
-
-      // If this process dies with events unsent, subscribers need the entries that a snapshot would delete.
       const isBusy = this.writtenBytes - before >= busyBytes || this.#snapshots?.hasLaggingSubscriber === true;
       this.#isQuiet = !isBusy && this.#excessBytes >= 0;
       this.#snapshots?.onApplied();

@@ -46,10 +46,10 @@ export interface CheckpointedJournal {
 
 /** An event subscriber in another process, which replays the journal from its last position if it has to reconnect. */
 export interface ResumableSubscriber {
-  /** Whether it has events that haven't been sent yet. */
+  /** Moves its position up to the last applied entry, after any unsent events. Only call this between entries. */
+  sendPosition(): void;
+  /** Whether it has unsent events, or has yet to acknowledge the last position that it was sent. */
   isLagging(): boolean;
-  /** Called after each checkpoint, before old entries are dropped. */
-  onCheckpoint(): void;
 }
 
 /** Dependencies of `Checkpointer`. */
@@ -138,9 +138,14 @@ export class Checkpointer {
     return this.#lastIndex;
   }
 
-  /** Whether a subscriber would need entries that have already been applied, if this process died now. */
+  /** See `ResumableSubscriber.isLagging`. */
   get hasLaggingSubscriber(): boolean {
     return [...this.#subscribers].some((subscriber) => subscriber.isLagging());
+  }
+
+  /** See `ResumableSubscriber.sendPosition`. */
+  sendPositions(): void {
+    for (const subscriber of this.#subscribers) subscriber.sendPosition();
   }
 
   /** Returns a function that removes the subscriber. */
@@ -375,7 +380,8 @@ export class Checkpointer {
     this.#lastHistoryBytes = historyBytes;
     this.#lastWrittenAtMs = meta.writtenAtMs;
     if (!isCompacting && !this.#mustReplaceOlderSnapshot) this.#resetBackoff();
-    for (const subscriber of this.#subscribers) subscriber.onCheckpoint();
+    // This spares an idle subscriber from replaying entries that are about to be dropped.
+    this.sendPositions();
 
     const isCopyRequired = isCompacting || this.#mustReplaceOlderSnapshot || journal.isCompactionDue?.() === true;
     // Unless a copy is required, only make one if it frees at least as much space as it uses.

@@ -19,6 +19,7 @@ const peer: IpcPeer = { id: 1, pid: undefined, close: () => undefined };
 /** A stream consumed by the test, which grants credit and inspects the items. */
 export class FakeStream implements IpcStream {
   readonly items: unknown[] = [];
+  readonly unacknowledgedCount = 0;
   credit: number;
   end: () => void;
   error: KronError | undefined;
@@ -107,9 +108,9 @@ export class ServiceRig {
         compact: async () => {
           for (const listener of this.#onCheckpoint) listener();
         },
-        addSubscriber: ({ onCheckpoint }) => {
-          this.#onCheckpoint.add(onCheckpoint);
-          return () => void this.#onCheckpoint.delete(onCheckpoint);
+        addSubscriber: ({ sendPosition }) => {
+          this.#onCheckpoint.add(sendPosition);
+          return () => void this.#onCheckpoint.delete(sendPosition);
         },
       },
       phase: () => "running",

@@ -31,9 +31,15 @@ export function sendEvents(
   let position = endOfEntry(runtime.engine.state.appliedIndex);
   let firstItem: FeedItem | undefined = begin ? { kind: "begin", index: position.index } : undefined;
   let droppedCount = 0;
-  let isCheckpointPending = false;
+  let isPositionPending = false;
   let isReplaced = false;
+  let itemsSincePosition = 0;
 
+  const push = (item: FeedItem): boolean => {
+    if (!stream.push(item)) return false;
+    itemsSincePosition = item.kind === "begin" ? 0 : itemsSincePosition + 1;
+    return true;
+  };
   const advancePast = ({ index }: RingEvent): void => {
     if (index !== undefined) position = nextPosition(position, index);
   };
@@ -44,11 +50,11 @@ export function sendEvents(
 
   /** Returns whether the client has been sent everything. */
   const flush = (): boolean => {
-    if (firstItem !== undefined && !stream.push(firstItem)) return false;
+    if (firstItem !== undefined && !push(firstItem)) return false;
     firstItem = undefined;
 
     for (;;) {
-      if (droppedCount > 0 && !stream.push({ kind: "dropped", count: droppedCount, position })) return false;
+      if (droppedCount > 0 && !push({ kind: "dropped", count: droppedCount, position })) return false;
       droppedCount = 0;
 
       const next = cursor.peek();
@@ -56,7 +62,7 @@ export function sendEvents(
 
       const { name, type, event, index } = next;
       try {
-        if (!stream.push({ kind: "event", name, type, event, ...(index !== undefined && { index }) })) return false;
+        if (!push({ kind: "event", name, type, event, ...(index !== undefined && { index }) })) return false;
         advancePast(next);
       } catch {
         // The event can't be encoded.
@@ -71,10 +77,10 @@ export function sendEvents(
 
   /** Must not run in the middle of a log entry, because `begin` promises that the entry has no more events. */
   const flushBetweenEntries = (): void => {
-    if (!flush() || !isCheckpointPending) return;
+    if (!flush() || !isPositionPending) return;
     const index = runtime.engine.state.appliedIndex;
-    if (!stream.push({ kind: "begin", index })) return;
-    isCheckpointPending = false;
+    if (!push({ kind: "begin", index })) return;
+    isPositionPending = false;
     position = endOfEntry(index);
   };
 
@@ -88,10 +94,10 @@ export function sendEvents(
   });
 
   const subscriber: ResumableSubscriber = {
-    isLagging: () => cursor.peek() !== undefined,
-    // Moving an idle client's position forward spares it from replaying entries that are about to be pruned.
-    onCheckpoint: () => {
-      isCheckpointPending = true;
+    isLagging: () =>
+      isPositionPending || cursor.peek() !== undefined || stream.unacknowledgedCount > itemsSincePosition,
+    sendPosition: () => {
+      isPositionPending = true;
       flushBetweenEntries();
     },
   };

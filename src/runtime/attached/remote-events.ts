@@ -11,6 +11,7 @@ import {
   endOfEntry,
   firstEntryAfter,
   isAfter,
+  isPositionItem,
   nextPosition,
 } from "../../engine/events/event-position.ts";
 import { type EventType, eventTypeNames, eventTypes } from "../../engine/events/event-types.ts";
@@ -161,7 +162,8 @@ export class RemoteEvents {
     }
 
     // The leader ends the previous stream exactly where this one starts, so reading them in sequence leaves no gap.
-    const stream = (this.#client as Caller).stream("events", { types, begin: true, streamId: this.#streamId });
+    const request = { types, begin: true, streamId: this.#streamId };
+    const stream = (this.#client as Caller).stream("events", request, { needsAck: isPositionItem });
     this.#subscription = { types, stream, abort: previous?.abort ?? new AbortController() };
     this.#reading = this.#read(this.#subscription, previous && this.#reading);
   }
