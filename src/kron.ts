@@ -974,7 +974,6 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Like `task.stop()`, for every task and timer callback in this process. Call it before you close anything that your
    * handlers use. All methods keep working until `shutdown()`, and other processes keep running jobs.
    *
-   * @throws `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs.
    * @example
    * ```ts
    * await kron.drain({ drain: "30s" });

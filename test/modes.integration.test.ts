@@ -318,6 +318,20 @@ const scenarios: Readonly<Record<string, (deployment: Deployment, mode: Mode) =>
     assert.equal((await single.finished()).outcome, "DEAD");
   },
 
+  async "stop() resolves after abandoning a handler that hangs, and its job runs again"({ kron }) {
+    let hasStarted = false;
+    const task = kron.task("stuck", () => {
+      hasStarted = true;
+      return new Promise(() => undefined);
+    });
+    const job = await task.enqueue();
+    await until(() => hasStarted, "the job is running");
+
+    await task.stop({ drain: 0 });
+    kron.task("stuck", () => "new");
+    assert.equal(await job.result(), "new");
+  },
+
   async "drain() stops every handler without waiting for a stuck parent, and calls keep working"({ kron }) {
     await kron.schedule("binding", { cron: "0 0 1 1 *" }, () => "old");
     kron.task("book", async () => (await kron.enqueue("page", null, { id: "page-1" })).result());

@@ -225,7 +225,7 @@ export class TaskWorker {
     this.#activeTasks.add(task);
   }
 
-  /** Like `stop`, for one task's runs. */
+  /** Like `stop`, for one task's runs. Logs a warning instead of rejecting. */
   async stopTask(task: string, drainMs: number): Promise<void> {
     this.#activeTasks.delete(task);
     this.#stoppedTasks.add(task);
@@ -233,7 +233,9 @@ export class TaskWorker {
     const findRuns = (): TaskRun[] => [...this.#runs.values()].filter(({ claim }) => claim.task === task);
     const runs = findRuns();
     const done = this.#conditions.when(() => this.#stopped.signal.aborted || runs.every((run) => run.isReported));
-    await this.#drain(findRuns, done, drainMs);
+    await this.#drain(findRuns, done, drainMs).catch((err: unknown) =>
+      this.#deps.logger.warn({ err, task }, "Stopped a task before all of its runs had finished"),
+    );
   }
 
   /** Starts polling for work. */

@@ -220,11 +220,8 @@ export class Worker implements AsyncDisposable {
 
   /**
    * Stops running one task, and resolves once its running jobs have finished. You can then register it again. Jobs
-   * that outlast `drain` (default 10 seconds) are interrupted, as in `shutdown()`. Does nothing if the worker doesn't
-   * have the task. Don't await this from the task's own handler.
-   *
-   * @throws `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs or couldn't deliver their results. The task is stopped
-   * regardless.
+   * that outlast `drain` (default 10 seconds) are interrupted, as in `shutdown()`, but abandoning one only logs a
+   * warning. Does nothing if the worker doesn't have the task. Don't await this from the task's own handler.
    */
   async stopTask(
     task: string | TaskDefinition,

@@ -1,10 +1,9 @@
 /** Drains some or all of this process's handlers while Kron keeps running. It escalates just as a shutdown does. */
 
 import { isHandlerTarget } from "../core/model/definition.ts";
-import { abortGraceMs, hasFinished, killTimeoutMs, nameOf } from "../engine/execution/attempt.ts";
+import { abortGraceMs, hasFinished, killTimeoutMs } from "../engine/execution/attempt.ts";
 import type { Clock } from "../ports.ts";
 import { pollUntil, resolvesWithin, withRealTime } from "../system/waiting.ts";
-import { shutdownTimeoutError } from "./call-arguments.ts";
 import type { Runtime } from "./runtime.ts";
 
 interface StopRequest {
@@ -14,7 +13,10 @@ interface StopRequest {
   readonly clock: Clock;
 }
 
-/** Resolves once the handlers have stopped. Rejects with `KRON_SHUTDOWN_TIMEOUT` if it had to abandon any. */
+/**
+ * Resolves once the handlers have stopped or been abandoned. This is usually the first step of an app's shutdown, so a
+ * rejection would skip the rest.
+ */
 export async function stopHandlers(runtime: Runtime, request: StopRequest): Promise<void> {
   const { task, drainMs } = request;
   const clock = withRealTime(request.clock);
@@ -35,8 +37,5 @@ export async function stopHandlers(runtime: Runtime, request: StopRequest): Prom
   await pollUntil(clock, () => aborted.every(({ phase }) => phase !== "terminating"), killTimeoutMs);
 
   for (const attempt of remaining()) attempt.owner.abandon(attempt);
-  const abandoned = aborted.filter(({ phase }) => phase === "abandoned").map(nameOf);
-
   await resolvesWithin(clock, runtime.whenRecorded(), abortGraceMs);
-  if (abandoned.length > 0) throw shutdownTimeoutError(abandoned);
 }

@@ -66,9 +66,8 @@ export interface Task<Payload = unknown, Result = unknown> extends TaskDefinitio
   /**
    * Stops running the task in this process, and resolves once its running jobs have finished. You can then define it
    * again. Enqueuing keeps working, and other processes aren't affected. Jobs that outlast `drain` are interrupted, as
-   * in `kron.shutdown()`. Don't await this from the task's own handler.
-   *
-   * @throws `KRON_SHUTDOWN_TIMEOUT` if it had to abandon runs. The task is stopped regardless.
+   * in `kron.shutdown()`. A handler that ignores its signal is abandoned with a warning, and may still be running when
+   * this resolves. Don't await this from the task's own handler.
    */
   stop(options?: DrainOptions): Promise<void>;
   /** Like `kron.within`: `await remind.within(tx).enqueue({ to: "ada" })`. */

@@ -79,11 +79,11 @@ test("stopping a task releases its late claims and abandons its stuck runs, but 
   server.offer("sms");
   await clock.settle();
 
-  const stopped = worker.stopTask("mail", 1_000).catch(codeOf);
+  const stopped = worker.stopTask("mail", 1_000);
   server.offer("mail");
   await clock.advance(5_000);
 
-  assert.is(await stopped, "KRON_SHUTDOWN_TIMEOUT");
+  await stopped;
   assert.equal(
     started.map(({ aborted }) => codeOf(aborted)),
     ["KRON_STOPPED", undefined],
