@@ -1020,13 +1020,13 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   #changeMany<Name extends HandlerName>(name: Name, input: InputOf<Name> & object) {
     const execute = (runtime: TimerCalls) => runtime.execute(name, input);
-    return this.#lifecycle.admit(scopeOf(input), () => this.#lifecycle.change(execute, { kind: "many" }));
+    return this.#lifecycle.admitOperation(input, () => this.#lifecycle.change(execute, { kind: "many" }));
   }
 
   /** Unlike timers, runs can't be changed before `start()`. */
   #changeRuns<Name extends HandlerName>(name: Name, input: InputOf<Name> & object) {
     const execute = (runtime: TimerCalls) => runtime.execute(name, input);
-    return this.#lifecycle.admit(scopeOf(input), () => this.#lifecycle.changeStarted(execute));
+    return this.#lifecycle.admitOperation(input, () => this.#lifecycle.changeStarted(execute));
   }
 }
 

@@ -6,7 +6,7 @@
  */
 
 import { EventEmitter, once } from "node:events";
-import { dependencyKeysOf } from "../api/contract/call-order.ts";
+import { dependencyKeysOf, scopeOf } from "../api/contract/call-order.ts";
 import type { FinishedOptions, RunResult } from "../api/contract/finished.ts";
 import type { InputOf, ResponseOf } from "../api/contract/operations.ts";
 import type { Metric, RuntimeView } from "../api/contract/results.ts";
@@ -208,6 +208,15 @@ export class Lifecycle {
   }
 
   /**
+   * Like `admit`, for an operation's input. A bulk change skips unknown IDs, so `call` wouldn't know to look for them
+   * in the outbox, where another process may have just put them.
+   */
+  admitOperation<Result>(input: object, change: () => Promise<Result>): Promise<Result> {
+    const { ids } = input as { readonly ids?: readonly string[] };
+    return this.admit(scopeOf(input), change, ids && this.#flushOutbox());
+  }
+
+  /**
    * Like `admit`, but doesn't wait for a producer's earlier jobs to leave the outbox, since new ones can follow them
    * there.
    */
@@ -223,8 +232,13 @@ export class Lifecycle {
    * `ids` (by default, any) could overtake that. Returns undefined if there's nothing to wait for.
    */
   #catchUp(ids: readonly string[] | undefined): Promise<unknown> | undefined {
+    return this.#deps.outbox?.mayHoldOwnRows(ids) ? this.#flushOutbox() : this.#starting;
+  }
+
+  /** Waits for a start in progress, then picks up the outbox's rows if it can. */
+  #flushOutbox(): Promise<unknown> | undefined {
     const { outbox } = this.#deps;
-    if (this.#state === "new" || !outbox?.mayHoldOwnRows(ids)) return this.#starting;
+    if (this.#state === "new" || outbox === undefined) return this.#starting;
     // Without a leader, a producer has nobody to pass the rows to, and its jobs follow them into the table.
     if (this.#isProducer && this.#runtime?.isConnected === false) return this.#starting;
 

@@ -398,6 +398,18 @@ test("every process finds a job as soon as its transaction has committed", async
   await Promise.all(processes.map((kron) => kron.shutdown()));
 });
 
+test("a bulk change by ID finds a job that another process has just committed", async () => {
+  const options = { outbox: { url: server.url, schema: newSchema() } };
+  const { kron } = await start(options);
+  const writer = createKron(options).within(pool);
+
+  for (const action of ["cancel", "pause", "trigger", "remove"] as const) {
+    const { id } = await writer.enqueue("note", null, { after: "1h" });
+    is((await kron.timers[action]({ ids: [id] })).changedCount, 1, action);
+  }
+  await kron.shutdown();
+});
+
 test("a change that looks for its timer in the outbox isn't overtaken by a later call", async () => {
   const { kron } = await start({ outbox: { pool, schema: newSchema() } });
   for (const verb of ["trigger", "promote", "retry", "pause", "cancel"] as const) {
