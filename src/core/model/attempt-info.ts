@@ -19,6 +19,7 @@ export interface AttemptInfo<Payload = unknown> {
   readonly runId: string;
   /** The attempt number, starting at 1. */
   readonly attempt: number;
+  /** The last attempt that the run may make. It grows by one whenever a crash or a shutdown interrupts the run. */
   readonly maxAttempts: number;
   /** How many times this run has thrown a `SnoozeError`. */
   readonly snoozeCount: number;
