@@ -132,7 +132,7 @@ export class Scheduler implements SchedulerParts {
    */
   #canStart(): boolean {
     const { logWriter, isClockInSync, isHistoryBehind } = this.#deps;
-    return this.#isOpen && logWriter.isWritable && isClockInSync() && !isHistoryBehind();
+    return this.#isOpen && logWriter.isWritable && isClockInSync() && !isHistoryBehind() && !this.slots.hasStalledStart;
   }
 
   // Reacting to changes

@@ -21,7 +21,7 @@ import type { AppRoster } from "../execution/app.ts";
 import { CrashSuspects } from "./crash-suspects.ts";
 import type { GroupRates } from "./group-rates.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
-import { type ConfirmStart, RateWindow, unconfirmedMs } from "./rate-window.ts";
+import { type ConfirmStart, maxUnloggedDelayMs, RateWindow, unconfirmedMs } from "./rate-window.ts";
 import { noTimerIndex, Pool, type Pools, Slot } from "./slot.ts";
 import { isTaskRoute, type LaneAddress, slotlessRoute, type TaskRouter } from "./task-router.ts";
 
@@ -56,6 +56,8 @@ export class Slots {
   readonly #lanes: Lanes;
   /** Keyed by the record that starts the attempt. */
   readonly #proposed = new ChurnMap<LogRecord, Slot>();
+  /** The proposed starts that count toward a rate, and the monotonic time of each, oldest first. */
+  readonly #ratedProposals = new ChurnMap<Slot, number>();
   readonly #byRunId = new ChurnMap<number, Slot>();
   readonly #awaiting = new ChurnSet<Slot>();
   readonly #proposedByTimer = wordColumn();
@@ -152,9 +154,20 @@ export class Slots {
   reserve(record: LogRecord, address: LaneAddress, timerIndex: number, worker: number, payloadBytes: number): Slot {
     const slot = new Slot(address, timerIndex, worker, payloadBytes);
     slot.confirmStart = this.#reserveRates(this.#place(slot, { isNew: true }));
+    if (slot.confirmStart !== undefined) this.#ratedProposals.set(slot, this.#deps.clock.monotonicMs());
+
     this.#proposed.set(record, slot);
     this.#countProposed(slot, 1);
     return slot;
+  }
+
+  /**
+   * Whether a start has been waiting for the log for so long that its rate assumes it has happened. Any start that's
+   * proposed now could execute along with it.
+   */
+  get hasStalledStart(): boolean {
+    const oldestMs = this.#ratedProposals.size === 0 ? undefined : this.#ratedProposals.firstValue();
+    return oldestMs !== undefined && this.#deps.clock.monotonicMs() - oldestMs >= unconfirmedMs;
   }
 
   /**
@@ -181,6 +194,7 @@ export class Slots {
 
     this.#proposed.delete(record);
     this.#countProposed(slot, -1);
+    if (slot.confirmStart !== undefined) this.#settleRated(slot);
 
     if (run?.state === "running") {
       this.free(this.of(run));
@@ -191,6 +205,17 @@ export class Slots {
       slot.confirmStart?.(undefined);
     }
     return slot;
+  }
+
+  /** Renews the reservation after a slow write, so that the process still gets `unconfirmedMs` to start the attempt. */
+  #settleRated(slot: Slot): void {
+    const waitedMs = this.#deps.clock.monotonicMs() - (this.#ratedProposals.get(slot) as number);
+    this.#ratedProposals.delete(slot);
+    if (waitedMs <= maxUnloggedDelayMs || slot.group === undefined) return;
+
+    const confirmPrevious = slot.confirmStart;
+    slot.confirmStart = this.#reserveRates(slot.group);
+    confirmPrevious?.(undefined);
   }
 
   /**

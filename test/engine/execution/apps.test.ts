@@ -170,6 +170,22 @@ test("a task's rate limit counts from when the app actually starts the attempt",
   equal(work.startedAt, [4, 14]);
 });
 
+for (const limit of ["rate", "groupRate"]) {
+  test(`${limit} holds when a start takes a long time to commit`, async () => {
+    const rig = new EngineRig();
+    const app = await RigApp.start(rig);
+    const work = new Work(rig, 0);
+    app.task("mail", work.run, { [limit]: "1/2s" });
+    for (const id of ["a", "b", "c"]) await rig.add(id, { task: "mail", after: "1s" });
+
+    rig.log.isHeld = true;
+    await rig.clock.advance("30s");
+    rig.log.release();
+    await rig.clock.advance("1m");
+    equal(work.startedAt, [30, 32, 34]);
+  });
+}
+
 test("finished work isn't repeated after an engine crash, however long the app waits for a new engine", async () => {
   const { rig, app, work } = await startBusyApp(1_000, {}, { timeout: "5s" });
   rig.crash();
