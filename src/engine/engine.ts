@@ -660,7 +660,7 @@ export class Engine implements LogWriterListener {
       const isLate = this.clock.nowMs() - claimedAtMs > maxUnloggedDelayMs;
       if (!isLate || group === undefined || !this.isInService) return;
 
-      const { key, rate, groupRate } = group.queue.config;
+      const { key, rate, groupRate } = this.scheduler.slots.ratesOfClaim(group, claimedAtMs);
       if (rate) this.logWriter.propose([Kind.RATE_START_DELAYED, key, rate.withinMs, claimedAtMs]);
       if (groupRate) this.logWriter.propose([Kind.RATE_START_DELAYED, key, groupRate.withinMs, claimedAtMs, group.key]);
     };

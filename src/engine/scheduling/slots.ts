@@ -12,6 +12,7 @@
 
 import type { LogRecord } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
+import type { Queue } from "../../core/policy/queue.ts";
 import { wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
@@ -30,6 +31,8 @@ import { isTaskRoute, type LaneAddress, slotlessRoute, type TaskRouter } from ".
  * shared pool.
  */
 export type Gate = "globalConcurrency" | "rate" | "payloads" | "concurrency" | "slots";
+
+type Rates = Pick<Queue, "key" | "rate" | "groupRate">;
 
 /** The dependencies of `Slots`. */
 export interface SlotsDeps {
@@ -174,7 +177,11 @@ export class Slots {
    * Counts a start toward its queue's rate and its group's, as in `RateWindow.reserve`. Returns undefined if there's
    * neither.
    */
-  #reserveRates({ queue: { config }, key }: GroupState, loggedAtMs?: number): ConfirmStart | undefined {
+  #reserveRates(
+    { queue, key }: GroupState,
+    config: Rates = queue.config,
+    loggedAtMs?: number,
+  ): ConfirmStart | undefined {
     const { clock, groupRates } = this.#deps;
     const inQueue = config.rate && this.#rateWindowOf(config.key).reserve(config.rate, clock.monotonicMs(), loggedAtMs);
     const inGroup = groupRates.reserve(config, key, loggedAtMs);
@@ -239,7 +246,22 @@ export class Slots {
     const ageMs = Math.max(0, clock.nowMs() - run.startedAtMs);
     if (group === undefined || ageMs >= unconfirmedMs || apps.executorOf(run) === undefined) return undefined;
 
-    return this.#reserveRates(group, clock.monotonicMs() - ageMs);
+    return this.#reserveRates(group, this.ratesOfClaim(group, run.startedAtMs), clock.monotonicMs() - ageMs);
+  }
+
+  /**
+   * Returns the rates in which a claim has yet to be replaced by its real start. If it's missing from the log before it
+   * could have expired, it predates that rate or has been replaced already.
+   */
+  ratesOfClaim(group: GroupState, claimedAtMs: number): Rates {
+    const { clock, state } = this.#deps;
+    const { key, rate, groupRate } = group.queue.config;
+    const ageMs = clock.nowMs() - claimedAtMs;
+
+    const isInQueue = rate && (ageMs >= rate.withinMs || state.queueStarts.of(key).includes(claimedAtMs));
+    const isInGroup =
+      groupRate && (ageMs >= groupRate.withinMs || state.queues.groupStarts.includes(key, group.key, claimedAtMs));
+    return { key, rate: isInQueue ? rate : undefined, groupRate: isInGroup ? groupRate : undefined };
   }
 
   /** Call for every run that changes, and for every run at startup. */

@@ -5,6 +5,7 @@ import { digest } from "../../../src/core/state/digest.ts";
 import { findTimer } from "../../../src/engine/commands/find-timer.ts";
 import { parseRegistration } from "../../../src/engine/commands/registration.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";
+import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
 import { WorkerRig } from "../../support/worker-rig.ts";
 
@@ -93,6 +94,47 @@ test("a rate limit carries over to a new leader", async () => {
   assert.equal([first.contexts.length, second.contexts.length], [2, 0]);
   await follower.clock.advance("2s");
   assert.is(startOrder(second), "2");
+});
+
+for (const limit of ["rate", "groupRate"]) {
+  for (const isLate of [false, true]) {
+    test(`a new leader doesn't ${isLate ? "recount a late" : "count an earlier"} start toward ${limit}`, async () => {
+      const rig = new EngineRig();
+      const app = await RigApp.start(rig);
+      const work = new Work(rig, 60_000);
+      app.task("mail", work.run, isLate ? { [limit]: "2/1h" } : {});
+      app.halt("sleeping");
+      await enqueue(rig, "mail", 1);
+      await rig.clock.advance("1s");
+      await app.wake();
+
+      app.task("mail", work.run, { [limit]: "2/1h" });
+      await rig.clock.advance("1s");
+      app.cut();
+      rig.restart();
+      await rig.clock.advance(1);
+      await app.connect();
+
+      for (const id of "abc") await rig.add(id, { task: "mail", after: 0 });
+      await rig.clock.advance("30s");
+      assert.is(startOrder(work), isLate ? "0a" : "0ab");
+    });
+  }
+}
+
+test("a late start isn't logged against a rate that was set after its claim", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig);
+  const work = new Work(rig, 1);
+  app.task("mail", work.run, { groupRate: "9/1h" });
+  app.halt("sleeping");
+  await enqueue(rig, "mail", 1);
+
+  app.task("mail", work.run, { groupRate: "9/1h", rate: "1/1h" });
+  await rig.clock.advance("1s");
+  await app.wake();
+  await rig.clock.advance("1s");
+  assert.equal([work.contexts.length, [...rig.engine.state.queueStarts.entries()]], [1, []]);
 });
 
 test("wall clock steps neither shorten nor extend a rate window", async () => {
