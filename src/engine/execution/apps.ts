@@ -737,8 +737,11 @@ export class Apps implements AppRoster {
     const slot = lease && this.#slotOf(lease);
     if (lease === undefined || slot?.isPrefetched !== true) return;
 
-    if (message[0] === FromApp.STARTED) slot.setPrefetched(false);
-    else if (message[0] === FromApp.EXPIRED) this.#deps.prefetch().onExpired(slot);
+    if (message[0] === FromApp.STARTED) {
+      slot.setPrefetched(false);
+      // The rest of its queue was waiting for it to come back.
+      if (slot.isRecalled) this.#deps.onCapacityAvailable();
+    } else if (message[0] === FromApp.EXPIRED) this.#deps.prefetch().onExpired(slot);
     else this.#leases.release(lease);
   }
 

@@ -53,6 +53,7 @@ export interface GroupState {
   /** As in `QueueState`. */
   turn: number;
   runningCount: number;
+  maxPrefetchedPriority: number;
   /** One for each route on which it has waiting jobs. */
   lanes: readonly Lane[];
 }
@@ -283,14 +284,18 @@ export class Lanes {
     for (const lane of group.lanes) this.#reposition(lane);
   }
 
-  /** Call when a group with this name is paused or resumed, in any queue or tenant. */
-  onPauseChanged(group: string): void {
+  /** Call when a group with this name is paused or resumed, in any queue or tenant. Returns its lanes. */
+  onPauseChanged(group: string): ReadonlySet<Lane> {
+    const lanes = new Set<Lane>();
     for (const { byTenant } of this.#routes.values()) {
       for (const [tenant, { parent }] of byTenant) {
         const groupState = parent.queue.groups.get(groupKeyOf({ tenant, group, isNotification: false }));
-        for (const lane of groupState?.lanes ?? noLanes) this.#reposition(lane);
+        for (const lane of groupState?.lanes ?? noLanes) lanes.add(lane);
       }
     }
+
+    for (const lane of lanes) this.#reposition(lane);
+    return lanes;
   }
 
   /**
@@ -416,10 +421,11 @@ export class Lanes {
   /** Moves a lane to its place in the heaps, or takes it out if it's closed. */
   #reposition(lane: Lane): void {
     const { parent: tenant, groupState: group } = lane;
-    if (lane.root !== 0 && !isGroupFull(group) && !this.isThrottled(group) && !this.#isPaused(tenant, lane)) {
-      lane.priority = this.#jobs.priorityAt(lane.root);
-      tenant.open.set(lane);
-    } else tenant.open.delete(lane);
+    if (lane.root !== 0) lane.priority = this.#jobs.priorityAt(lane.root);
+
+    const isOpen = lane.root !== 0 && !isGroupFull(group) && !this.isThrottled(group) && !this.#isPaused(tenant, lane);
+    if (isOpen) tenant.open.set(lane);
+    else tenant.open.delete(lane);
 
     if (tenant.open.first === undefined) tenant.parent.open.delete(tenant);
     else tenant.parent.open.set(tenant);
@@ -452,7 +458,14 @@ export class Lanes {
     const key = groupKeyOf(address);
     let group = queue.groups.get(key);
     if (group === undefined) {
-      group = { queue, key, turn: ++this.#lastTurn, runningCount: 0, lanes: noLanes };
+      group = {
+        queue,
+        key,
+        turn: ++this.#lastTurn,
+        runningCount: 0,
+        maxPrefetchedPriority: Number.NEGATIVE_INFINITY,
+        lanes: noLanes,
+      };
       queue.groups.set(key, group);
     }
     return group;

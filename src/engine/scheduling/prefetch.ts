@@ -16,7 +16,11 @@
  * trip either. We can only ask for those back, and a recalled job counts as running until it's released, because the
  * app may have started it.
  *
- * In this file, "job" means any run that passes `canPrefetch`.
+ * Three rules keep a queue's jobs in order within a process. While any are prefetched, later ones join the buffer, even
+ * if they have a slot. A job that keeps its place is recalled with those behind it. And none starts until the recalled
+ * ones are back in their lanes.
+ *
+ * In this file, "job" means any run that goes through a buffer.
  */
 
 import { Kind } from "../../core/model/record.ts";
@@ -241,8 +245,10 @@ export class PrefetchBuffer {
       this.#take(job);
       // A pool's attempts must start in fencing token order. A job that was overtaken goes back to its lane to get a
       // new token.
-      if (run.token < pool.lastToken) this.#proposeRelease(run, slot);
-      else {
+      if (run.token < pool.lastToken) {
+        this.#proposeRelease(run, slot);
+        this.#recallQueueOf(slot);
+      } else {
         slot.setPrefetched(false);
         dispatch(run, monotonicMs);
       }
@@ -338,7 +344,16 @@ export class PrefetchBuffer {
   recallForTimer(timerIndex: number): void {
     const { timers, runs } = this.#deps.logWriter.state;
     if (timers.runningRuns.get(timerIndex) === 0) return;
-    this.recall(runs.ofTimer(timerIndex).flatMap((run) => this.#deps.slots().of(run) ?? []));
+
+    for (const run of runs.ofTimer(timerIndex)) {
+      const slot = this.#deps.slots().of(run);
+      if (slot?.isPrefetched === true && !slot.isRecalled) this.#recallQueueOf(slot);
+    }
+  }
+
+  /** Recalls a job along with its queue's other jobs in the same process, which would otherwise overtake it. */
+  #recallQueueOf({ own }: Slot): void {
+    this.recall([...this.#deps.slots().values()].filter((slot) => slot.own === own));
   }
 
   recallAll(): void {
@@ -378,6 +393,7 @@ export class PrefetchBuffer {
   }
 
   #proposeRelease(run: Run, slot: Slot): void {
+    slot.markRecalled();
     this.#releasing.set(run.id, slot);
     this.#deps.logWriter.propose([Kind.RUN_RELEASED, run.id, run.token]);
   }

@@ -178,7 +178,9 @@ export class Scheduler implements SchedulerParts {
         break;
       }
       case Kind.RUN_RELEASED:
-        if (outcome?.kind === "run") this.slots.of(outcome)?.notifyUnbuffered(false);
+        if (outcome?.kind !== "run") break;
+        this.slots.of(outcome)?.notifyUnbuffered(false);
+        this.timeline.onRunReleased(outcome);
         break;
       case Kind.WORKER_REGISTERED:
       case Kind.WORKER_LOST:
@@ -195,11 +197,11 @@ export class Scheduler implements SchedulerParts {
   }
 
   /**
-   * Call when a group with this name is paused or resumed. Handlers may do that often, so it doesn't disturb the other
-   * groups.
+   * Call when a group with this name is paused or resumed. Handlers may do that often, so the other groups' prefetched
+   * jobs are only recalled for a more urgent one.
    */
   onGroupPauseChanged(group: string): void {
-    this.lanes.onPauseChanged(group);
+    for (const lane of this.lanes.onPauseChanged(group)) this.slots.recallLessUrgent(lane, this.#deps.prefetch);
 
     const isPaused = ({ address }: Slot): boolean =>
       address.group === group && this.router.groupPauseOf(address) !== undefined;

@@ -98,9 +98,12 @@ export class Slot {
   /** Marks the attempt as prefetched: its start is logged before a slot is free. */
   prefetch(priority: number): void {
     this.priority = priority;
-    const queue = this.group?.queue;
-    if (queue !== undefined) queue.maxPrefetchedPriority = Math.max(queue.maxPrefetchedPriority, priority);
     this.setPrefetched(true);
+
+    const { group } = this;
+    if (group === undefined) return;
+    group.maxPrefetchedPriority = Math.max(group.maxPrefetchedPriority, priority);
+    group.queue.maxPrefetchedPriority = Math.max(group.queue.maxPrefetchedPriority, priority);
   }
 
   setPrefetched(isPrefetched: boolean): void {

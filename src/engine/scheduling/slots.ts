@@ -319,11 +319,16 @@ export class Slots {
   }
 
   /** Sends the prefetched jobs of a lane's queue back to their lanes if they're less urgent than its first job. */
-  recallLessUrgent({ groupState, priority, route }: Lane, prefetch: { recall(slots: readonly Slot[]): void }): void {
+  recallLessUrgent(lane: Lane, prefetch: { recall(slots: readonly Slot[]): void }): void {
+    const { groupState, priority, route } = lane;
     const { queue } = groupState;
     if (queue.maxPrefetchedPriority <= priority || (isTaskRoute(route) && !this.#deps.router.hasHandler(route))) return;
 
+    // A closed lane gains nothing, unless those jobs count toward the group limit that has closed it.
+    if (lane.position === -1 && groupState.maxPrefetchedPriority <= priority) return;
+
     queue.maxPrefetchedPriority = priority;
+    groupState.maxPrefetchedPriority = priority;
     prefetch.recall([...this.values()].filter((slot) => slot.group?.queue === queue && slot.priority > priority));
   }
 

@@ -145,20 +145,29 @@ export class Starter {
 
     const candidate = this.#candidateFor(lane);
     assert(candidate !== undefined, "an open lane has a process that can start its job");
-    const hasJobsAhead = candidate.app === undefined && this.#deps.prefetch.hasJobsAhead(candidate);
-    const isPrefetched = hasJobsAhead && this.#canPrefetchFirst(lane) && this.#canPrefetchIn(candidate, lane);
 
     this.#balancer.takeTurn(candidate);
-    this.#start(lane, candidate.executor, nowMs, { isPrefetched });
+    this.#start(lane, candidate.executor, nowMs, { isPrefetched: this.#joinsBuffer(candidate, lane) });
     return true;
+  }
+
+  /** Whether a lane's first job goes through the prefetch buffer even though it has a slot. */
+  #joinsBuffer(candidate: Candidate, lane: Lane): boolean {
+    // It mustn't overtake its queue's earlier jobs, so if they're recalled, it has to be recalled with them.
+    if (candidate.own.prefetched > 0) return !lane.isNotification;
+
+    const hasJobsAhead = candidate.app === undefined && this.#deps.prefetch.hasJobsAhead(candidate);
+    return hasJobsAhead && this.#canPrefetchFirst(lane) && this.#canPrefetchIn(candidate, lane);
   }
 
   readonly #canStartSomewhere = (lane: Lane): boolean => this.#hasCandidate(lane, this.#canStartIn, hasSharedSlot);
 
-  readonly #canStartIn = (candidate: Candidate, lane: Lane): boolean =>
-    freeCountOf(candidate) > 0
-      ? this.#isOpenTo(lane, candidate.executor)
-      : lane.isNotification && this.#canOverfill(candidate, lane);
+  readonly #canStartIn = (candidate: Candidate, lane: Lane): boolean => {
+    // Recalled jobs go first, once they're back in their lanes.
+    if (candidate.own.recalled > 0) return false;
+    if (freeCountOf(candidate) > 0) return this.#isOpenTo(lane, candidate.executor);
+    return lane.isNotification && this.#canOverfill(candidate, lane);
+  };
 
   /**
    * Hung jobs mustn't hold up the alert about them, so one of a queue's notifications at a time may start without a
@@ -409,7 +418,7 @@ export class Starter {
     return candidate?.executor;
   }
 
-  /** Chooses the process for a job that isn't in a lane. Returns undefined if a gate is closed to all of them. */
+  /** Chooses the process for a job that isn't in a lane. Returns undefined if it would have to wait in all of them. */
   #candidateAt(address: LaneAddress): Candidate | undefined {
     const { lanes, slots } = this.#parts;
     slots.refresh();
@@ -419,7 +428,7 @@ export class Starter {
     const { candidates } = this.#balancer.fleetOf(address.route, queue);
     return this.#balancer.leastBusy(
       candidates,
-      ({ executor }) => slots.closedGate(queue, executor.worker) === undefined,
+      ({ executor, own }) => own.prefetched === 0 && slots.closedGate(queue, executor.worker) === undefined,
     );
   }
 

@@ -65,6 +65,11 @@ export class Timeline {
   readonly #timers = new DueQueue();
   readonly #retries = new DueRunQueue();
   readonly #blockedRuns = new BlockedRuns();
+  /**
+   * The due time that each run last had in its lane, which the log forgets when it starts. If the run is released, that
+   * applies again for as long as its `retryAtMs` stays the same.
+   */
+  readonly #places = new WeakMap<Run, { readonly dueMs: number; retryAtMs?: number }>();
   /** `InFlight` flags by timer index. A timer with any flag set is neither on the timeline nor in a lane. */
   readonly #inFlight = byteColumn();
   /** The most recent forward clock step, which may turn out to be a mistake. */
@@ -243,8 +248,15 @@ export class Timeline {
   /** Returns whether a run that was just taken from its lane may start. If not, it waits for its timer's other runs. */
   admit(run: Run): boolean {
     const mayStart = this.#mayStart(run);
-    if (!mayStart) this.#blockedRuns.add(run);
+    if (mayStart) this.#places.set(run, { dueMs: this.#placeOf(run) });
+    else this.#blockedRuns.add(run);
     return mayStart;
+  }
+
+  /** Call before `onRunChanged` if the run's attempt was undone, so that it gets its place back. */
+  onRunReleased(run: Run): void {
+    const place = this.#places.get(run);
+    if (place !== undefined) place.retryAtMs = run.retryAtMs;
   }
 
   /** Moves as many of a timer's blocked runs to their lane as the timer has room for. */
@@ -355,10 +367,17 @@ export class Timeline {
     else this.#addRunToLane(run);
   }
 
-  /** A retry or snooze goes to the back of its lane, but an interrupted run keeps its place. */
   #addRunToLane(run: Run): void {
+    this.#addToLane(run.timerIndex, run, this.#placeOf(run));
+  }
+
+  /** A retry or snooze goes to the back of its lane, but an interrupted or released run keeps its place. */
+  #placeOf(run: Run): number {
+    const place = this.#places.get(run);
+    if (place?.retryAtMs === run.retryAtMs) return place.dueMs;
+
     const goesToBack = run.state === "retrying" && (run.isSnoozed || run.failures?.latest().outcome !== "LOST");
-    this.#addToLane(run.timerIndex, run, goesToBack ? run.retryAtMs : run.scheduledAtMs);
+    return goesToBack ? run.retryAtMs : run.scheduledAtMs;
   }
 
   #addToLane(timerIndex: number, run: Run | undefined, dueMs: number): void {
@@ -367,7 +386,7 @@ export class Timeline {
 
     this.hasNewWork = true;
     if (run?.state !== "retrying") this.#parts.waitReasons.onQueued(timerIndex, dueMs, lane);
-    if (lane.position !== -1) this.#parts.slots.recallLessUrgent(lane, this.#deps.prefetch);
+    this.#parts.slots.recallLessUrgent(lane, this.#deps.prefetch);
 
     const reason = this.#isDebugging ? describeDelay(this.#parts, this.#state.pauseOf(timerIndex), lane) : undefined;
     if (reason !== undefined) this.#logWait(timerIndex, reason);

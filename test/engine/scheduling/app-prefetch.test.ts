@@ -2,7 +2,7 @@
 
 import { equal, is, ok } from "uvu/assert";
 import { clearQueue } from "../../../src/api/jobs/change-jobs.ts";
-import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
+import { getQueue, pauseQueue, resumeQueue } from "../../../src/api/queues/queue-handlers.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
@@ -149,6 +149,51 @@ test("a cancelled job is recalled, or aborted if it has started in the meantime"
 test("a higher-priority job overtakes prefetched jobs", async () => {
   const { rig, work } = await startPrefetching(30);
   await rig.settle(enqueue(rig, "urgent", { priority: -1 }));
+  await rig.clock.advance("1s");
+  equal(idsOf(work), jobIds.toSpliced(2, 0, "urgent"));
+});
+
+for (const limits of [{ groupConcurrency: 12 }, { groupRate: "13/1s" }]) {
+  test(`a higher-priority job overtakes prefetched jobs that have used up ${Object.keys(limits)}`, async () => {
+    const { rig, work } = await startPrefetching(30, { limits });
+    await rig.settle(enqueue(rig, "urgent", { priority: -1 }));
+    await rig.clock.advance("10s");
+    equal(idsOf(work), jobIds.toSpliced(2, 0, "urgent"));
+  });
+}
+
+test("a job keeps its place when its payload is updated", async () => {
+  const { rig, work } = await startPrefetching(30);
+  const registration = rig.registrationOf("job-3", { task: "work", after: 0, payload: "new" });
+  await rig.settle(rig.commands.scheduleWithLock("job-3", () => ({ ...registration, intent: "edit" })));
+  await assertDrainsInOrder(rig, work);
+  is(work.contexts[3]?.payload, "new");
+});
+
+test("a retry keeps its place when it's recalled", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig, { concurrency: 4 });
+  const work = new Work(rig, 1_000);
+  app.task("work", (context) => {
+    if (context.timerId === "retried" && context.attempt === 1) throw new Error("boom");
+    return work.run(context);
+  });
+
+  await rig.settle(enqueue(rig, "retried", { retry: { maxAttempts: 2, base: 10 } }));
+  for (const id of "abcd") await rig.settle(enqueue(rig, id));
+  await rig.clock.advance(50);
+  is(rig.engine.apps.prefetchedCountOf(app.app), 1);
+
+  await rig.settle(enqueue(rig, "later"));
+  await rig.clock.advance("5s");
+  equal(idsOf(work).slice(4), ["retried", "later"]);
+});
+
+test("a higher-priority job overtakes prefetched jobs when its group is resumed", async () => {
+  const { rig, work } = await startPrefetching(30);
+  await rig.settle(pauseQueue(queryContextOf(rig), { queue: "work", group: "vip" }));
+  await rig.settle(enqueue(rig, "urgent", { priority: -1, group: "vip" }));
+  await rig.settle(resumeQueue(queryContextOf(rig), { queue: "work", group: "vip" }));
   await rig.clock.advance("1s");
   equal(idsOf(work), jobIds.toSpliced(2, 0, "urgent"));
 });

@@ -1,0 +1,78 @@
+/** Random stalls and recalls, none of which may change the order in which one process starts a queue's jobs. */
+
+import { equal, ok } from "uvu/assert";
+import { Kind } from "../../../src/core/model/record.ts";
+import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
+import { maxPrefetchWaitMs } from "../../../src/engine/scheduling/prefetch.ts";
+import { choose } from "../../lifecycle/sequence.ts";
+import { EngineRig } from "../../support/engine-rig.ts";
+import { RigApp } from "../../support/rig-app.ts";
+import { roundsOf, Seeded, seedFromEnvironment } from "../../support/seeded.ts";
+import { suite } from "../../support/suite.ts";
+import { assertLogVerifies } from "../../support/verify-log.ts";
+
+const test = suite("order of prefetched jobs");
+
+/** Runs one scenario, and returns how many jobs were released. */
+async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
+  const random = new Seeded(seed);
+  const concurrency = random.pick([2, 8, 16]);
+  const rig = new EngineRig({ concurrency });
+  const app = isAttached ? await RigApp.start(rig, { concurrency }) : undefined;
+
+  const enqueued: string[] = [];
+  const started: string[] = [];
+  (app ?? rig).task("other", () => rig.sleep(1));
+  (app ?? rig).task("work", ({ timerId, priority }) => {
+    if (priority === 0) started.push(timerId);
+    return rig.sleep(random.chance(0.01) ? 2 * maxPrefetchWaitMs : random.int(1, 3));
+  });
+
+  const calls: Promise<unknown>[] = [];
+  const enqueue = (options: object): string => {
+    const id = `job-${calls.length}`;
+    const job = parseJobRegistration(id, { task: "work", ...options }, rig.engine.recurrences, rig.clock.nowMs());
+    calls.push(new Jobs(rig.engine).enqueue([job]));
+    return id;
+  };
+  const enqueueSome = (): void => {
+    for (let count = random.int(1, concurrency); count > 0; count--)
+      enqueued.push(enqueue(random.chance(0.05) ? { retry: false } : {}));
+  };
+
+  rig.log.isHeld = true;
+  for (let step = 0; step < 120; step++) {
+    await choose<unknown>(random, [
+      [20, enqueueSome],
+      [3, () => enqueue({ priority: -1 })],
+      [3, () => enqueue({ task: "other", retry: false })],
+      [30, () => rig.log.commit(random.int(1, 3))],
+      [30, () => rig.clock.advance(random.int(1, 3))],
+      [3, () => rig.clock.advance(maxPrefetchWaitMs)],
+      [3, () => rig.engine.scheduler.onQueuesChanged()],
+      [4, () => app?.halt("sleeping")],
+      [10, () => app?.wake()],
+    ]);
+    await rig.clock.settle();
+  }
+
+  await app?.wake();
+  rig.log.release();
+  await rig.clock.advance("5s");
+  await Promise.all(calls);
+
+  equal(started, enqueued, `KRON_SEED=${seed}`);
+  assertLogVerifies(rig.store.entries());
+  return rig.store.entries().flatMap(([, ...records]) => records.filter(([kind]) => kind === Kind.RUN_RELEASED)).length;
+}
+
+for (const isAttached of [false, true]) {
+  test.slow(`${isAttached ? "an app" : "the leader"} starts jobs in the order they were enqueued`, async () => {
+    let releasedCount = 0;
+    for (let round = 0; round < roundsOf(60); round++)
+      releasedCount += await checkOrder(seedFromEnvironment() + round, isAttached);
+    ok(releasedCount > 0);
+  });
+}
+
+test.run();
