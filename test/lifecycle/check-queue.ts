@@ -34,12 +34,13 @@ class QueueChecker {
   readonly #random: Seeded;
   readonly #deployment: Deployment;
   readonly #ledger: Ledger;
-  readonly #model = new QueueModel();
+  readonly #model: QueueModel;
   #jobCount = 0;
 
   constructor(seed: number, deployment: Deployment) {
     this.#random = new Seeded(seed);
     this.#deployment = deployment;
+    this.#model = new QueueModel(deployment.canPrefetch === true);
     this.#ledger = new Ledger(deployment.zeroMs, false);
   }
 
@@ -75,7 +76,7 @@ class QueueChecker {
       after: random.chance(0.15) ? tickMs : 0,
     }));
     this.trace.push(`enqueue ${JSON.stringify(jobs)}`);
-    for (const { id, priority, group, after } of jobs) this.#model.enqueue(id, priority, group, after > 0);
+    this.#model.enqueue(jobs);
     await this.#deployment.api.enqueueMany(jobs.map((job) => ({ ...job, task, retry })));
   }
 

@@ -22,6 +22,8 @@ export interface Deployment {
   readonly zeroMs: number;
   /** Whether a handler can ignore its signal for as long as its `grace` option allows. */
   readonly canHang: boolean;
+  /** Whether an app runs the jobs in real time, so that it may prefetch some. */
+  readonly canPrefetch?: boolean;
   readonly api: Api;
   start(ledger: Ledger): Promise<void>;
   /** Moves the clock forward by one tick. */

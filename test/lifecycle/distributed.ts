@@ -60,6 +60,7 @@ abstract class Distributed {
 /** An app that's attached to a leader without handlers. */
 export class Attached extends Distributed implements Deployment {
   readonly canHang = true;
+  readonly canPrefetch = true;
   readonly #options = { dataDir: freshDirectory(), clock: this.clock };
   readonly #leader = new App(this.#options);
   #app: App | undefined;
@@ -104,6 +105,7 @@ export class Attached extends Distributed implements Deployment {
 /** Two replicas on PostgreSQL, only one of which has the handler. Either can be the leader. */
 export class Replicas extends Distributed implements Deployment {
   readonly canHang = true;
+  readonly canPrefetch = true;
   readonly #store: StoreOptions & { readonly url: string; readonly schema: string };
   readonly #disconnect: () => Promise<unknown>;
   readonly #other: App;

@@ -23,10 +23,12 @@ export interface QueuedJob {
   readonly group: string | undefined;
   priority: number;
   state: "scheduled" | "retrying" | "waiting" | "running";
-  /** Orders jobs by when they became due. */
+  /** Orders jobs by when they became due. A batch's jobs tie. */
   place: number;
   /** Its `place` when it first started, which it returns to after an interruption. */
   firstPlace?: number;
+  /** Orders jobs by their first start. In a tie, those that have started go first. */
+  startRank: number;
   /** Whether its last attempt was interrupted. */
   keepsPlace: boolean;
   crashes: number;
@@ -50,10 +52,23 @@ export class QueueModel {
   readonly groupStartCounts = new Map<string | undefined, number>();
   #deadCount = 0;
   #lastPlace = 0;
+  #startCount = 0;
   /**
    * For each group, the other groups that have started a job since its last start, while it could have gone instead.
    */
   readonly #passedBy = new Map<string | undefined, Set<string | undefined>>();
+  readonly #canPrefetch: boolean;
+
+  /** See `Deployment.canPrefetch`. */
+  constructor(canPrefetch: boolean) {
+    this.#canPrefetch = canPrefetch;
+  }
+
+  /** Whether the next job may have been chosen earlier, in which case it can stay ahead of another group's. */
+  get #mayBePrefetched(): boolean {
+    const { concurrency, rateCount, groupRateCount } = this.limits;
+    return this.#canPrefetch && concurrency !== null && rateCount === null && groupRateCount === null;
+  }
 
   /** What `counts()` should return. */
   get counts(): Record<QueuedJob["state"] | "dead", number> {
@@ -81,10 +96,12 @@ export class QueueModel {
       .filter(({ group }) => !this.pausedGroups.has(group))
       .filter(({ group }) => hasRoom(this.groupStartCounts.get(group) ?? 0, groupRateCount))
       .filter((job) => hasRoom(running.filter(({ group }) => group === job.group).length, groupConcurrency))
-      .sort((a, b) => a.priority - b.priority || a.place - b.place);
-    return open.filter(
-      (job) => job.priority === open[0]?.priority && job === open.find(({ group }) => group === job.group),
-    );
+      .sort((a, b) => a.priority - b.priority || a.place - b.place || a.startRank - b.startRank);
+    const firsts = open.filter((job) => job === open.find(({ group }) => group === job.group));
+
+    // A more urgent job's group may have been full when another group's job was prefetched.
+    if (this.#mayBePrefetched && groupConcurrency !== null) return firsts;
+    return firsts.filter(({ priority }) => priority === open[0]?.priority);
   }
 
   /** Whether no job has to start. A suspect that's waiting for another one holds up the queue once it's its turn. */
@@ -97,9 +114,12 @@ export class QueueModel {
     return this.jobs.some((job) => job.state === "running" && isSuspect(job));
   }
 
-  enqueue(id: string, priority: number, group: string | undefined, isDelayed: boolean): void {
-    const state = isDelayed ? "scheduled" : "waiting";
-    this.jobs.push({ id, priority, group, state, place: ++this.#lastPlace, keepsPlace: false, crashes: 0 });
+  enqueue(batch: readonly (Pick<QueuedJob, "id" | "priority" | "group"> & { readonly after: number })[]): void {
+    const place = ++this.#lastPlace;
+    for (const { after, ...job } of batch) {
+      const state = after > 0 ? "scheduled" : "waiting";
+      this.jobs.push({ ...job, state, place, startRank: Number.MAX_SAFE_INTEGER, keepsPlace: false, crashes: 0 });
+    }
   }
 
   promote(job: QueuedJob): void {
@@ -120,7 +140,7 @@ export class QueueModel {
       throw new Error(`${id} started, but the candidates were [${candidates.map((other) => other.id).join(", ")}]`);
     if (isSuspect(job) && this.#hasRunningSuspect) throw new Error(`${id} started alongside another crash suspect`);
 
-    const rivals = candidates.filter((other) => other !== job).map(({ group }) => group);
+    const rivals = this.#mayBePrefetched ? [] : candidates.filter((other) => other !== job).map(({ group }) => group);
     for (const group of this.#passedBy.keys()) if (!rivals.includes(group)) this.#passedBy.delete(group);
     for (const group of rivals) {
       const passedBy = this.#passedBy.get(group) ?? new Set();
@@ -133,6 +153,7 @@ export class QueueModel {
       this.groupStartCounts.set(job.group, (this.groupStartCounts.get(job.group) ?? 0) + 1);
     job.state = "running";
     job.firstPlace ??= job.place;
+    job.startRank = Math.min(job.startRank, ++this.#startCount);
   }
 
   /** Call after a step that can reorder the rotation, such as a priority change or a failover. */
