@@ -654,15 +654,17 @@ export class Engine implements LogWriterListener {
     const slot = this.scheduler.slots.of(run);
     const group = slot?.group;
     const claimedAtMs = run.startedAtMs;
+    const claimed = group && this.scheduler.slots.ratesOfClaim(group, claimedAtMs);
 
     const onStarted = (): void => {
       confirm(this.clock.monotonicMs());
       const isLate = this.clock.nowMs() - claimedAtMs > maxUnloggedDelayMs;
       if (!isLate || group === undefined || !this.isInService) return;
 
-      const { key, rate, groupRate } = this.scheduler.slots.ratesOfClaim(group, claimedAtMs);
-      if (rate) this.logWriter.propose([Kind.RATE_START_DELAYED, key, rate.withinMs, claimedAtMs]);
-      if (groupRate) this.logWriter.propose([Kind.RATE_START_DELAYED, key, groupRate.withinMs, claimedAtMs, group.key]);
+      const { key, rate, groupRate } = group.queue.config;
+      if (rate && claimed?.rate) this.logWriter.propose([Kind.RATE_START_DELAYED, key, rate.withinMs, claimedAtMs]);
+      if (groupRate && claimed?.groupRate)
+        this.logWriter.propose([Kind.RATE_START_DELAYED, key, groupRate.withinMs, claimedAtMs, group.key]);
     };
 
     if (slot?.isPrefetched === true) {

@@ -584,12 +584,13 @@ export class Apps implements AppRoster {
     this.#checkIdle();
   }
 
-  /** Calls `listener` once the app has started the run's attempt, has disconnected, or is lost. */
+  /** Calls `listener` once the app has started the run's attempt, has reconnected, or is lost. */
   whenStarted(run: Run, listener: () => void): void {
     const app = this.#leases.get(run.id)?.holder;
     if (app === undefined) listener();
     else if (app.session === undefined) app.startListeners.push(listener);
-    else ping(app.session, listener);
+    // A disconnect also ends the ping, but the app may still have the attempt in its socket buffer.
+    else ping(app.session, () => (app.session === undefined ? app.startListeners.push(listener) : listener()));
   }
 
   /** Aborts a run's attempt. */
