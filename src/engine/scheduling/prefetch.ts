@@ -20,7 +20,7 @@
  * if they have a slot. A job that keeps its place is recalled with those behind it. And none starts until the recalled
  * ones are back in their lanes.
  *
- * In this file, "job" means any run that goes through a buffer.
+ * In this file, "job" means any run that passes `canPrefetch`.
  */
 
 import { Kind } from "../../core/model/record.ts";
@@ -65,8 +65,8 @@ export function canPrefetch(definition: TimerDefinition): boolean {
 }
 
 /**
- * Like `canPrefetch`, for one job. It must be below `maxInterruptions`, because a crash while it's buffered counts as
- * one.
+ * Like `canPrefetch`, for one job that has no slot. It must be below `maxInterruptions`, because a crash while it's
+ * buffered counts as one.
  */
 export function canPrefetchJob(definition: TimerDefinition, run: Run | undefined): boolean {
   const interruptions = run === undefined ? 0 : chargedInterruptionsOf(run);

@@ -258,7 +258,7 @@ export class Slots {
     const { key, rate, groupRate } = group.queue.config;
     const ageMs = clock.nowMs() - claimedAtMs;
 
-    const isInQueue = rate && (ageMs >= rate.withinMs || state.queueStarts.of(key).includes(claimedAtMs));
+    const isInQueue = rate && (ageMs >= rate.withinMs || state.queueStarts.of(key).lastIndexOf(claimedAtMs) >= 0);
     const isInGroup =
       groupRate && (ageMs >= groupRate.withinMs || state.queues.groupStarts.includes(key, group.key, claimedAtMs));
     return { key, rate: isInQueue ? rate : undefined, groupRate: isInGroup ? groupRate : undefined };
@@ -324,12 +324,13 @@ export class Slots {
     const { queue } = groupState;
     if (queue.maxPrefetchedPriority <= priority || (isTaskRoute(route) && !this.#deps.router.hasHandler(route))) return;
 
-    // A closed lane gains nothing, unless those jobs count toward the group limit that has closed it.
-    if (lane.position === -1 && groupState.maxPrefetchedPriority <= priority) return;
+    // A closed lane can only gain from its own group's jobs, which count toward the limit that may have closed it.
+    const scope = lane.position === -1 ? groupState : queue;
+    if (scope.maxPrefetchedPriority <= priority) return;
 
-    queue.maxPrefetchedPriority = priority;
-    groupState.maxPrefetchedPriority = priority;
-    prefetch.recall([...this.values()].filter((slot) => slot.group?.queue === queue && slot.priority > priority));
+    scope.maxPrefetchedPriority = priority;
+    const isInScope = ({ group }: Slot): boolean => group === scope || group?.queue === scope;
+    prefetch.recall([...this.values()].filter((slot) => isInScope(slot) && slot.priority > priority));
   }
 
   /** Makes the next `refresh` reread the queues' settings. */

@@ -21,7 +21,7 @@ import { Balancer, type Candidate, freeCountOf } from "./balancer.ts";
 import type { Job } from "./job-table.ts";
 import type { Lane } from "./lanes.ts";
 import { hasTimerCapacity, overlapAllowsStart } from "./occurrences.ts";
-import { canPrefetchJob } from "./prefetch.ts";
+import { canPrefetch, canPrefetchJob } from "./prefetch.ts";
 import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
 import { noTimerIndex } from "./slot.ts";
 import { type Executor, isTaskRoute, type LaneAddress } from "./task-router.ts";
@@ -154,7 +154,10 @@ export class Starter {
   /** Whether a lane's first job goes through the prefetch buffer even though it has a slot. */
   #joinsBuffer(candidate: Candidate, lane: Lane): boolean {
     // It mustn't overtake its queue's earlier jobs, so if they're recalled, it has to be recalled with them.
-    if (candidate.own.prefetched > 0) return !lane.isNotification;
+    if (candidate.own.prefetched > 0) {
+      const { timerIndex } = this.#parts.lanes.peek(lane);
+      return !lane.isNotification && canPrefetch(this.#deps.defaults.of(timerIndex).definition);
+    }
 
     const hasJobsAhead = candidate.app === undefined && this.#deps.prefetch.hasJobsAhead(candidate);
     return hasJobsAhead && this.#canPrefetchFirst(lane) && this.#canPrefetchIn(candidate, lane);
@@ -230,8 +233,8 @@ export class Starter {
     if (lane === undefined) return false;
 
     const candidates = this.#candidatesOf(lane);
-    const canPrefetch = (each: Candidate): boolean => this.#hasCredit(each, lane) && this.#canPrefetchIn(each, lane);
-    const candidate = this.#canPrefetchFirst(lane) ? this.#balancer.leastBusy(candidates, canPrefetch) : undefined;
+    const isEligible = (each: Candidate): boolean => this.#hasCredit(each, lane) && this.#canPrefetchIn(each, lane);
+    const candidate = this.#canPrefetchFirst(lane) ? this.#balancer.leastBusy(candidates, isEligible) : undefined;
     if (candidate === undefined) {
       for (const each of candidates) if (this.#hasCredit(each, lane)) this.#reservedWorkers.add(each.executor.worker);
       return true;

@@ -21,6 +21,7 @@ async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
   const app = isAttached ? await RigApp.start(rig, { concurrency }) : undefined;
 
   const enqueued: string[] = [];
+  const monitored: string[] = [];
   const started: string[] = [];
   (app ?? rig).task("other", () => rig.sleep(1));
   (app ?? rig).task("work", ({ timerId, priority }) => {
@@ -46,6 +47,8 @@ async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
       [20, enqueueSome],
       [3, () => enqueue({ priority: -1 })],
       [3, () => enqueue({ task: "other", retry: false })],
+      [5, () => monitored.push(enqueue({ task: "other", heartbeat: "https://example.com/ping" }))],
+      [5, () => enqueue({ task: "other" })],
       [30, () => rig.log.commit(random.int(1, 3))],
       [30, () => rig.clock.advance(random.int(1, 3))],
       [3, () => rig.clock.advance(maxPrefetchWaitMs)],
@@ -62,6 +65,7 @@ async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
   await Promise.all(calls);
 
   equal(started, enqueued, `KRON_SEED=${seed}`);
+  equal(rig.heartbeats.filter(({ step }) => step === "start").length, monitored.length, `KRON_SEED=${seed}`);
   assertLogVerifies(rig.store.entries());
   return rig.store.entries().flatMap(([, ...records]) => records.filter(([kind]) => kind === Kind.RUN_RELEASED)).length;
 }
