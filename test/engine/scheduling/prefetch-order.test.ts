@@ -71,7 +71,7 @@ async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
 }
 
 for (const isAttached of [false, true]) {
-  test.slow(`${isAttached ? "an app" : "the leader"} starts jobs in the order they were enqueued`, async () => {
+  test(`${isAttached ? "an app" : "the leader"} starts jobs in the order they were enqueued`, async () => {
     let releasedCount = 0;
     for (let round = 0; round < roundsOf(60); round++)
       releasedCount += await checkOrder(seedFromEnvironment() + round, isAttached);
