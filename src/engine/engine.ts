@@ -243,6 +243,7 @@ export class Engine implements LogWriterListener {
       notificationContext: this.notificationContext,
       slots: () => this.scheduler.slots,
       mayPrefetch: () => this.#phase === "running",
+      onCapacityAvailable: () => this.wakeSoon(),
       onOverdue: (run) => this.#onOverdue(run),
     });
     this.#workerRegistry = this.#createWorkerRegistry();

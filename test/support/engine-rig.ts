@@ -282,9 +282,10 @@ export class EngineRig {
     return { ...request, key, requestedAtMs: this.clock.nowMs() };
   }
 
-  /** Defines a task in the current process. */
-  task(name: string, callback: Callback, limits: QueueLimitOptions = {}): void {
-    if (Object.keys(limits).length > 0) this.engine.queues.declare([name, [name], ...parseQueueLimits({ ...limits })]);
+  /** Defines a task in the current process. With `limits`, it also declares a queue that holds `queueTasks`. */
+  task(name: string, callback: Callback, limits: QueueLimitOptions = {}, queueTasks = [name]): void {
+    if (Object.keys(limits).length > 0)
+      this.engine.queues.declare([name, queueTasks, ...parseQueueLimits({ ...limits })]);
     this.runner.registerTask(name, callback);
     this.engine.onTasksChanged();
   }

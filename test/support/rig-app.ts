@@ -109,11 +109,11 @@ export class RigApp {
     );
   }
 
-  task(name: string, callback: Callback, limits: QueueLimitOptions = {}): void {
+  task(name: string, callback: Callback, limits: QueueLimitOptions = {}, queueTasks = [name]): void {
     this.#addTask(
       name,
       callback,
-      Object.keys(limits).length === 0 ? undefined : [name, [name], ...parseQueueLimits({ ...limits })],
+      Object.keys(limits).length === 0 ? undefined : [name, queueTasks, ...parseQueueLimits({ ...limits })],
     );
   }
 

@@ -740,8 +740,8 @@ export class Apps implements AppRoster {
 
     if (message[0] === FromApp.STARTED) {
       slot.setPrefetched(false);
-      // The rest of its queue was waiting for it to come back.
-      if (slot.isRecalled) this.#deps.onCapacityAvailable();
+      // The rest of its queue may have been waiting for it to come back, or for the buffer to empty.
+      if (slot.isRecalled || slot.own?.prefetched === 0) this.#deps.onCapacityAvailable();
     } else if (message[0] === FromApp.EXPIRED) this.#deps.prefetch().onExpired(slot);
     else this.#leases.release(lease);
   }

@@ -32,6 +32,8 @@ export interface DispatcherDeps {
   readonly slots: () => Slots;
   /** Whether jobs may currently be prefetched. See `PrefetchBuffer`. */
   readonly mayPrefetch: () => boolean;
+  /** See `PrefetchDeps`. */
+  readonly onCapacityAvailable: () => void;
   /** Called when a run's handler has outlived its timeout and grace period. */
   readonly onOverdue: (run: Run) => void;
 }

@@ -17,8 +17,8 @@
  * app may have started it.
  *
  * Three rules keep a queue's jobs in order within a process. While any are prefetched, later ones join the buffer, even
- * if they have a slot. A job that keeps its place is recalled with those behind it. And none starts until the recalled
- * ones are back in their lanes.
+ * if they have a slot, or wait for it to empty if they can't be prefetched. A job that keeps its place is recalled with
+ * those behind it. And none starts until the recalled ones are back in their lanes.
  *
  * In this file, "job" means any run that passes `canPrefetch`.
  */
@@ -65,8 +65,8 @@ export function canPrefetch(definition: TimerDefinition): boolean {
 }
 
 /**
- * Like `canPrefetch`, for one job that has no slot. It must be below `maxInterruptions`, because a crash while it's
- * buffered counts as one.
+ * Like `canPrefetch`, for one job. It must be below `maxInterruptions`, because a crash while it's buffered counts as
+ * one.
  */
 export function canPrefetchJob(definition: TimerDefinition, run: Run | undefined): boolean {
   const interruptions = run === undefined ? 0 : chargedInterruptionsOf(run);
@@ -90,6 +90,8 @@ export interface PrefetchDeps {
    * Executes the job, which already has its slot. `monotonicMs` is the current time, passed along to save a clock read.
    */
   readonly dispatch: (run: Run, monotonicMs: number) => void;
+  /** Called when jobs have left the buffer with no write to follow, since others may have been waiting for them. */
+  readonly onCapacityAvailable: () => void;
 }
 
 interface Buffered {
@@ -116,7 +118,7 @@ export class PrefetchBuffer {
 
   constructor(deps: PrefetchDeps) {
     this.#deps = deps;
-    this.#slice = new TimeSlice(deps.clock, () => this.dispatch());
+    this.#slice = new TimeSlice(deps.clock, () => this.#onNextSlice());
   }
 
   /** Counts this process's jobs, including those with a pending release. */
@@ -255,6 +257,12 @@ export class PrefetchBuffer {
     }
 
     this.#isDispatching = false;
+  }
+
+  #onNextSlice(): void {
+    const { size } = this;
+    this.dispatch();
+    if (this.size < size) this.#deps.onCapacityAvailable();
   }
 
   /** Returns the oldest job that can start now. */

@@ -21,9 +21,9 @@ import { Balancer, type Candidate, freeCountOf } from "./balancer.ts";
 import type { Job } from "./job-table.ts";
 import type { Lane } from "./lanes.ts";
 import { hasTimerCapacity, overlapAllowsStart } from "./occurrences.ts";
-import { canPrefetch, canPrefetchJob } from "./prefetch.ts";
+import { canPrefetchJob } from "./prefetch.ts";
 import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
-import { noTimerIndex } from "./slot.ts";
+import { noTimerIndex, type Pool } from "./slot.ts";
 import { type Executor, isTaskRoute, type LaneAddress } from "./task-router.ts";
 import type { Timeline } from "./timeline.ts";
 
@@ -59,6 +59,8 @@ export class Starter {
   readonly #fullFleets = new Set<string | undefined>();
   /** The workers that stop prefetching for the current pass, because their next job needs a free slot. */
   readonly #reservedWorkers = new Set<number>();
+  /** Likewise, the queues' own pools that take no more jobs, because any other would overtake the next one. */
+  readonly #reservedPools = new Set<Pool>();
   #remainingSteps = 0;
   /**
    * The most recent job that didn't start in the entry that created it, until it commits. Later jobs must not overtake
@@ -94,6 +96,7 @@ export class Starter {
     if (this.#closedLanes.size > 0) this.#closedLanes.clear();
     if (this.#fullFleets.size > 0) this.#fullFleets.clear();
     if (this.#reservedWorkers.size > 0) this.#reservedWorkers.clear();
+    if (this.#reservedPools.size > 0) this.#reservedPools.clear();
   }
 
   /**
@@ -146,18 +149,25 @@ export class Starter {
     const candidate = this.#candidateFor(lane);
     assert(candidate !== undefined, "an open lane has a process that can start its job");
 
+    if (this.#waitsForBuffer(candidate, lane)) {
+      this.#reservedPools.add(candidate.own);
+      return true;
+    }
+
     this.#balancer.takeTurn(candidate);
     this.#start(lane, candidate.executor, nowMs, { isPrefetched: this.#joinsBuffer(candidate, lane) });
     return true;
   }
 
+  /** Whether a lane's first job stays there until its queue's prefetched jobs have started, since it can't join them. */
+  #waitsForBuffer({ own }: Candidate, lane: Lane): boolean {
+    return own.prefetched > 0 && isTaskRoute(lane.route) && !lane.isNotification && !this.#canBufferFirst(lane);
+  }
+
   /** Whether a lane's first job goes through the prefetch buffer even though it has a slot. */
   #joinsBuffer(candidate: Candidate, lane: Lane): boolean {
     // It mustn't overtake its queue's earlier jobs, so if they're recalled, it has to be recalled with them.
-    if (candidate.own.prefetched > 0) {
-      const { timerIndex } = this.#parts.lanes.peek(lane);
-      return !lane.isNotification && canPrefetch(this.#deps.defaults.of(timerIndex).definition);
-    }
+    if (candidate.own.prefetched > 0) return this.#canBufferFirst(lane);
 
     const hasJobsAhead = candidate.app === undefined && this.#deps.prefetch.hasJobsAhead(candidate);
     return hasJobsAhead && this.#canPrefetchFirst(lane) && this.#canPrefetchIn(candidate, lane);
@@ -167,7 +177,7 @@ export class Starter {
 
   readonly #canStartIn = (candidate: Candidate, lane: Lane): boolean => {
     // Recalled jobs go first, once they're back in their lanes.
-    if (candidate.own.recalled > 0) return false;
+    if (candidate.own.recalled > 0 || this.#reservedPools.has(candidate.own)) return false;
     if (freeCountOf(candidate) > 0) return this.#isOpenTo(lane, candidate.executor);
     return lane.isNotification && this.#canOverfill(candidate, lane);
   };
@@ -236,13 +246,19 @@ export class Starter {
     const isEligible = (each: Candidate): boolean => this.#hasCredit(each, lane) && this.#canPrefetchIn(each, lane);
     const candidate = this.#canPrefetchFirst(lane) ? this.#balancer.leastBusy(candidates, isEligible) : undefined;
     if (candidate === undefined) {
-      for (const each of candidates) if (this.#hasCredit(each, lane)) this.#reservedWorkers.add(each.executor.worker);
+      for (const each of candidates) if (this.#hasCredit(each, lane)) this.#reserveNextSlot(each);
       return true;
     }
 
     this.#balancer.takeTurn(candidate);
     this.#start(lane, candidate.executor, nowMs, { isPrefetched: true });
     return true;
+  }
+
+  /** Stops prefetching into the pool that a job is waiting for, which would otherwise never have a free slot. */
+  #reserveNextSlot({ own, executor }: Candidate): void {
+    if (own.freeCount <= 0) this.#reservedPools.add(own);
+    else this.#reservedWorkers.add(executor.worker);
   }
 
   readonly #hasCreditSomewhere = (lane: Lane): boolean =>
@@ -252,13 +268,12 @@ export class Starter {
     shared !== undefined && this.#deps.prefetch.hasCreditIn(shared, app) && !this.#reservedWorkers.has(executor.worker);
 
   readonly #hasCredit = (candidate: Candidate, lane: Lane): boolean => {
-    const { app, executor } = candidate;
-    if (!this.#deps.prefetch.hasCredit(candidate, app) || this.#reservedWorkers.has(executor.worker)) return false;
+    const { app, executor, own } = candidate;
+    if (this.#reservedWorkers.has(executor.worker) || this.#reservedPools.has(own)) return false;
+    if (!this.#deps.prefetch.hasCredit(candidate, app)) return false;
 
-    // A job that's only waiting for a shared slot is never passed over, or prefetched jobs would keep it from ever
-    // getting one.
     const gate = this.#parts.slots.closedGate(lane.groupState.queue, executor.worker);
-    return gate === "slots" || (gate === "concurrency" && this.#canPrefetchFirst(lane));
+    return gate === "slots" || gate === "concurrency";
   };
 
   /**
@@ -272,11 +287,16 @@ export class Starter {
 
   #canPrefetchFirst(lane: Lane): boolean {
     const { rate, groupRate } = lane.groupState.queue.config;
-    if (lane.isNotification || rate !== undefined || (groupRate?.withinMs ?? 0) > maxPrefetchWindowMs) return false;
+    if (rate !== undefined || (groupRate?.withinMs ?? 0) > maxPrefetchWindowMs) return false;
 
-    const { timerIndex, run } = this.#parts.lanes.peek(lane);
+    const { run } = this.#parts.lanes.peek(lane);
     if (this.#deps.rejections.of(run) !== undefined || this.#parts.slots.suspects.has(run)) return false;
-    return canPrefetchJob(this.#deps.defaults.of(timerIndex).definition, run);
+    return this.#canBufferFirst(lane);
+  }
+
+  #canBufferFirst(lane: Lane): boolean {
+    const { timerIndex, run } = this.#parts.lanes.peek(lane);
+    return !lane.isNotification && canPrefetchJob(this.#deps.defaults.of(timerIndex).definition, run);
   }
 
   /**

@@ -170,6 +170,33 @@ test("a job keeps its place when its payload is updated", async () => {
   is(work.contexts[3]?.payload, "new");
 });
 
+test("a job that can't be prefetched starts as soon as the jobs ahead of it have", async () => {
+  const rig = new EngineRig();
+  const app = await RigApp.start(rig, { concurrency: 4 });
+  const work = new Work(rig, 60_000);
+  app.task("work", (context) => (context.timerId.startsWith("quick") ? rig.sleep(1) : work.run(context)));
+  await rig.settle(enqueue(rig, "quick"));
+  await rig.clock.advance(2);
+  for (let n = 0; n < 4; n++) await rig.settle(enqueue(rig, `quick-${n}`));
+
+  // The slots free up while the prefetched job's start is being written.
+  rig.log.isHeld = true;
+  void enqueue(rig, "prefetched");
+  void enqueue(rig, "charge", { retry: false });
+  await rig.clock.settle();
+  rig.log.commit();
+  await rig.clock.advance(2);
+
+  app.halt("sleeping");
+  rig.log.release();
+  await rig.clock.advance(2);
+  equal([rig.engine.apps.prefetchedCountOf(app.app), rig.runEvents("charge")], [1, []]);
+
+  await app.wake();
+  await rig.clock.advance(2);
+  equal(idsOf(work), ["prefetched", "charge"]);
+});
+
 test("a retry keeps its place when it's recalled", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig, { concurrency: 4 });

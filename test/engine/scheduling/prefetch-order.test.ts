@@ -4,6 +4,7 @@ import { equal, ok } from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { maxPrefetchWaitMs } from "../../../src/engine/scheduling/prefetch.ts";
+import type { Callback } from "../../../src/runners/callback-context.ts";
 import { choose } from "../../lifecycle/sequence.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
@@ -13,6 +14,8 @@ import { assertLogVerifies } from "../../support/verify-log.ts";
 
 const test = suite("order of prefetched jobs");
 
+const heartbeat = "https://example.com/ping";
+
 /** Runs one scenario, and returns how many jobs were released. */
 async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
   const random = new Seeded(seed);
@@ -21,24 +24,30 @@ async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
   const app = isAttached ? await RigApp.start(rig, { concurrency }) : undefined;
 
   const enqueued: string[] = [];
-  const monitored: string[] = [];
+  const unprefetchable: string[] = [];
   const started: string[] = [];
   (app ?? rig).task("other", () => rig.sleep(1));
-  (app ?? rig).task("work", ({ timerId, priority }) => {
+  const work: Callback = ({ timerId, priority }) => {
     if (priority === 0) started.push(timerId);
     return rig.sleep(random.chance(0.01) ? 2 * maxPrefetchWaitMs : random.int(1, 3));
-  });
+  };
+  const limits = random.pick([{ concurrency }, { globalConcurrency: 1_000 }]);
+  (app ?? rig).task("work", work, limits, ["work", "sibling"]);
+  (app ?? rig).task("sibling", work);
 
   const calls: Promise<unknown>[] = [];
   const enqueue = (options: object): string => {
     const id = `job-${calls.length}`;
     const job = parseJobRegistration(id, { task: "work", ...options }, rig.engine.recurrences, rig.clock.nowMs());
     calls.push(new Jobs(rig.engine).enqueue([job]));
+    if ("retry" in options || "heartbeat" in options) unprefetchable.push(id);
     return id;
   };
   const enqueueSome = (): void => {
-    for (let count = random.int(1, concurrency); count > 0; count--)
-      enqueued.push(enqueue(random.chance(0.05) ? { retry: false } : {}));
+    for (let count = random.int(1, concurrency); count > 0; count--) {
+      const options = random.chance(0.05) ? random.pick([{ retry: false }, { heartbeat }]) : {};
+      enqueued.push(enqueue({ ...options, task: random.pick(["work", "sibling"]) }));
+    }
   };
 
   rig.log.isHeld = true;
@@ -47,7 +56,7 @@ async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
       [20, enqueueSome],
       [3, () => enqueue({ priority: -1 })],
       [3, () => enqueue({ task: "other", retry: false })],
-      [5, () => monitored.push(enqueue({ task: "other", heartbeat: "https://example.com/ping" }))],
+      [5, () => enqueue({ task: "other", heartbeat })],
       [5, () => enqueue({ task: "other" })],
       [30, () => rig.log.commit(random.int(1, 3))],
       [30, () => rig.clock.advance(random.int(1, 3))],
@@ -65,7 +74,8 @@ async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
   await Promise.all(calls);
 
   equal(started, enqueued, `KRON_SEED=${seed}`);
-  equal(rig.heartbeats.filter(({ step }) => step === "start").length, monitored.length, `KRON_SEED=${seed}`);
+  for (const id of unprefetchable)
+    equal(rig.runEvents(id), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"], `${id}, KRON_SEED=${seed}`);
   assertLogVerifies(rig.store.entries());
   return rig.store.entries().flatMap(([, ...records]) => records.filter(([kind]) => kind === Kind.RUN_RELEASED)).length;
 }

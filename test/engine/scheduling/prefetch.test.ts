@@ -215,6 +215,23 @@ test.slow("a queue with its own slots prefetches without exceeding them", async 
   assert.is(work.peakExecuting, 4);
 });
 
+test("a job that can't be prefetched isn't starved by another task in its queue", async () => {
+  const rig = new EngineRig();
+  const work = new Work(rig, 1);
+  rig.task("work", work.run, { concurrency: 4 }, ["work", "charge"]);
+  rig.task("charge", work.run);
+  for (let n = 0; n < 300; n++) {
+    const options = n === 50 ? ({ task: "charge", retry: false } as const) : { task: "work" };
+    void rig.schedule(`job-${n}`, { ...options, after: 0 });
+  }
+
+  await writeSlowly(rig, 2, 200);
+  assert.is(
+    work.contexts.findIndex(({ timerId }) => timerId === "job-50"),
+    50,
+  );
+});
+
 test("a higher-priority job overtakes prefetched jobs", async () => {
   const { rig, work } = await rigWithJobs(50);
   rig.log.release();
@@ -229,6 +246,7 @@ test("a higher-priority job overtakes prefetched jobs", async () => {
 test("yields to the event loop once the dispatch budget is spent", () => {
   let nowMs = 0;
   const started: number[] = [];
+  const reportedAt: number[] = [];
   const wakes: (() => void)[] = [];
   const clock = {
     nowMs: () => nowMs,
@@ -242,6 +260,7 @@ test("yields to the event loop once the dispatch budget is spent", () => {
     slots: () => ({}) as Slots,
     canBuffer: () => true,
     hasTimerSlot: () => true,
+    onCapacityAvailable: () => reportedAt.push(started.length),
     dispatch: ({ id }) => {
       started.push(id);
       nowMs += dispatchBudgetMs / 2;
@@ -258,7 +277,7 @@ test("yields to the event loop once the dispatch budget is spent", () => {
   assert.equal(started, [0, 1, 2, 3, 4, 5]);
   wakes.shift()?.();
   wakes.shift()?.();
-  assert.equal([started.length, wakes], [8, []]);
+  assert.equal([started.length, wakes, reportedAt], [8, [], [6, 8]]);
 });
 
 test("jobs stay in order if the buffer expires while more starts are being written", async () => {
