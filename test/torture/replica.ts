@@ -278,20 +278,16 @@ async function drain(): Promise<void> {
       // `pause` rejects if the timer has finished.
       if (!isJob) await timers.pause(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
     }
-    // Pausing a job also holds its retry, which would otherwise never finish.
-    for (const { id, state, options } of await timers.list()) {
-      const isHeld = state === "paused" && (options.after ?? options.at) !== undefined;
-      if (isHeld && (await timers.runs()).some(({ timerId }) => timerId === id))
-        await timers.resume(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
-    }
     // A job is `waiting` while its task is at its rate limit.
     const isPending = ({ state }: { readonly state: string }): boolean => state === "scheduled" || state === "waiting";
     while (
       (await timers.runs()).length > 0 ||
       (await timers.list()).some(isPending) ||
       (await timers.jobs.count("scheduled waiting")) > 0
-    )
+    ) {
+      await resumeHeldJobs(timers);
       await sleep(100);
+    }
     const searchCounts = await countSearchResults(timers);
     for (const { id } of await listAll(timers)) {
       for (const { runId, outcome, result, scheduledAtMs, lastScheduledAtMs, startedAtMs } of await timers.history(id, {
@@ -308,6 +304,15 @@ async function drain(): Promise<void> {
   await racer.drain();
   await kron.shutdown();
   await database?.close();
+}
+
+/** Pausing a job also holds its retry. One that was running doesn't show as `paused` until that attempt fails. */
+async function resumeHeldJobs(timers: TenantTimers): Promise<void> {
+  for (const { id, state, options } of await timers.list()) {
+    const isHeld = state === "paused" && (options.after ?? options.at) !== undefined;
+    if (isHeld && (await timers.runs()).some(({ timerId }) => timerId === id))
+      await timers.resume(id).catch((error) => isKronError(error, "KRON_TIMER_STATE") || reportError(error));
+  }
 }
 
 /** How often a search finds each finished run, keyed by timer ID and run ID. */
