@@ -24,7 +24,7 @@ import { clockToleranceMs, type UntrustedClock } from "../state/clock-history.ts
 import { isReboot } from "../state/definition-table.ts";
 import type { State } from "../state/state.ts";
 import { maxInstantMs } from "../time/instant.ts";
-import type { Applied, Outcome } from "./applied.ts";
+import { type Applied, type Outcome, type Rejection, rejected } from "./applied.ts";
 
 /** Timer indexes, and the IDs of retrying runs. */
 interface Deadlines {
@@ -65,10 +65,18 @@ export function applyClock(state: State, atMs: number, record: ClockDistrusted |
 }
 
 /** Moves the delays that were in progress when the clock was set, so that they keep their remaining time. */
-export function applyClockCorrected(state: State, atMs: number, record: ClockCorrected, applied: Applied): void {
+export function applyClockCorrected(
+  state: State,
+  atMs: number,
+  record: ClockCorrected,
+  applied: Applied,
+): Rejection | undefined {
   const [, sinceMs, fromMs, toMs] = record;
+  if (toMs < fromMs) return rejected("KRON_CONFLICT", "a correction can only set the clock forward");
+
   shiftDeadlines(state, atMs, findDelays(state, sinceMs, fromMs, state.recordCount), toMs - fromMs, applied);
   state.clockCorrections = withCorrection(state.clockCorrections, [sinceMs, fromMs, toMs, state.recordCount]);
+  return undefined;
 }
 
 /** The clock turned out to be `aheadMs` ahead, so takes that much back from the corrections that put it there. */

@@ -297,8 +297,7 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       return accepted;
     }
     case Kind.CLOCK_CORRECTED:
-      applyClockCorrected(state, atMs, record, applied);
-      return accepted;
+      return applyClockCorrected(state, atMs, record, applied) ?? accepted;
     case Kind.CLOCK_DISTRUSTED:
     case Kind.CLOCK_TRUSTED:
       applyClock(state, atMs, record, applied);

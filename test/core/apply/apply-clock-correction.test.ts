@@ -68,4 +68,8 @@ test("a clock correction during a fixed-delay run lets the run's result set the 
   assert.is(lab.state.timers.aheadOf(lab.timerIndex("a")), undefined);
 });
 
+test("a correction that would shorten delays is rejected", () => {
+  new StateLab().rejected([Kind.CLOCK_CORRECTED, 0, 2_000, 1_000], "KRON_CONFLICT");
+});
+
 test.run();

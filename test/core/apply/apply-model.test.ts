@@ -124,7 +124,7 @@ class Model {
       if (isClockChange && provisional.has(timerIndex)) continue;
       const before = dueTimes.get(timers.reference(timerIndex)) ?? 0;
       const after = timers.nextAtMs.get(timerIndex);
-      if (before !== 0 && after !== 0) assert.ok(after >= before, "a due time moved backward");
+      if (before !== 0 && after !== 0) this.#expect(after >= before, "a due time moved backward");
     }
   }
 
