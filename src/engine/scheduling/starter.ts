@@ -21,7 +21,7 @@ import { Balancer, type Candidate, freeCountOf } from "./balancer.ts";
 import type { Job } from "./job-table.ts";
 import type { Lane } from "./lanes.ts";
 import { hasTimerCapacity, overlapAllowsStart } from "./occurrences.ts";
-import { canPrefetchJob } from "./prefetch.ts";
+import { canPrefetch, canPrefetchJob } from "./prefetch.ts";
 import type { SchedulerDeps, SchedulerParts } from "./scheduler-deps.ts";
 import { noTimerIndex, type Pool } from "./slot.ts";
 import { type Executor, isTaskRoute, type LaneAddress } from "./task-router.ts";
@@ -59,7 +59,7 @@ export class Starter {
   readonly #fullFleets = new Set<string | undefined>();
   /** The workers that stop prefetching for the current pass, because their next job needs a free slot. */
   readonly #reservedWorkers = new Set<number>();
-  /** Likewise, the queues' own pools that take no more jobs, because any other would overtake the next one. */
+  /** Likewise, the pools that take no more jobs, because any other would overtake the next one. */
   readonly #reservedPools = new Set<Pool>();
   #remainingSteps = 0;
   /**
@@ -151,6 +151,7 @@ export class Starter {
 
     if (this.#waitsForBuffer(candidate, lane)) {
       this.#reservedPools.add(candidate.own);
+      if (candidate.shared !== undefined) this.#reservedPools.add(candidate.shared);
       return true;
     }
 
@@ -161,7 +162,11 @@ export class Starter {
 
   /** Whether a lane's first job stays there until its queue's prefetched jobs have started, since it can't join them. */
   #waitsForBuffer({ own }: Candidate, lane: Lane): boolean {
-    return own.prefetched > 0 && isTaskRoute(lane.route) && !lane.isNotification && !this.#canBufferFirst(lane);
+    if (own.prefetched === 0 || lane.isNotification || this.#canBufferFirst(lane)) return false;
+
+    // For other timers, starting on time matters more than order.
+    const { timerIndex } = this.#parts.lanes.peek(lane);
+    return isTaskRoute(lane.route) || canPrefetch(this.#deps.defaults.of(timerIndex).definition);
   }
 
   /** Whether a lane's first job goes through the prefetch buffer even though it has a slot. */
@@ -177,10 +182,15 @@ export class Starter {
 
   readonly #canStartIn = (candidate: Candidate, lane: Lane): boolean => {
     // Recalled jobs go first, once they're back in their lanes.
-    if (candidate.own.recalled > 0 || this.#reservedPools.has(candidate.own)) return false;
+    if (candidate.own.recalled > 0) return false;
+    if (this.#isReserved(candidate) && !lane.isNotification) return false;
     if (freeCountOf(candidate) > 0) return this.#isOpenTo(lane, candidate.executor);
     return lane.isNotification && this.#canOverfill(candidate, lane);
   };
+
+  #isReserved({ own, shared }: Candidate): boolean {
+    return this.#reservedPools.has(own) || (shared !== undefined && this.#reservedPools.has(shared));
+  }
 
   /**
    * Hung jobs mustn't hold up the alert about them, so one of a queue's notifications at a time may start without a

@@ -170,11 +170,12 @@ test("a job keeps its place when its payload is updated", async () => {
   is(work.contexts[3]?.payload, "new");
 });
 
-test("a job that can't be prefetched starts as soon as the jobs ahead of it have", async () => {
+test("a job that can't be prefetched keeps its slot, and starts as soon as the jobs ahead of it have", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig, { concurrency: 4 });
   const work = new Work(rig, 60_000);
   app.task("work", (context) => (context.timerId.startsWith("quick") ? rig.sleep(1) : work.run(context)));
+  app.task("other", () => rig.sleep(60_000));
   await rig.settle(enqueue(rig, "quick"));
   await rig.clock.advance(2);
   for (let n = 0; n < 4; n++) await rig.settle(enqueue(rig, `quick-${n}`));
@@ -189,6 +190,7 @@ test("a job that can't be prefetched starts as soon as the jobs ahead of it have
 
   app.halt("sleeping");
   rig.log.release();
+  for (const id of "abc") void enqueue(rig, id, { task: "other" });
   await rig.clock.advance(2);
   equal([rig.engine.apps.prefetchedCountOf(app.app), rig.runEvents("charge")], [1, []]);
 
