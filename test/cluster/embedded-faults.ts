@@ -84,6 +84,18 @@ export const embeddedFaults = {
     await lab.checkProgress([victim]);
   },
 
+  /** Sends jobs to a follower that's just been cut off. Its process is alive, and its connection still looks open. */
+  async followerPartitioned(lab, random, network) {
+    const { leader, others } = await lab.roles();
+    const victim = random.pick(others);
+    lab.allowLostLeases([victim]);
+    for (const { endpoints } of lab.apps) network.cut(victim.endpoints, endpoints);
+
+    await Promise.all(Array.from({ length: 10 }, () => lab.checkProgress([leader])));
+    network.heal();
+    await lab.checkProgress([victim]);
+  },
+
   /** Overlaps several faults, without waiting for the cluster to recover from any of them. */
   async overlapping(lab, random, network) {
     for (let remaining = 3; remaining > 0; remaining -= 1) {

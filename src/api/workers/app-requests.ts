@@ -50,6 +50,8 @@ export interface AppRequest {
   readonly instance: number | undefined;
   /** See `formatProcess`. */
   readonly process: string | undefined;
+  /** See `AppLink.isNetworked`. */
+  readonly isNetworked: boolean;
 }
 
 /** The maximum number of IDs in one `app.register` request. */
@@ -139,9 +141,10 @@ export function parseAttachRequest(params: unknown): AppRequest {
   if (process !== undefined && (typeof process !== "string" || process.length > 3 * maxNameChars))
     throw malformedRequest();
 
-  if (key === undefined && instance === undefined) return { id, tokens, format, key, instance, process };
+  const request = { id, tokens, format, process, isNetworked: params.isNetworked === true };
+  if (key === undefined && instance === undefined) return { ...request, key, instance };
   if (typeof key !== "string" || key.length > 100 || typeof instance !== "number") throw malformedRequest();
-  return { id, tokens, format, key, instance, process };
+  return { ...request, key, instance };
 }
 
 /** Parses an app's ID. Throws `KRON_IPC_PROTOCOL`. */

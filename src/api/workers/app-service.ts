@@ -201,6 +201,7 @@ export class AppService {
       link,
       pid: peer.pid,
       process: request.process,
+      isNetworked: request.isNetworked,
       isOwn: key !== undefined && isOwn?.(key) === true,
       output: (spec, message) => forwardOutput(output, spec, message),
       close: (error, isBlocked) => {

@@ -28,6 +28,8 @@ export interface AppLink {
    * stopped by its shutdown.
    */
   readonly isOwn: boolean;
+  /** Whether a partition can silence the connection without closing it, even if the app is on this machine. */
+  readonly isNetworked?: boolean;
   /** Receives log lines and progress. */
   output(spec: RunAttemptSpec, message: Message): void;
   /** Closes the connection. `isBlocked` means that the process is stuck in a handler that should have stopped. */

@@ -14,8 +14,8 @@
  * An app enforces timeouts and grace periods itself, and holds on to each result until the engine acknowledges that
  * it's committed (`app-protocol.ts`). Every message renews its lease. Leases are counted in once-a-second checks, so
  * time that the engine spends suspended or blocked doesn't count. An unresponsive app gets no new runs, and keeps its
- * attempts past the lease only if its process is local and isn't known to be suspended, which we can only detect on
- * Linux.
+ * attempts past the lease only if its process and its connection are local, and it isn't known to be suspended, which
+ * we can only detect on Linux.
  */
 
 import { outlivesRuntime } from "../../core/apply/apply.ts";
@@ -457,11 +457,11 @@ export class Apps implements AppRoster {
   }
 
   /**
-   * Whether the OS can't report on the app's process. Such an app needs a thread to heartbeat for it while it's
-   * CPU-bound.
+   * Whether the OS can't tell us that a silent app is only busy. Such an app needs a thread to heartbeat for it while
+   * it's CPU-bound.
    */
   isRemote(app: App): boolean {
-    return this.#deps.conditionOf(app.id) === "unknown";
+    return app.session?.connection.isNetworked === true || this.#deps.conditionOf(app.id) === "unknown";
   }
 
   /** Handles a heartbeat from the app's thread. It renews the lease, but the app still can't start runs. */
@@ -815,7 +815,7 @@ export class Apps implements AppRoster {
 
   #check(app: App): void {
     const { session } = app;
-    const condition = this.#deps.conditionOf(app.id);
+    const condition = session?.connection.isNetworked ? "unknown" : this.#deps.conditionOf(app.id);
     if (session === undefined && this.#markLostIfExited(app, condition)) return;
 
     if (app.state === "ready" && app.worker === 0) void this.#register(app);

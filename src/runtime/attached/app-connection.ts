@@ -33,6 +33,8 @@ import type { AppAttempts } from "./app-attempts.ts";
 export interface DialedLeader {
   /** An open socket, or the directory that the leader listens in. */
   readonly endpoint: IpcSocket | string;
+  /** See `AppLink.isNetworked`. Requires `startHeartbeat`. */
+  readonly isNetworked?: boolean;
   /** Keeps the app's lease alive while its event loop is blocked. Returns a function that stops the heartbeat. */
   readonly startHeartbeat?: ((appId: string) => () => void) | undefined;
   /** Called once the app has attached. Must not reject. */
@@ -111,7 +113,7 @@ export class AppConnection implements AppCalls {
       report: (err, message) => logger.error({ err }, message),
     };
 
-    const { endpoint, startHeartbeat, onAttached }: DialedLeader = (await dial?.()) ?? {
+    const { endpoint, isNetworked, startHeartbeat, onAttached }: DialedLeader = (await dial?.()) ?? {
       endpoint: dataDir,
       startHeartbeat: (appId) => startAppHeartbeat(appId, { kind: "directory", dataDir }, logger),
     };
@@ -126,6 +128,7 @@ export class AppConnection implements AppCalls {
         tokens,
         maxFormat,
         process: formatProcess(processName()),
+        ...(isNetworked && { isNetworked }),
         ...(supervision && { key: supervision.key, instance: supervision.instance }),
       };
       const { link, reply } = await client.link("app.attach", params);

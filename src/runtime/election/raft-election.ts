@@ -141,7 +141,11 @@ class RaftElection implements NodeElection {
             ? listen.replace(/^0\.0\.0\.0:/, "127.0.0.1:").replace("[::]", "[::1]")
             : leader.address;
           const { link } = await dial(target, { clock, random, credentials, signal }, hello);
-          return { endpoint: link.release(), startHeartbeat: (appId) => this.#startHeartbeat(appId) };
+          return {
+            endpoint: link.release(),
+            isNetworked: !leader.isLocal,
+            startHeartbeat: (appId) => this.#startHeartbeat(appId),
+          };
         } catch (err) {
           logger.debug({ err }, "Cannot attach to the leader yet");
         }
