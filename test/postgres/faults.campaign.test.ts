@@ -172,6 +172,26 @@ test("a leader cut off from the database emits its successor's events after reco
   relay.close();
 });
 
+test("a follower on the leader's machine loses its run when it's cut off from the database", async () => {
+  const relay = await Relay.to(server.port);
+  const store = { schema: "cut_off_follower" };
+  const leader = createKron({ dataDir: undefined, store: { ...store, url: server.url } });
+  const follower = createKron({ dataDir: undefined, store: { ...store, url: urlThrough(relay) } });
+  const cut = new Promise<void>((resolve) => follower.task("work", () => resolve(relay.link.cut())));
+  await leader.start();
+  await follower.start();
+
+  const job = await leader.enqueue("work");
+  await cut;
+  leader.task("work", ({ attempt }) => attempt);
+  is(await job.result(), 2);
+
+  relay.link.restore();
+  await follower.shutdown();
+  await leader.shutdown();
+  relay.close();
+});
+
 test("a statement on a pool with no timeouts fails when the server doesn't respond", async () => {
   const forever = new Promise<never>(() => undefined);
   const database = Database.open({ query: () => forever, connect: () => forever });

@@ -815,7 +815,7 @@ export class Apps implements AppRoster {
 
   #check(app: App): void {
     const { session } = app;
-    const condition = session?.connection.isNetworked ? "unknown" : this.#deps.conditionOf(app.id);
+    let condition = this.#deps.conditionOf(app.id);
     if (session === undefined && this.#markLostIfExited(app, condition)) return;
 
     if (app.state === "ready" && app.worker === 0) void this.#register(app);
@@ -823,6 +823,9 @@ export class Apps implements AppRoster {
       app.isWatched = false;
       return;
     }
+
+    // A live process may still be partitioned, so only its heartbeats count.
+    if (session?.connection.isNetworked) condition = "unknown";
 
     app.missedChecks += 1;
     if (this.#isBlocked(app, condition)) this.markLost(app, "stopped responding", true);

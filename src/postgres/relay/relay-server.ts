@@ -85,7 +85,7 @@ export class RelayServer {
     const state = checkClientProcess(id);
     if (hasPeerEnded || state === "exited") return true;
 
-    // A blocked app on this machine has no heartbeat thread, and only keeps its runs while it's connected.
+    // A blocked app on this machine may have no heartbeat thread, and then only keeps its runs while it's connected.
     if (state === "running" && !destroyed) return false;
     return this.#exchangedAt - (this.#heardAt.get(id) ?? 0) > maxSilentChecks;
   }

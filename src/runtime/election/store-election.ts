@@ -158,6 +158,7 @@ export class StoreElection implements NodeElection, AppHooks {
     const { socket, route } = await this.#node.dial();
     return {
       endpoint: socket,
+      isNetworked: route !== undefined,
       startHeartbeat: route && ((appId) => startAppHeartbeat(appId, { kind: "store", ...route }, logger)),
       onAttached: (client) => {
         this.#followedJournalId = client.server.uuid;
