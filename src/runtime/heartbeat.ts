@@ -7,7 +7,7 @@
  *
  * - `leader` renews the leader's lease in PostgreSQL, if its engine has to share the app's thread (see
  *   `node/on-demand-engine.ts`).
- * - `app` renews this process's lease with a leader on another machine or in another container.
+ * - `app` renews this process's lease with a leader that it reaches through PostgreSQL, or in another container.
  *
  * The thread takes about 10 MB, so it only runs while there is a heartbeat to send. Suspending the process suspends the
  * thread too.
@@ -100,6 +100,11 @@ export function startAppHeartbeat(appId: string, route: Route, logger: Logger): 
   };
 }
 
+/** Returns the path of the thread's entry point, or undefined if Kron is bundled. */
+export function findHeartbeatThread(): string | undefined {
+  return packageFile("./heartbeat-thread.js", () => import.meta.url);
+}
+
 function start(heartbeat: LeaderHeartbeat | AppHeartbeat, logger: Logger): () => void {
   lastKey += 1;
   const key = lastKey;
@@ -123,7 +128,7 @@ function start(heartbeat: LeaderHeartbeat | AppHeartbeat, logger: Logger): () =>
 
 /** Starts a thread with every active heartbeat, including any that an earlier thread dropped when it crashed. */
 function startThread(): Worker {
-  const entry = packageFile("./heartbeat-thread.js", () => import.meta.url);
+  const entry = findHeartbeatThread();
   if (entry === undefined) {
     throw new Error("Cannot find heartbeat-thread.js. If you bundle your app, mark kron-scheduler as external");
   }
