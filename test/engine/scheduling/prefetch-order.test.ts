@@ -24,6 +24,7 @@ async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
   const app = isAttached ? await RigApp.start(rig, { concurrency }) : undefined;
 
   const enqueued: string[] = [];
+  const monitored: string[] = [];
   const unprefetchable: string[] = [];
   const started: string[] = [];
   (app ?? rig).task("other", () => rig.sleep(1));
@@ -40,6 +41,7 @@ async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
     const id = `job-${calls.length}`;
     const job = parseJobRegistration(id, { task: "work", ...options }, rig.engine.recurrences, rig.clock.nowMs());
     calls.push(new Jobs(rig.engine).enqueue([job]));
+    if ("heartbeat" in options) monitored.push(id);
     if ("retry" in options || "heartbeat" in options) unprefetchable.push(id);
     return id;
   };
@@ -74,6 +76,7 @@ async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
   await Promise.all(calls);
 
   equal(started, enqueued, `KRON_SEED=${seed}`);
+  equal(rig.heartbeats.filter(({ step }) => step === "start").length, monitored.length, `KRON_SEED=${seed}`);
   for (const id of unprefetchable)
     equal(rig.runEvents(id), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"], `${id}, KRON_SEED=${seed}`);
   assertLogVerifies(rig.store.entries());
