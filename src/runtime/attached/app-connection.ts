@@ -97,6 +97,8 @@ export class AppHandlers {
 export class AppConnection implements AppCalls {
   readonly client: IpcClient;
   readonly #options: AppConnectionOptions;
+  /** Undefined if the leader doesn't need heartbeats, or once they've started. */
+  #startHeartbeat: (() => () => void) | undefined;
 
   private constructor(client: IpcClient, options: AppConnectionOptions) {
     this.client = client;
@@ -133,24 +135,21 @@ export class AppConnection implements AppCalls {
       };
       const { link, reply } = await client.link("app.attach", params);
 
+      const connection = new AppConnection(client, options);
       const isRemote = isPlainObject(reply) && reply.isRemote === true;
-      let stopHeartbeat: (() => void) | undefined;
-      const ensureHeartbeat = (): void => {
-        if (isRemote) stopHeartbeat ??= startHeartbeat?.(id);
-      };
-      client.onClose(() => stopHeartbeat?.());
-      if (attempts.executing.length > 0) ensureHeartbeat();
+      if (isRemote && startHeartbeat !== undefined) connection.#startHeartbeat = () => startHeartbeat(id);
+      if (attempts.executing.length > 0) connection.#ensureHeartbeat();
 
       attempts.connect(link, {
         callbackOf: (spec) => {
-          ensureHeartbeat();
+          connection.#ensureHeartbeat();
           return handlers.handlerFor(spec);
         },
         free: (timerIds) => handlers.free(timerIds),
       });
 
       await onAttached?.(client);
-      return new AppConnection(client, options);
+      return connection;
     } catch (error) {
       await client.close();
       throw error;
@@ -168,7 +167,10 @@ export class AppConnection implements AppCalls {
 
     // Store the callback first, because the first run can arrive before the response.
     const entry = callback === undefined ? undefined : { callback, isScheduling: true };
-    if (entry !== undefined) callbacks.set(id, entry);
+    if (entry !== undefined) {
+      callbacks.set(id, entry);
+      this.#ensureHeartbeat();
+    }
 
     try {
       const params = { timer: this.#pack(registration), requestId: requestId?.() };
@@ -222,6 +224,8 @@ export class AppConnection implements AppCalls {
    * their IDs.
    */
   async register(ids: readonly string[]): Promise<readonly string[]> {
+    if (ids.length > 0) this.#ensureHeartbeat();
+
     const unknownIds: string[] = [];
     for (let from = 0; from < ids.length; from += maxIdsPerRequest) {
       const reply = await this.client.call("app.register", { ids: ids.slice(from, from + maxIdsPerRequest) });
@@ -241,6 +245,8 @@ export class AppConnection implements AppCalls {
     queues = [...this.#options.handlers.queues.values()],
   ): Promise<void> {
     if (tasks.length + queues.length === 0) return;
+    if (tasks.length > 0) this.#ensureHeartbeat();
+
     const options = tasks.map(([, task]) => task.defaults);
     await this.client.call("app.tasks", { tasks: tasks.map(([name]) => name), queues, options });
   }
@@ -269,6 +275,13 @@ export class AppConnection implements AppCalls {
 
   close(): Promise<void> {
     return this.client.close();
+  }
+
+  /** Call before telling the leader about a handler, because its first run may arrive while this thread is blocked. */
+  #ensureHeartbeat(): void {
+    const stop = this.#startHeartbeat?.();
+    this.#startHeartbeat = undefined;
+    if (stop !== undefined) this.client.onClose(stop);
   }
 
   #pack(registration: Registration, nowMs = this.#options.settings.clock.nowMs()): readonly unknown[] {
