@@ -100,8 +100,12 @@ export function startAppHeartbeat(appId: string, route: Route, logger: Logger): 
   };
 }
 
-/** Returns the path of the thread's entry point, or undefined if Kron is bundled. */
-export function findHeartbeatThread(): string | undefined {
+/** Whether the thread can start. It can't if Kron is bundled, or if Node's permission model forbids it. */
+export function canStartHeartbeatThread(): boolean {
+  return findHeartbeatThread() !== undefined && process.permission?.has("worker") !== false;
+}
+
+function findHeartbeatThread(): string | undefined {
   return packageFile("./heartbeat-thread.js", () => import.meta.url);
 }
 

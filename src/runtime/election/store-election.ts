@@ -19,7 +19,7 @@ import { systemClock } from "../../system/system.ts";
 import type { DialedLeader } from "../attached/app-connection.ts";
 import { RemoteEvents, replayFrom } from "../attached/remote-events.ts";
 import type { RemoteRuntime } from "../attached/remote-runtime.ts";
-import { findHeartbeatThread, startAppHeartbeat, startLeaderHeartbeat } from "../heartbeat.ts";
+import { canStartHeartbeatThread, startAppHeartbeat, startLeaderHeartbeat } from "../heartbeat.ts";
 import type { LocalRuntimeDeps } from "../local/local-runtime.ts";
 import { OnDemandEngine } from "../node/on-demand-engine.ts";
 import { attachOrLead } from "./attach-or-lead.ts";
@@ -158,8 +158,8 @@ export class StoreElection implements NodeElection, AppHooks {
     const { socket, route } = await this.#node.dial();
     return {
       endpoint: socket,
-      // Without a heartbeat, only the OS can tell the leader that this process is just busy.
-      isNetworked: route !== undefined && findHeartbeatThread() !== undefined,
+      // Without a reliable heartbeat, only the OS can tell the leader that this process is just busy.
+      isNetworked: route !== undefined && !this.#node.table.database.hasHooks && canStartHeartbeatThread(),
       startHeartbeat: route && ((appId) => startAppHeartbeat(appId, { kind: "store", ...route }, logger)),
       onAttached: (client) => {
         this.#followedJournalId = client.server.uuid;
