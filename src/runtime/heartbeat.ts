@@ -14,11 +14,12 @@
  */
 
 import { Worker } from "node:worker_threads";
-import type { Logger } from "../ports.ts";
+import type { CancelWait, Logger } from "../ports.ts";
 import type { ThreadConnection } from "../postgres/database.ts";
 import type { LeaderRoute } from "../postgres/store-node.ts";
 import type { LeaderLease, SharedLease } from "../postgres/tables/leader-lease.ts";
 import { leaveDeletedDirectory, packageFile } from "../system/process/package-files.ts";
+import { systemClock } from "../system/system.ts";
 import { startTicking } from "./event-loop-ticks.ts";
 
 /** How the thread reaches a runtime, as plain data. */
@@ -48,10 +49,13 @@ export interface HeartbeatMessage {
 }
 
 const moduleHint = "Move CPU-bound work to a module, which runs in its own thread";
+/** How long the thread outlives its last heartbeat, so that it can close its connections. */
+const lingerMs = 5_000;
 
 const active = new Map<number, { readonly heartbeat: LeaderHeartbeat | AppHeartbeat; readonly logger: Logger }>();
 let lastKey = 0;
 let thread: Worker | undefined;
+let cancelStop: CancelWait | undefined;
 
 /**
  * Renews `lease` whenever the main thread can't, and warns when a blocked event loop puts it at risk. `connection` is
@@ -113,6 +117,7 @@ function start(heartbeat: LeaderHeartbeat | AppHeartbeat, logger: Logger): () =>
   lastKey += 1;
   const key = lastKey;
   active.set(key, { heartbeat, logger });
+  cancelStop?.();
 
   try {
     if (thread === undefined) thread = startThread();
@@ -124,10 +129,13 @@ function start(heartbeat: LeaderHeartbeat | AppHeartbeat, logger: Logger): () =>
   return () => {
     if (!active.delete(key)) return;
     thread?.postMessage({ key } satisfies HeartbeatMessage);
-    if (active.size > 0) return;
-    void thread?.terminate();
-    thread = undefined;
+    if (active.size === 0) cancelStop = systemClock().wakeAfter(lingerMs, stopThread, false);
   };
+}
+
+function stopThread(): void {
+  void thread?.terminate();
+  thread = undefined;
 }
 
 /** Starts a thread with every active heartbeat, including any that an earlier thread dropped when it crashed. */
