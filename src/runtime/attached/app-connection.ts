@@ -141,10 +141,7 @@ export class AppConnection implements AppCalls {
       if (attempts.executing.length > 0) connection.#ensureHeartbeat();
 
       attempts.connect(link, {
-        callbackOf: (spec) => {
-          connection.#ensureHeartbeat();
-          return handlers.handlerFor(spec);
-        },
+        callbackOf: (spec) => handlers.handlerFor(spec),
         free: (timerIds) => handlers.free(timerIds),
       });
 
