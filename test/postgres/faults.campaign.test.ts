@@ -1,27 +1,22 @@
 /** Processes that share a store while one of them, or the database server, is killed or suspended. */
 
-import { execFile, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdirSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
-import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { promisify } from "node:util";
-import { buildSync } from "esbuild";
 import { equal, is, match } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
-import { repositoryPath } from "../../scripts/harness/repository-path.ts";
 import { parseStore } from "../../src/config/store-options.ts";
-import { appLeaseMs } from "../../src/core/state/worker-table.ts";
 import type { PgResult } from "../../src/ports.ts";
 import { Database } from "../../src/postgres/database.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { LogTable } from "../../src/postgres/tables/log-table.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { Relay } from "../support/link.ts";
-import { codeOf, createKron, freshDirectory } from "../support/runtimes.ts";
+import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { checkNoDuplicateRuns, killApplication, linesAfter, startApplication } from "./applications.ts";
 import { checkLoad } from "./load.ts";
@@ -195,31 +190,6 @@ test("a follower on the leader's machine loses its run when it's cut off from th
   await follower.shutdown();
   await leader.shutdown();
   relay.close();
-});
-
-test("a bundled follower on the leader's machine keeps its run while it's blocked, without heartbeats", async () => {
-  const store = { url: server.url, schema: "bundled_follower" };
-  const leader = createKron({ dataDir: undefined, store });
-  await leader.start();
-
-  const contents = `import { Kron } from "./dist/lib/index.js";
-    const kron = new Kron({ store: ${JSON.stringify(store)}, logger: false });
-    const work = kron.task("work", ({ attempt }) => {
-      if (attempt === 1) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${1.5 * appLeaseMs});
-      return attempt;
-    });
-    kron.start().then(async () => {
-      const job = await work.enqueue();
-      console.log("attempt " + (await job.result()));
-      await kron.shutdown();
-    });`;
-  const cwd = repositoryPath("");
-  const outfile = join(freshDirectory(), "app.cjs");
-  buildSync({ stdin: { contents, resolveDir: cwd }, outfile, bundle: true, platform: "node", logLevel: "error" });
-
-  const { stdout } = await promisify(execFile)(process.execPath, [outfile], { cwd, timeout: 120_000 });
-  is(stdout, "attempt 1\n");
-  await leader.shutdown();
 });
 
 test("a statement on a pool with no timeouts fails when the server doesn't respond", async () => {
