@@ -91,8 +91,10 @@ function judgeTimerStreak(
   untilMs: number,
 ): HealthSeverity | undefined {
   const { sinceMs, lastAtMs, runCount, isPending } = streak;
-  const isHoldingBack = isPending && untilMs - (workload.heldBackSinceMs ?? untilMs) >= failingMs;
-  const isLosingRuns = isHoldingBack || runCount >= minRuns;
+  const heldBackMs = isPending ? untilMs - (workload.heldBackSinceMs ?? untilMs) : 0;
+  const isHoldingBack = heldBackMs >= failingMs;
+  // A run that's held back counts too, or retries that outlast the timer's period would delay the report.
+  const isLosingRuns = isHoldingBack || runCount + (heldBackMs > 0 ? 1 : 0) >= minRuns;
   const isLong = lastAtMs - sinceMs >= longMs;
 
   if (cause === "snoozing") {

@@ -165,6 +165,17 @@ test.slow("snoozing is an issue once it holds back a timer, but not if it's how 
   }),
 );
 
+test("a timer has stalled once two runs have failed, and the second holds back a third", () =>
+  withLab(async ({ kron, clock, expect }) => {
+    // With its retries, each run takes 150 seconds. They start after one, four, and seven minutes.
+    await kron.schedule("sync", { cron: "* * * * *", maxAttempts: 3 }, async () => {
+      await new Promise<void>((resolve) => clock.wakeAfter(20_000, resolve));
+      throw new Error("Timed out");
+    });
+    await clock.advance("330s");
+    await expect("critical dead-timer sync");
+  }));
+
 test("a deadlocked queue is critical", () =>
   withLab(async ({ kron, clock, expect }) => {
     kron.queue("work", { concurrency: 1 });
