@@ -170,6 +170,18 @@ test("a job keeps its place when its payload is updated", async () => {
   is(work.contexts[3]?.payload, "new");
 });
 
+test("an older job that's raised to the prefetched jobs' priority only waits until they expire", async () => {
+  const workMs = 30;
+  const { rig, work } = await startPrefetching(workMs);
+  const options = { task: "work", at: new Date(rig.clock.nowMs() - 1_000) };
+  await rig.settle(enqueue(rig, "older", { ...options, priority: 1 }));
+
+  const registration = rig.registrationOf("older", { ...options, priority: 0 });
+  await rig.settle(rig.commands.scheduleWithLock("older", () => ({ ...registration, intent: "edit" })));
+  await rig.clock.advance(maxPrefetchWaitMs + workMs);
+  ok(idsOf(work).includes("older"));
+});
+
 test("a job that can't be prefetched keeps its slot, and starts as soon as the jobs ahead of it have", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig, { concurrency: 4 });
