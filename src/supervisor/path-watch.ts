@@ -1,6 +1,9 @@
 /**
  * Watches an app's files with chokidar, because Node's recursive `fs.watch` loses track of a file when an editor or git
  * replaces it. Only loaded for `--watch`.
+ *
+ * chokidar can miss a change while it scans. So nothing is reported during a scan, and every rescan is followed by a
+ * report, which covers whatever changed in the meantime.
  */
 
 import { existsSync, fstatSync, realpathSync, type Stats, statSync } from "node:fs";
@@ -43,27 +46,29 @@ export class PathWatcher {
   #identities: readonly (string | undefined)[] = [];
   #watcher: FSWatcher | undefined;
   #isPolling = false;
-  #isReady = false;
+  #isClosed = false;
+  /** Set only during a scan, and called when it ends. */
+  #afterScan: (() => void) | undefined;
   #cancelReport: CancelWait | undefined;
   #cancelCheck: CancelWait | undefined;
 
   constructor(options: PathWatcherOptions) {
     this.#options = options;
     this.#isIgnored = createIgnoreMatcher(options.paths, options.ignore);
+    this.#afterScan = options.ready;
     this.#start();
     this.#scheduleCheck();
   }
 
   close(): void {
+    this.#isClosed = true;
     this.#cancelReport?.();
     this.#cancelCheck?.();
-    this.#closeWatcher();
+    void this.#closeWatcher();
   }
 
   #start(): void {
-    const { paths, includesFile, clock, warn, ready } = this.#options;
-    const sinceMs = clock.nowMs();
-    this.#closeWatcher();
+    const { paths, includesFile, warn } = this.#options;
     this.#identities = paths.map(identityAt);
 
     const watcher = watch([...paths], {
@@ -71,7 +76,7 @@ export class PathWatcher {
         this.#isIgnored(path) ||
         this.#isWrittenByKron(path, stats) ||
         (stats?.isFile() === true && includesFile?.(path) === false),
-      alwaysStat: true,
+      ignoreInitial: true,
       ignorePermissionErrors: true,
       ...(this.#isPolling && {
         backend: "polling",
@@ -81,16 +86,14 @@ export class PathWatcher {
     });
     this.#watcher = watcher;
 
-    let isScanning = true;
     watcher.on("ready", () => {
-      isScanning = false;
-      if (!this.#isReady) ready();
-      this.#isReady = true;
+      const afterScan = this.#afterScan;
+      this.#afterScan = undefined;
+      afterScan?.();
     });
-    watcher.on("add", (path, stats) => {
-      if (!isScanning || (stats?.ctimeMs ?? 0) > sinceMs + 1) this.#onChange(path);
-    });
-    watcher.on("change", (path) => this.#onChange(path)).on("unlink", (path) => this.#onChange(path));
+
+    const onChange = (path: string): void => this.#onChange(path);
+    watcher.on("add", onChange).on("change", onChange).on("unlink", onChange);
 
     watcher.on("error", (error) => {
       if (this.#isPolling || !limitCodes.includes(String((error as NodeJS.ErrnoException).code))) {
@@ -102,13 +105,26 @@ export class PathWatcher {
         "too many files for the system to watch, so polling once a second instead; use --watch-ignore to exclude some",
       );
       this.#isPolling = true;
-      this.#start();
+      this.#rescan(paths.find(existsSync));
     });
   }
 
-  #closeWatcher(): void {
+  /** Replaces the watcher, and reports `changedPath` once the new one is ready. */
+  #rescan(changedPath: string | undefined): void {
+    this.#cancelReport?.();
+    this.#afterScan ??= () => {
+      if (changedPath !== undefined) this.#onChange(changedPath);
+    };
+
+    // chokidar's watchers share handles by path, so one that started sooner could inherit a replaced directory's.
+    void this.#closeWatcher().then(() => {
+      if (!this.#isClosed) this.#start();
+    });
+  }
+
+  async #closeWatcher(): Promise<void> {
     // It won't report anything more, so a failure to close is harmless.
-    this.#watcher?.close().catch(() => undefined);
+    await this.#watcher?.close().catch(() => undefined);
   }
 
   /** Whether Kron itself writes to this path. A symlink may give the data directory a second path. */
@@ -122,31 +138,25 @@ export class PathWatcher {
 
   #scheduleCheck(): void {
     const check = (): void => {
-      const path = this.#followReplaced();
-      if (path !== undefined) this.#onChange(path);
+      const replaced = this.#findReplaced();
+      if (replaced !== undefined && this.#afterScan === undefined) this.#rescan(replaced);
       this.#scheduleCheck();
     };
     this.#cancelCheck = this.#options.clock.wakeAfter(pollIntervalMs, check, false);
   }
 
-  /**
-   * chokidar doesn't notice when a root path is replaced with `mv` or `ln -sfn`. If one was, restarts the watcher and
-   * returns that path.
-   */
-  #followReplaced(): string | undefined {
-    const { paths } = this.#options;
-    const replaced = paths.find((path, at) => ![undefined, this.#identities[at]].includes(identityAt(path)));
-    if (replaced !== undefined) this.#start();
-    return replaced;
+  /** Returns a root path that was replaced with `mv` or `ln -sfn`, which chokidar doesn't notice. */
+  #findReplaced(): string | undefined {
+    return this.#options.paths.find((path, at) => ![undefined, this.#identities[at]].includes(identityAt(path)));
   }
 
   #onChange(path: string): void {
-    if (!this.#isReady) return;
+    if (this.#afterScan !== undefined) return;
 
     const { paths, clock, changed } = this.#options;
     const report = (): void => {
-      // A new watcher can miss a change during its scan, so debounce again to cover it.
-      if (this.#followReplaced() !== undefined) this.#onChange(path);
+      const replaced = this.#findReplaced();
+      if (replaced !== undefined) this.#rescan(replaced);
       // Don't report while a build has the directory deleted. The new files will trigger a report.
       else if (paths.some((root) => relativeInside(root, path) !== undefined && identityAt(root) !== undefined))
         changed(path);

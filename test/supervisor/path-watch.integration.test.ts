@@ -1,14 +1,16 @@
 /** Which file changes trigger a reload under `--watch`. */
 
 import { execSync } from "node:child_process";
-import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import fs, { readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { syncBuiltinESMExports } from "node:module";
 import { join, resolve } from "node:path";
 import * as assert from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
-import { createIgnoreMatcher, PathWatcher } from "../../src/supervisor/path-watch.ts";
+import { createIgnoreMatcher, PathWatcher, type PathWatcherOptions } from "../../src/supervisor/path-watch.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { scratchDirectory } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
+import { TestClock } from "../journal/harness.ts";
 import { suite } from "../support/suite.ts";
 
 const test = suite("file watching");
@@ -41,6 +43,60 @@ test("detects every change, however the file or its directory is replaced", asyn
     }
   };
   await Promise.all(cases.map(follow));
+});
+
+test("detects a change right after a reload, even if the scan took longer than the debounce delay", async () => {
+  const directory = scratchDirectory();
+  execSync("mkdir app new; echo 0 > app/a.js; echo 1 > new/a.js", { cwd: directory });
+
+  const clock = new TestClock();
+  let reloads = 0;
+  const onChange = (): void => {
+    reloads += 1;
+    rmSync(join(directory, "app/a.js"), { force: true });
+  };
+  const watch = await watchIn(directory, "app", onChange, { clock });
+
+  try {
+    execSync("mv app old; mv new app", { cwd: directory });
+    await until(() => {
+      // No I/O completes during this call, so it outlasts any scan that it starts.
+      clock.advance(5_000);
+      return reloads >= 2;
+    }, "the reload for the deleted file");
+  } finally {
+    watch.close();
+  }
+});
+
+test("polls once the system is out of watches, and reports the change that used them up", async () => {
+  const directory = scratchDirectory();
+  execSync("mkdir app lib; echo 0 > lib/a.js", { cwd: directory });
+
+  const warnings: string[] = [];
+  let seen = "";
+  const onChange = (): void => {
+    seen = readFileSync(join(directory, "app/lib/a.js"), "utf8").trim();
+  };
+  const watch = await watchIn(directory, "app", onChange, { warn: (line) => warnings.push(line) });
+
+  const realWatch = fs.watch;
+  try {
+    fs.watch = () => {
+      throw Object.assign(new Error("System limit for number of file watchers reached"), { code: "ENOSPC" });
+    };
+    syncBuiltinESMExports();
+
+    execSync("mv lib app", { cwd: directory });
+    await until(() => seen === "0", "the reload for the new directory");
+    execSync("echo 1 > app/lib/a.js", { cwd: directory });
+    await until(() => seen === "1", "the reload for the polled file");
+    assert.is(warnings.length, 1);
+  } finally {
+    fs.watch = realWatch;
+    syncBuiltinESMExports();
+    watch.close();
+  }
 });
 
 test("--watch reloads for source files, not for data that the app writes", async () => {
@@ -129,7 +185,12 @@ test("--watch waits for a build, restarts an app that has exited, and ignores fi
 test.run();
 
 /** Resolves once the watcher is ready. */
-function watchIn(directory: string, watched: string, changed: () => void): Promise<PathWatcher> {
+function watchIn(
+  directory: string,
+  watched: string,
+  changed: () => void,
+  options: Partial<PathWatcherOptions> = {},
+): Promise<PathWatcher> {
   const paths = [join(directory, watched)];
   return new Promise((resolve) => {
     const watch: PathWatcher = new PathWatcher({
@@ -140,6 +201,7 @@ function watchIn(directory: string, watched: string, changed: () => void): Promi
       warn: assert.unreachable,
       ready: () => resolve(watch),
       changed,
+      ...options,
     });
   });
 }
