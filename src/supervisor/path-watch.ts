@@ -7,7 +7,7 @@
  */
 
 import { existsSync, fstatSync, realpathSync, type Stats, statSync } from "node:fs";
-import { isAbsolute, join, relative, resolve, sep } from "node:path";
+import { basename, dirname, isAbsolute, join, relative, resolve, sep } from "node:path";
 import { type FSWatcher, watch } from "chokidar";
 import type { CancelWait, Clock } from "../ports.ts";
 import { messageOf } from "../primitives/errors.ts";
@@ -44,6 +44,8 @@ export class PathWatcher {
   readonly #ownOutput = [1, 2].map((file) => identityOf(fstatSync(file)));
   /** Each path's device and inode when the watcher started. */
   #identities: readonly (string | undefined)[] = [];
+  /** Whether a directory was deleted since then. chokidar can miss changes in a new one that gets the same inode. */
+  #isStale = false;
   #watcher: FSWatcher | undefined;
   #isPolling = false;
   #isClosed = false;
@@ -70,13 +72,13 @@ export class PathWatcher {
   #start(): void {
     const { paths, includesFile, warn } = this.#options;
     this.#identities = paths.map(identityAt);
+    this.#isStale = false;
 
     const watcher = watch([...paths], {
       ignored: (path, stats) =>
         this.#isIgnored(path) ||
         this.#isWrittenByKron(path, stats) ||
         (stats?.isFile() === true && includesFile?.(path) === false),
-      ignoreInitial: true,
       ignorePermissionErrors: true,
       ...(this.#isPolling && {
         backend: "polling",
@@ -94,6 +96,7 @@ export class PathWatcher {
 
     const onChange = (path: string): void => this.#onChange(path);
     watcher.on("add", onChange).on("change", onChange).on("unlink", onChange);
+    this.#watchRemovals(watcher);
 
     watcher.on("error", (error) => {
       if (this.#isPolling || !limitCodes.includes(String((error as NodeJS.ErrnoException).code))) {
@@ -109,11 +112,26 @@ export class PathWatcher {
     });
   }
 
+  /** Notices a directory's removal. If it's recreated quickly, chokidar may not report anything. */
+  #watchRemovals(watcher: FSWatcher): void {
+    const directoriesWithFiles = new Set<string>();
+    watcher.on("add", (path) => directoriesWithFiles.add(dirname(path)));
+
+    watcher.on("raw", (event, name, details) => {
+      // inotify reports a directory's own deletion or move as a rename of its name.
+      const { watchedPath = "" } = details as { watchedPath?: string };
+      if (event !== "rename" || name !== basename(watchedPath)) return;
+
+      this.#isStale = true;
+      if (directoriesWithFiles.has(watchedPath) && !existsSync(watchedPath)) this.#onChange(watchedPath);
+    });
+  }
+
   /** Replaces the watcher, and reports `changedPath` once the new one is ready. */
   #rescan(changedPath: string | undefined): void {
     this.#cancelReport?.();
     this.#afterScan ??= () => {
-      if (changedPath !== undefined) this.#onChange(changedPath);
+      if (changedPath !== undefined) this.#report(changedPath);
     };
 
     // chokidar's watchers share handles by path, so one that started sooner could inherit a replaced directory's.
@@ -139,7 +157,7 @@ export class PathWatcher {
   #scheduleCheck(): void {
     const check = (): void => {
       const replaced = this.#findReplaced();
-      if (replaced !== undefined && this.#afterScan === undefined) this.#rescan(replaced);
+      if (replaced !== undefined) this.#onChange(replaced);
       this.#scheduleCheck();
     };
     this.#cancelCheck = this.#options.clock.wakeAfter(pollIntervalMs, check, false);
@@ -153,17 +171,23 @@ export class PathWatcher {
   #onChange(path: string): void {
     if (this.#afterScan !== undefined) return;
 
-    const { paths, clock, changed } = this.#options;
-    const report = (): void => {
+    const onQuiet = (): void => {
       const replaced = this.#findReplaced();
-      if (replaced !== undefined) this.#rescan(replaced);
-      // Don't report while a build has the directory deleted. The new files will trigger a report.
-      else if (paths.some((root) => relativeInside(root, path) !== undefined && identityAt(root) !== undefined))
-        changed(path);
+      if (replaced !== undefined || this.#isStale) this.#rescan(replaced ?? path);
+      else this.#report(path);
     };
 
     this.#cancelReport?.();
-    this.#cancelReport = clock.wakeAfter(debounceMs, report, false);
+    this.#cancelReport = this.#options.clock.wakeAfter(debounceMs, onQuiet, false);
+  }
+
+  #report(path: string): void {
+    const { paths, changed } = this.#options;
+    const present = paths.filter(existsSync);
+
+    // Don't report while a build has the directory deleted. It'll count as replaced when it's back, whatever its inode.
+    this.#identities = paths.map((root, at) => (present.includes(root) ? this.#identities[at] : undefined));
+    if (present.some((root) => relativeInside(root, path) !== undefined)) changed(path);
   }
 }
 

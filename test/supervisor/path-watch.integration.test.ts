@@ -23,6 +23,7 @@ test("detects every change, however the file or its directory is replaced", asyn
     ["app/a.js", "echo $V > new; mv new app/a.js"],
     ["app/a.js", "rm -r app; mkdir app; echo $V > app/a.js"],
     ["app", "rm -r app; mkdir app; echo $V > app/a.js"],
+    ["app", "mv app old; rm -r old; mkdir app; echo $V > app/a.js"],
     ["app", "mkdir new; echo $V > new/a.js; mv app old$V; mv new app"],
     ["app", "mkdir new$V; echo $V > new$V/a.js; mv app old$V; ln -s new$V app"],
   ];
@@ -66,6 +67,39 @@ test("detects a change right after a reload, even if the scan took longer than t
     }, "the reload for the deleted file");
   } finally {
     watch.close();
+  }
+});
+
+test("detects a change right after a reload, in a directory that was deleted and recreated", async () => {
+  for (const watched of ["app", "."]) {
+    const directory = scratchDirectory();
+    const rebuild = (): void => void execSync("rm -rf app; mkdir app; echo 0 > app/a.js", { cwd: directory });
+    rebuild();
+
+    // Without a debounce delay, a report comes as early in chokidar's recovery as it would after a stall.
+    const clock = new TestClock();
+    const wakeAfter = clock.wakeAfter.bind(clock);
+    clock.wakeAfter = (delayMs, wake) => {
+      if (delayMs < 1_000) queueMicrotask(() => clock.advance(delayMs));
+      return wakeAfter(delayMs, wake);
+    };
+
+    let reloads = 0;
+    const onChange = (): void => {
+      reloads += 1;
+      if (reloads < 20) rebuild();
+    };
+    const watch = await watchIn(directory, watched, onChange, { clock });
+
+    try {
+      rebuild();
+      await until(
+        () => reloads >= 20,
+        () => `reload ${reloads + 1} of ${watched}`,
+      );
+    } finally {
+      watch.close();
+    }
   }
 });
 
