@@ -16,7 +16,7 @@ import { Relay } from "../support/link.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
 import { killApplication, startApplication } from "./applications.ts";
-import { freshLogTable } from "./log-tables.ts";
+import { type Fault, faultyLogTable, freshLogTable } from "./log-tables.ts";
 import { poolWith } from "./pools.ts";
 
 const test = suite("postgres connections");
@@ -114,6 +114,20 @@ for (const fault of ["is cut before", "is cut after", "moves to a standby at"] a
     relay.close();
   });
 }
+
+test("a stopping leader releases its lease, even if several connections in a row are broken or read-only", async () => {
+  const table = await freshLogTable(server);
+  const { epoch = 0 } = (await table.acquire()) ?? {};
+  const readOnly = Object.assign(new Error("cannot execute UPDATE in a read-only transaction"), { code: "25006" });
+  const faults: Fault[] = ["none", "unsent", readOnly, readOnly, "unsent"];
+  const faulty = faultyLogTable(table, () => faults.shift() ?? "none");
+  is((await faulty.head()).hasLeader, true);
+
+  await new LeaderLease(faulty, new VirtualClock(), epoch, 0).close();
+
+  is((await table.head()).hasLeader, false);
+  await table.database.close();
+});
 
 test("the outbox reconnects when it lands on a stale read-only server", async () => {
   const relay = await Relay.to(server.port);

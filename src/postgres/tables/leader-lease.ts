@@ -1,6 +1,7 @@
 import type { Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
+import { throwStoreError } from "../database.ts";
 import { type LogTable, notLeaderError } from "./log-table.ts";
 
 const releaseTimeoutMs = 2_000;
@@ -104,12 +105,15 @@ export class LeaderLease {
     this.#lost = new KronError("KRON_STOPPED", "The log was closed");
     this.#times[RenewalTime.main] = Number.NEGATIVE_INFINITY;
 
-    const release = (): Promise<void> => this.#table.release(this.epoch);
-    // If the database doesn't respond, other nodes have to wait for the lease to expire.
-    const released = release()
-      .catch(release)
-      .catch(() => undefined);
+    // The first retry is immediate, because it's often only one connection that has failed.
+    const send = (): Promise<void> => this.#table.release(this.epoch);
+    const release = (): Promise<void> => send().catch(send).catch(throwStoreError);
+    const retrying = new AbortController();
+    const released = this.#table.database.retryWhileUnavailable(release, retrying.signal).catch(() => undefined);
+
+    // If the database stays unavailable, other nodes have to wait for the lease to expire.
     await resolvesWithin(this.#clock, released, releaseTimeoutMs);
+    retrying.abort();
   }
 
   #scheduleCheck(ms = Math.ceil(this.#table.leaseMs / 10)): void {
