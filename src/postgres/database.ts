@@ -183,9 +183,20 @@ export class Database {
    * connection breaks.
    */
   async query(text: string, values: readonly unknown[] = []): Promise<PgResult> {
-    const send = (): Promise<PgResult> => this.#withTimeout(this.#pool.query(text, [...values]));
+    const send = (): Promise<PgResult> => this.#send(text, values);
     if (this.#ownPool === undefined || !text.startsWith("select")) return send();
     return send().catch((error: unknown) => (isConnectionLost(error) ? send() : Promise.reject(error)));
+  }
+
+  async #send(text: string, values: readonly unknown[]): Promise<PgResult> {
+    try {
+      return await this.#withTimeout(this.#pool.query(text, [...values]));
+    } catch (error) {
+      if (this.#ownPool === undefined || !isMissingTable(error)) throw error;
+
+      // A standby may not have received the table yet, so ask again in a transaction that only works on a primary.
+      return this.transaction((query) => query("select txid_current()").then(() => query(text, values)));
+    }
   }
 
   /**
@@ -380,6 +391,11 @@ function parseBytea(text: string): Buffer {
 function isReadOnly(error: unknown): boolean {
   const { routine } = Object(error) as { readonly routine?: string };
   return codeOf(error) === "25006" || (codeOf(error) === "0A000" && routine === "get_relation_info");
+}
+
+/** Whether the statement refers to an unknown schema or table, in which case the server executed nothing. */
+export function isMissingTable(error: unknown): boolean {
+  return codeOf(error) === "3F000" || codeOf(error) === "42P01";
 }
 
 /** Unknown or duplicate prepared statement. In both cases the server executed nothing. */

@@ -129,6 +129,27 @@ test("a stopping leader releases its lease, even if several connections in a row
   await table.database.close();
 });
 
+test("a new table is found, even if the connection is to a standby that hasn't received it", async () => {
+  // Closing this relay stops the replication.
+  const replication = await Relay.to(server.port);
+  const stale = await server.startStandby(replication.port);
+  replication.close();
+
+  const relay = await Relay.to(stale.port);
+  const rerouted = Database.open(server.url.replace(`:${server.port}`, `:${relay.port}`));
+  const table = await freshLogTable(server);
+  try {
+    await Promise.all([rerouted.query("select 1"), rerouted.query("select 2")]);
+    relay.target = server.port;
+
+    equal(await new LogTable(rerouted, table.schema, 0).head(), await table.head());
+  } finally {
+    await Promise.all([rerouted.close(), table.database.close()]);
+    relay.close();
+    await stale.remove();
+  }
+});
+
 test("the outbox reconnects when it lands on a stale read-only server", async () => {
   const relay = await Relay.to(server.port);
   const url = server.url.replace(`:${server.port}`, `:${relay.port}`);

@@ -21,7 +21,7 @@ import { newerVersionError } from "../../core/model/format.ts";
 import type { Clock, Random } from "../../ports.ts";
 import { codeOf, isKronError, KronError } from "../../primitives/errors.ts";
 import { sleep } from "../../system/waiting.ts";
-import { type Database, isRowSecurityViolation, type Query, throwStoreError } from "../database.ts";
+import { type Database, isMissingTable, isRowSecurityViolation, type Query, throwStoreError } from "../database.ts";
 import { missingDataError } from "./log-table.ts";
 import { outboxTriggerStatements } from "./outbox-table.ts";
 import { queueCountsStatement } from "./queue-counts-table.ts";
@@ -53,8 +53,7 @@ export async function readSchemaVersion(database: Database, schema: string): Pro
     if (version > schemaVersion) throw newerVersionError(`version ${version} tables in schema ${schema}`);
     return version;
   } catch (error) {
-    // Unknown schema or table.
-    if (codeOf(error) === "3F000" || codeOf(error) === "42P01") return undefined;
+    if (isMissingTable(error)) return undefined;
     // Unknown column.
     if (codeOf(error) === "42703") throw foreignTableError(schema, "store");
     if (isKronError(error)) throw error;
