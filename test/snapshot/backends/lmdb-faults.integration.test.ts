@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, ok, rejects } from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { mkdirSync, readdirSync, readFileSync, statfsSync, statSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { constants } from "node:os";
 import { dirname, join } from "node:path";
 import { nodeDisk } from "../../../src/journal/fs/node-disk.ts";
@@ -10,6 +10,7 @@ import type { Disk, SnapshotBackend } from "../../../src/ports.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { openLmdbBackend } from "../../../src/snapshot/backends/lmdb-backend.ts";
 import { isDiskError, lmdbWriteError } from "../../../src/snapshot/errors.ts";
+import { emptyDisk, fillDisk, mountDisk } from "../../support/small-disk.ts";
 import { suite } from "../../support/suite.ts";
 import { pairsOf, put } from "../backend-contract.ts";
 import { createTempDirectory, lmdbRig } from "../rigs.ts";
@@ -216,51 +217,61 @@ test("maps LMDB errors to KRON_DISK_FULL or KRON_SNAPSHOT_FAILED", () => {
 });
 
 const temporary = dirname(process.execPath);
-const full = createTempDirectory();
-const mounted = spawnSync("mount", ["-t", "tmpfs", "-o", "size=3m", "tmpfs", full.directory]).status === 0;
+const smallDisk = mountDisk(3);
+const largerDisk = mountDisk(32);
+test.skipRest(smallDisk === undefined ? "mounting a file system requires root" : undefined);
 
-async function onFullDisk(): Promise<void> {
-  const path = join(full.directory, "kron.snapshot");
+test("rejects writes on a full disk, keeps serving reads, and recovers when space frees up", async () => {
+  const disk = smallDisk ?? "";
+  const path = join(disk, "kron.snapshot");
   const writeTooMuch = (store: SnapshotBackend): Promise<void> =>
     put(store, Object.fromEntries(Array.from({ length: 2000 }, (_, index) => [`k${index}`, "x".repeat(3000)])));
   const store = await open(path);
   await rejects(writeTooMuch(store), hasCode("KRON_DISK_FULL"));
-  deepEqual(readdirSync(full.directory), []);
+  deepEqual(readdirSync(disk), []);
   await put(store, { a: "1", b: "y".repeat(100_000) });
   for (let round = 0; round < 3; round += 1) {
     await rejects(writeTooMuch(store), hasCode("KRON_DISK_FULL"));
     deepEqual(pairsOf(store, "a", "b"), [["a", "1"]]);
-    ok(statfsSync(full.directory).bavail > 600, "the failed write's space is freed");
+    ok(statfsSync(disk).bavail > 600, "the failed write's space is freed");
   }
   await put(store, { c: "3" });
   await store.copyTo(`${path}.1`);
-  writeFileSync(join(full.directory, "filler"), Buffer.alloc(statfsSync(full.directory).bavail * 4096));
+  fillDisk(disk);
   await rejects(put(store, { d: "z".repeat(50_000) }), hasCode("KRON_DISK_FULL"));
   await rejects(store.copyTo(`${path}.1`), hasCode("KRON_DISK_FULL"));
   const reopened = await open(path);
   deepEqual(pairsOf(reopened, "c", "e"), [["c", "3"]]);
   await reopened.close();
-  spawnSync("rm", [join(full.directory, "filler")]);
+  emptyDisk(disk);
   await put(store, { d: "4" });
   await store.close();
   const recovered = await open(path);
   equal(pairsOf(recovered).length, 4);
   await recovered.close();
   equal(readFileSync(`${path}.1`).subarray(24, 28).toString("hex"), "dec0efbe");
-}
+});
 
-if (mounted) {
-  test("rejects writes on a full disk, keeps serving reads, and recovers when space frees up", async () => {
-    try {
-      await onFullDisk();
-    } finally {
-      spawnSync("umount", [full.directory]);
-      full.dispose();
-    }
-  });
-} else {
-  full.dispose();
-  test.skip("on a full disk", "mounting a file system requires root");
-}
+// Before 3.5.9, lmdb described the failed write in a 100-byte buffer, which large offsets and sizes overflow.
+test("survives large writes that fail at the end of a large file", async () => {
+  const disk = largerDisk ?? "";
+  const megabytes = (prefix: string, length: number) =>
+    Object.fromEntries(Array.from({ length }, (_, index) => [`${prefix}${index}`, "x".repeat(1 << 20)]));
+  const store = await open(join(disk, "kron.snapshot"));
+  await put(store, megabytes("old", 12));
+
+  // Leave room for the lock file, and nothing else.
+  for (let round = 0; round < 10; round += 1) {
+    writeFileSync(join(disk, "room"), Buffer.alloc(16_384));
+    fillDisk(disk);
+    rmSync(join(disk, "room"));
+    await rejects(put(store, megabytes("new", 3)), hasCode("KRON_DISK_FULL"));
+    emptyDisk(disk);
+    await put(store, { round: `${round}` });
+  }
+
+  equal(pairsOf(store).length, 13);
+  await store.close();
+});
 
 test.run();
