@@ -140,9 +140,7 @@ export interface Progress {
  * once-per-second fsync.
  */
 export type Durability =
-  | { readonly kind: "always" }
-  | { readonly kind: "group"; readonly ms: number }
-  | { readonly kind: "everysec" };
+  { readonly kind: "always" } | { readonly kind: "group"; readonly ms: number } | { readonly kind: "everysec" };
 
 /** Receives the results of proposed entries. Calls never overlap, and never happen during `propose`. */
 export interface LogSink {

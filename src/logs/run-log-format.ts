@@ -59,8 +59,7 @@ function parseJsonObject(text: string): Readonly<Record<string, unknown>> | unde
 
 /** A chunk of output, or a marker. */
 export type RunLogPiece =
-  | { readonly kind: "output"; readonly bytes: Uint8Array }
-  | { readonly kind: "mark"; readonly mark: RunLogMarker };
+  { readonly kind: "output"; readonly bytes: Uint8Array } | { readonly kind: "mark"; readonly mark: RunLogMarker };
 
 const lineFeed = 0x0a;
 

@@ -6,8 +6,7 @@ import { stringifyJson } from "../core/values/json.ts";
  * A serialized payload. Strings and bytes are sent as they are, other data as JSON, and null or undefined not at all.
  */
 export type SerializedPayload =
-  | { readonly kind: "text" | "bytes" | "json"; readonly bytes: Uint8Array }
-  | { readonly kind: "none" };
+  { readonly kind: "text" | "bytes" | "json"; readonly bytes: Uint8Array } | { readonly kind: "none" };
 
 /** Serializes `value`, which must be plain data. */
 export function serializePayload(value: unknown): SerializedPayload {

@@ -24,8 +24,7 @@ import { startTicking } from "./event-loop-ticks.ts";
 
 /** How the thread reaches a runtime, as plain data. */
 export type Route =
-  | { readonly kind: "directory"; readonly dataDir: string }
-  | ({ readonly kind: "store" } & LeaderRoute);
+  { readonly kind: "directory"; readonly dataDir: string } | ({ readonly kind: "store" } & LeaderRoute);
 
 /** Renews the lease directly in the database. */
 export interface LeaderHeartbeat extends SharedLease {

@@ -13,10 +13,7 @@ import { Seeded } from "../support/seeded.ts";
  * tick.
  */
 export type When =
-  | { readonly after: number }
-  | { readonly at: number }
-  | { readonly every: number }
-  | { readonly cron: true };
+  { readonly after: number } | { readonly at: number } | { readonly every: number } | { readonly cron: true };
 
 /** The payload and options that a call sets. */
 export interface Settings {

@@ -29,10 +29,7 @@ const schedules: readonly ScheduleSpec[] = [
 ];
 
 type OccurrenceKind =
-  | typeof Kind.RUN_DUE
-  | typeof Kind.RUN_TRIGGERED
-  | typeof Kind.RUN_MISSED
-  | typeof Kind.RUN_SKIPPED_OVERLAP;
+  typeof Kind.RUN_DUE | typeof Kind.RUN_TRIGGERED | typeof Kind.RUN_MISSED | typeof Kind.RUN_SKIPPED_OVERLAP;
 type ProgressKind =
   | typeof Kind.RUN_STARTED
   | typeof Kind.RUN_CLAIMED

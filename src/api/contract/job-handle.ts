@@ -88,15 +88,7 @@ export interface BulkOptions {
 
 /** What a bulk change does to each item. */
 export type BulkAction =
-  | "pause"
-  | "resume"
-  | "cancel"
-  | "promote"
-  | "prioritize"
-  | "trigger"
-  | "retry"
-  | "dismiss"
-  | "remove";
+  "pause" | "resume" | "cancel" | "promote" | "prioritize" | "trigger" | "retry" | "dismiss" | "remove";
 
 /**
  * The result of a bulk change. If Kron had to resend the call after a failover, it covers only the items that were

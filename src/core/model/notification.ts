@@ -14,15 +14,7 @@ import type { MissReason } from "./record.ts";
 
 /** An event that a notification rule can subscribe to. */
 export type NotifyEvent =
-  | "critical"
-  | "warning"
-  | "dead"
-  | "missed"
-  | "late"
-  | "slow"
-  | "node-lost"
-  | "quorum-lost"
-  | "recovered";
+  "critical" | "warning" | "dead" | "missed" | "late" | "slow" | "node-lost" | "quorum-lost" | "recovered";
 
 /** Every `NotifyEvent`. */
 export const notifyEvents: readonly NotifyEvent[] = [

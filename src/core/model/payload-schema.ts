@@ -17,8 +17,7 @@ export type StandardSchema<Input = unknown, Output = Input> = {
 
 /** The validated value, or the validation issues. */
 export type SchemaResult<Output> =
-  | { readonly value: Output; readonly issues?: undefined }
-  | { readonly issues: readonly SchemaIssue[] };
+  { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly SchemaIssue[] };
 
 /** A single validation issue. */
 export interface SchemaIssue {

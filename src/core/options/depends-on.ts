@@ -15,8 +15,7 @@ export type DependencyCondition = "completed" | "finished";
 
 /** The jobs to wait for. `on` defaults to `"completed"`. */
 export type DependsOn =
-  | readonly JobReference[]
-  | { readonly jobs: readonly JobReference[]; readonly on?: DependencyCondition | undefined };
+  readonly JobReference[] | { readonly jobs: readonly JobReference[]; readonly on?: DependencyCondition | undefined };
 
 /** A validated `DependsOn`. The IDs are distinct, and don't include the tenant. */
 export interface ParsedDependsOn {

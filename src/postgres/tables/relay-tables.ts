@@ -33,8 +33,7 @@ export interface Cursor {
  * gone.
  */
 export type RelayEvent =
-  | ({ readonly kind: "chunk" } & Chunk)
-  | { readonly kind: "opened" | "removed"; readonly connection: string };
+  ({ readonly kind: "chunk" } & Chunk) | { readonly kind: "opened" | "removed"; readonly connection: string };
 
 /** The size above which `reclaim` rewrites the chunks. */
 const maxTableBytes = 64 * 1024 * 1024;

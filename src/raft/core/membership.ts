@@ -50,10 +50,7 @@ function sorted(ids: readonly number[]): readonly number[] {
  * The kind of change. `ConfChangeUpdateNode` doesn't affect the membership, but its `context` can carry a new address.
  */
 export type ConfChangeType =
-  | "ConfChangeAddNode"
-  | "ConfChangeRemoveNode"
-  | "ConfChangeUpdateNode"
-  | "ConfChangeAddLearnerNode";
+  "ConfChangeAddNode" | "ConfChangeRemoveNode" | "ConfChangeUpdateNode" | "ConfChangeAddLearnerNode";
 
 /** A membership change. It affects a single node, so any majority before the change overlaps any majority after it. */
 export interface ConfChange {

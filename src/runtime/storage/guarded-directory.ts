@@ -42,8 +42,7 @@ import { isAt, RetainedFiles } from "./retained-files.ts";
 
 /** Something that happened to a directory. `lost` is permanent. */
 export type DirectoryEvent =
-  | { readonly kind: "recreated" }
-  | { readonly kind: "missing" | "lost"; readonly error: KronError };
+  { readonly kind: "recreated" } | { readonly kind: "missing" | "lost"; readonly error: KronError };
 
 /** Options for recreating a deleted directory. */
 export interface RecreateOptions {

@@ -175,8 +175,7 @@ function sanitize(text: string): string {
 
 /** A verified record, or a description of what's wrong with the line. */
 type CheckedLine =
-  | { readonly kind: "good"; readonly record: AuditRecord }
-  | { readonly kind: "bad"; readonly fault: string };
+  { readonly kind: "good"; readonly record: AuditRecord } | { readonly kind: "bad"; readonly fault: string };
 
 /** Verifies a hash chain one line at a time. */
 export class AuditChain {

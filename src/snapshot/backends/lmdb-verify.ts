@@ -16,8 +16,7 @@ import { bundledReason, createLockFile, runChild, withLockFile } from "./lmdb-wr
 
 /** The verifier's progress. If `opened` is its last report, it died while reading. */
 export type VerifierReport =
-  | { readonly kind: "opened" | "intact" }
-  | { readonly kind: "unavailable" | "damaged"; readonly reason: string };
+  { readonly kind: "opened" | "intact" } | { readonly kind: "unavailable" | "damaged"; readonly reason: string };
 
 /** Enough for gigabytes on an SD card. */
 const verifyTimeoutMs = 600_000;

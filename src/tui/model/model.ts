@@ -201,9 +201,7 @@ export interface Model {
 
 /** A side effect for the main loop to perform. */
 export type Effect =
-  | { readonly kind: "quit" }
-  | { readonly kind: "suspend" }
-  | { readonly kind: "execute"; readonly action: Action };
+  { readonly kind: "quit" } | { readonly kind: "suspend" } | { readonly kind: "execute"; readonly action: Action };
 
 /** The result of handling an event. */
 export interface UpdateResult {
