@@ -234,10 +234,12 @@ test("jobs are read, paged and changed in the same way on every transport, apart
     is((await api.jobs.cancel({ task: "idle", since: "24h" })).changedCount, 3);
     is((await api.jobs.cancel({ ids: ["hourly"] })).items[0]?.code, "KRON_JOB_NOT_FOUND");
     is((await api.status("hourly"))?.state, "scheduled");
-    for (const filter of ["cancelled", { state: "cancelled" }] as const) {
+    is(await api.jobs.count("cancelled"), 4);
+    for (const filter of [{ query: "cancelled" }, { state: "cancelled" }] as const) {
       equal([await api.jobs.count(filter), (await api.jobs.remove(filter, { dryRun: true })).changedCount], [4, 4]);
     }
-    for (const filter of [" ", '""', { task: undefined }])
+    is((await api.jobs.remove("cancelled")).items[0]?.code, "KRON_JOB_NOT_FOUND");
+    for (const filter of ["", { query: " " }, { query: '""' }, { task: undefined }])
       is(await codeOf(() => api.jobs.remove(filter)), "KRON_OPTION_INVALID");
   }
   await embedded.shutdown();

@@ -16,10 +16,7 @@ import type { JobList, JobState, JobView } from "./job-views.ts";
 import { bulkActions, defaultJobsPerPage, filterFields, type InputOf, type OutputOf } from "./operations.ts";
 import { formatTimeParam, parseInput } from "./params.ts";
 
-/**
- * Selects jobs. A job must match every property that you set. Wherever a filter is accepted, a string stands for
- * `{ query }`.
- */
+/** Selects jobs. A job must match every property that you set. */
 export interface JobFilter {
   /** Up to 10,000 IDs, or as many as fit in a URL for a `Client`'s reads. An empty array matches nothing. */
   readonly ids?: readonly string[] | undefined;
@@ -119,33 +116,35 @@ export interface BulkItem {
 }
 
 /**
- * Changes everything that matches a filter, following the same rules as `Kron`'s method of the same name. Changes are
- * written in batches, so a crash can interrupt one, and jobs that are enqueued in the meantime are left alone. Every
- * method rejects with `KRON_OPTION_INVALID` or `KRON_QUEUE_NOT_FOUND` before changing anything.
+ * Changes one item if you pass its ID as a string, or everything that matches if you pass a filter. The rules are those
+ * of `Kron`'s method of the same name.
+ *
+ * Changes are written in batches, so a crash can interrupt one, and jobs that are enqueued in the meantime are left
+ * alone. Every method rejects with `KRON_OPTION_INVALID` or `KRON_QUEUE_NOT_FOUND` before changing anything.
  */
 export interface BulkChanges<State> {
   /** By default, selects what's dead or retrying. */
-  retry(filter: BulkFilter<State> | string, options?: BulkOptions): Promise<BulkResult>;
+  retry(idOrFilter: string | BulkFilter<State>, options?: BulkOptions): Promise<BulkResult>;
   /** With `abort`, also aborts running attempts. */
   cancel(
-    filter: BulkFilter<State> | string,
+    idOrFilter: string | BulkFilter<State>,
     options?: BulkOptions & { readonly abort?: boolean | undefined },
   ): Promise<BulkResult>;
-  promote(filter: BulkFilter<State> | string, options?: BulkOptions): Promise<BulkResult>;
-  pause(filter: BulkFilter<State> | string, options?: BulkOptions): Promise<BulkResult>;
+  promote(idOrFilter: string | BulkFilter<State>, options?: BulkOptions): Promise<BulkResult>;
+  pause(idOrFilter: string | BulkFilter<State>, options?: BulkOptions): Promise<BulkResult>;
   /** With `catchUp`, a recurring timer's misfire policy applies to the occurrences that passed while it was paused. */
   resume(
-    filter: BulkFilter<State> | string,
+    idOrFilter: string | BulkFilter<State>,
     options?: BulkOptions & { readonly catchUp?: boolean | undefined },
   ): Promise<BulkResult>;
   /** Unlike the other changes, repeating this one adds more runs. */
-  trigger(filter: BulkFilter<State> | string, options?: BulkOptions): Promise<BulkResult>;
+  trigger(idOrFilter: string | BulkFilter<State>, options?: BulkOptions): Promise<BulkResult>;
   /** By default, selects what's dead. */
-  dismiss(filter: BulkFilter<State> | string, options?: BulkOptions): Promise<BulkResult>;
-  remove(filter: BulkFilter<State> | string, options?: BulkOptions): Promise<BulkResult>;
+  dismiss(idOrFilter: string | BulkFilter<State>, options?: BulkOptions): Promise<BulkResult>;
+  remove(idOrFilter: string | BulkFilter<State>, options?: BulkOptions): Promise<BulkResult>;
   /** Sets the priority of items that run once. Without `priority`, they move to the front of their queues. */
   prioritize(
-    filter: BulkFilter<State> | string,
+    idOrFilter: string | BulkFilter<State>,
     options?: BulkOptions & { readonly priority?: number | undefined },
   ): Promise<BulkResult>;
 }
@@ -165,6 +164,8 @@ export interface Jobs<Payload = unknown, Result = unknown> extends BulkChanges<J
    * unfinished state, they're sorted by due or start time instead, and waiting jobs by priority first. A job that
    * changes between two pages may appear in both, or in neither if it moves toward the front, as a dead job does when
    * you retry it.
+   *
+   * Here and in `count`, a string is a search, as in `{ query }`.
    *
    * @throws `KRON_OPTION_INVALID`, `KRON_QUEUE_NOT_FOUND`
    */
@@ -220,18 +221,20 @@ export function createJobsHandle(call: JobCaller, task?: string): Jobs {
 }
 
 function createBulkChanges(call: JobCaller, name: "job.change" | "timer.change", task?: string): Timers {
-  const change = async (action: BulkAction, filter: unknown = {}, options: unknown = {}): Promise<BulkResult> => {
+  const change = async (action: BulkAction, target: unknown = {}, options: unknown = {}): Promise<BulkResult> => {
+    // As a search, "ship:4" would also match "ship:42".
+    const filter = typeof target === "string" ? { ids: [parseNonEmptyString(target, "id", maxTimerIdBytes)] } : target;
     const fields = parseFilter(filter, "all", "asOf");
     const validOptions = validateOptions(options, `the ${action}() options`, "", optionNames);
     requireCondition(fields);
-    if (typeof filter !== "string" && fields.all !== true) rejectUndefinedConditions(filter as RawOptions);
+    if (fields.all !== true) rejectUndefinedConditions(filter as RawOptions);
 
     return call(name, parseInput(name, { ...withTask(fields, task), ...validOptions, action }));
   };
 
   const methods = bulkActions.map((action) => [
     action,
-    (filter: unknown, options: unknown) => change(action, filter, options),
+    (target: unknown, options: unknown) => change(action, target, options),
   ]);
   return Object.fromEntries(methods);
 }
