@@ -27,6 +27,7 @@ import type { OutputSink } from "./callback-context.ts";
 import type { Heartbeats } from "./hooks.ts";
 import type { ModuleHosts } from "./module/module-hosts.ts";
 import type { RunnerDeps } from "./module/module-runner.ts";
+import { WaitingAttempt } from "./waiting-attempt.ts";
 
 const importCommand = lazily(() => import("./command.ts"));
 const importHttp = lazily(() => import("./http.ts"));
@@ -264,51 +265,6 @@ export class LazyRunner implements TargetRunner {
       this.#loading = undefined;
       throw error;
     }
-  }
-}
-
-/** An attempt whose runner is still loading. */
-class WaitingAttempt implements AttemptHandle {
-  readonly #spec: AttemptSpec;
-  readonly #done: (result: AttemptResult) => void;
-  readonly #clock: Clock;
-  #handle: AttemptHandle | undefined;
-  #startedAtMs = 0;
-  #isFinished = false;
-
-  constructor(spec: AttemptSpec, done: (result: AttemptResult) => void, clock: Clock) {
-    this.#spec = spec;
-    this.#done = done;
-    this.#clock = clock;
-  }
-
-  /** Starts the attempt, unless it finished while waiting. */
-  start(runner: TargetRunner): void {
-    if (this.#isFinished) return;
-    this.#startedAtMs = this.#clock.monotonicMs();
-    this.#handle = runner.start(this.#spec, this.#done);
-  }
-
-  /** Finishes an attempt that never started. */
-  finish(result: AttemptResult): void {
-    if (this.#isFinished) return;
-    this.#isFinished = true;
-    this.#done(result);
-  }
-
-  abort(reason: Error): void {
-    if (this.#handle === undefined) this.finish({ kind: "failed", error: reason });
-    else this.#handle.abort(reason);
-  }
-
-  terminate(): void {
-    this.#handle?.terminate?.();
-  }
-
-  executingMs(): number | undefined {
-    if (this.#handle === undefined) return undefined;
-    if (this.#handle.executingMs !== undefined) return this.#handle.executingMs();
-    return this.#clock.monotonicMs() - this.#startedAtMs;
   }
 }
 

@@ -54,7 +54,10 @@ export interface TargetOptions {
   readonly module?: string | { readonly href: string } | undefined;
   /** The export to call. Defaults to the default export. Only with `module`. */
   readonly export?: string | undefined;
-  /** Where the module runs. Defaults to `"thread"`, a pool shared with other modules. Only with `module`. */
+  /**
+   * Where the module runs. Defaults to `"thread"`, a pool shared with other modules. Only `"process"` lets Kron stop the
+   * programs that a module starts. Only with `module`.
+   */
   readonly isolate?: Isolation | undefined;
   /** The thread's heap limit, at least 16 MiB. Defaults to Node's own limit. Only with `module`. */
   readonly maxHeap?: SizeInput | undefined;

@@ -1,7 +1,10 @@
 /**
  * Runs modules in host processes. A host is a child process with a thread pool (`module-host-main.ts`). It exchanges
- * the messages in `module-protocol.ts` over Node's IPC channel, and exits when the channel closes. A module with
- * `isolate: "process"` gets its own host. Other modules share one host per memory limit.
+ * the messages in `module-protocol.ts` over Node's IPC channel, and exits when the channel closes.
+ *
+ * An attempt with `isolate: "process"` has a host to itself. Terminating a thread doesn't stop the programs that it
+ * started, so that's what lets us kill them without harming another attempt. Other modules share one host per memory
+ * limit.
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -11,20 +14,19 @@ import type { ModuleTarget } from "../../core/model/definition.ts";
 import { doubledMs } from "../../core/model/retry.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, CancelWait, TargetRunner } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { inMicrotask } from "../../primitives/microtask.ts";
 import { packageFile } from "../../system/process/package-files.ts";
 import { ownProcessGroup, type Reaper, signalTree } from "../../system/process/reaper.ts";
 import { IdleTimeout } from "../../system/waiting.ts";
 import { inheritableEnvironment } from "../environment.ts";
+import { WaitingAttempt } from "../waiting-attempt.ts";
 import { type ExecutionPool, entryPath, type PoolMessage, type PoolRequest } from "./module-protocol.ts";
-import { ModuleRunner, type RunnerDeps } from "./module-runner.ts";
+import { attemptStopped, ModuleRunner, type RunnerDeps } from "./module-runner.ts";
 
-/** Dependencies for creating hosts. `threads` applies to each host. */
+/** Dependencies for creating hosts. `threads` limits each shared host, and how many hosts one module has to itself. */
 export interface HostDeps extends RunnerDeps {
   readonly reaper: Reaper;
-  /**
-   * Whether each host runs one attempt at a time, so that a crash affects no others. The caller then limits the number
-   * of hosts.
-   */
+  /** Whether every attempt has a host to itself, whatever its `isolate`. The caller then limits the number of hosts. */
   readonly isExclusive?: boolean;
   /**
    * A host reports every second, and is killed as unresponsive after this long without a report. Defaults to 30
@@ -73,6 +75,8 @@ export class ModuleHosts implements TargetRunner {
   readonly #latest = new Map<string, Host>();
   /** Hosts that haven't exited. */
   readonly #alive = new Set<Host>();
+  /** Attempts that wait for a host, oldest first. Bounded by the concurrency limit. */
+  readonly #waiting = new Set<WaitingAttempt>();
 
   /** Throws `KRON_MODULE_UNUSABLE` if a bundler left out the hosts' entry point. */
   constructor(deps: HostDeps) {
@@ -81,37 +85,64 @@ export class ModuleHosts implements TargetRunner {
   }
 
   start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
-    const target = spec.target as ModuleTarget;
-    const key = this.#keyFor(target);
-    const latest = this.#latest.get(key);
-    if (latest?.isAccepting === true) return latest.runner.start(spec, done);
+    const finish = (result: AttemptResult): void => {
+      this.#waiting.delete(attempt);
+      done(result);
+      if (this.#waiting.size > 0) inMicrotask(() => this.#startWaiting());
+    };
 
-    if (this.#latest.size >= maxHosts)
-      for (const [old, { isAccepting }] of this.#latest) if (!isAccepting) this.#latest.delete(old);
-    if (this.#latest.size >= maxHosts && !this.#deps.isExclusive) {
-      const message = `Too many modules are running in their own processes (limit: ${maxHosts})`;
-      const hint = 'Use isolate: "thread" for modules that can share a process';
-      done({ kind: "failed", error: new KronError("KRON_RUNNER_LOST", message, { hint }) });
-      return { abort: () => undefined };
-    }
-
-    const host = new Host(this.#deps, target.maxMemoryBytes, latest?.crashCount ?? 0);
-    this.#latest.set(key, host);
-    this.#alive.add(host);
-    void host.exited.then(() => this.#alive.delete(host));
-    return host.runner.start(spec, done);
+    const attempt = new WaitingAttempt(spec, finish, this.#deps.clock);
+    this.#waiting.add(attempt);
+    this.#startWaiting();
+    return attempt;
   }
 
-  #keyFor({ path, isolate, maxMemoryBytes }: ModuleTarget): string {
+  #startWaiting(): void {
+    for (const attempt of this.#waiting) {
+      const host = this.#findHost(attempt.spec.target as ModuleTarget);
+      if (host === undefined) continue;
+
+      this.#waiting.delete(attempt);
+      attempt.start(host);
+    }
+  }
+
+  /** Returns a host for the module, which may be new, or undefined if it has to wait for one. */
+  #findHost({ path, isolate, maxMemoryBytes }: ModuleTarget): Host | undefined {
+    const { threads, isExclusive: isUnlimited = false } = this.#deps;
     const key = isolate === "process" ? `${maxMemoryBytes} ${path}` : String(maxMemoryBytes);
-    if (!this.#deps.isExclusive) return key;
+    if (isolate !== "process" && !isUnlimited) return this.#hostFor(key, maxMemoryBytes, this.#deps);
 
     let slot = 0;
     while ((this.#latest.get(`${slot} ${key}`)?.runner.activeCount ?? 0) > 0) slot += 1;
-    return `${slot} ${key}`;
+    if (slot >= threads && !isUnlimited) return undefined;
+    return this.#hostFor(`${slot} ${key}`, maxMemoryBytes, { ...this.#deps, threads: 1, isExclusive: true });
+  }
+
+  #hostFor(key: string, maxMemoryBytes: number, deps: HostDeps): Host | undefined {
+    const latest = this.#latest.get(key);
+    if (latest?.isAccepting === true) return latest;
+
+    if (this.#latest.size >= maxHosts) this.#retireIdleHosts();
+    if (this.#latest.size >= maxHosts && !this.#deps.isExclusive) return undefined;
+
+    const host = new Host(deps, maxMemoryBytes, latest?.crashCount ?? 0);
+    this.#latest.set(key, host);
+    this.#alive.add(host);
+    void host.exited.then(() => this.#alive.delete(host));
+    return host;
+  }
+
+  #retireIdleHosts(): void {
+    for (const [key, host] of this.#latest) {
+      if (host.runner.activeCount > 0) continue;
+      host.retire();
+      this.#latest.delete(key);
+    }
   }
 
   async close(): Promise<void> {
+    for (const attempt of this.#waiting) attempt.finish({ kind: "lost", error: attemptStopped() });
     await Promise.all([...this.#alive].map(({ runner }) => runner.close()));
   }
 
@@ -157,6 +188,7 @@ class Host implements ExecutionPool {
   #responseTimeout: IdleTimeout | undefined;
   #readyAtMs = Number.POSITIVE_INFINITY;
   #loggedChunkCount = 0;
+  #hasAbortedAttempt = false;
   #isClosed = false;
   #hasExited = false;
 
@@ -175,6 +207,14 @@ class Host implements ExecutionPool {
     this.#wait(backoffMs, () => this.#spawn());
   }
 
+  /** If the attempt has this host to itself and is cut short, the programs that it started end before it does. */
+  start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
+    return this.runner.start(spec, (result) => {
+      if (this.#deps.isExclusive && (this.#hasAbortedAttempt || result.kind === "lost")) this.#kill();
+      done(result);
+    });
+  }
+
   view(): Omit<HostView, "key"> {
     const state = this.isReady ? "ready" : "starting";
     return { pid: this.#child?.pid ?? null, state, running: this.runner.activeCount, restarts: this.crashCount };
@@ -184,6 +224,7 @@ class Host implements ExecutionPool {
     // Ignore send errors. The process is about to exit, and we handle that instead.
     this.#child?.send(request, () => undefined);
     if (request.kind === "task") this.#child?.ref();
+    if (request.kind === "abort") this.#hasAbortedAttempt = true;
 
     if (request.kind !== "terminate") return;
     const { clock, terminateTimeoutMs = defaultTerminateTimeoutMs } = this.#deps;
@@ -212,6 +253,11 @@ class Host implements ExecutionPool {
     // The host itself ignores SIGTERM. This is for any processes that its modules spawned.
     this.#signal("SIGTERM");
     return this.exited;
+  }
+
+  #kill(): void {
+    void this.close();
+    this.#signal("SIGKILL");
   }
 
   #wait(ms: number, wake: () => void, { keepsAlive = true } = {}): void {
@@ -311,7 +357,6 @@ class Host implements ExecutionPool {
   #killUnresponsive(): void {
     const pid = this.#child?.pid;
     this.#deps.logger.warn({ host: pid }, "Killing an unresponsive module host");
-    this.#signal("SIGKILL");
     this.#finish(new KronError("KRON_RUNNER_LOST", `The process running the attempt stopped responding (pid ${pid})`));
   }
 
@@ -352,6 +397,8 @@ class Host implements ExecutionPool {
     const recentCrashCount = wasStable ? 0 : this.crashCount;
     this.crashCount = isBlameless ? 0 : recentCrashCount + 1;
 
+    // The programs that its modules started may have outlived it.
+    this.#signal("SIGKILL");
     this.#hasExited = true;
     this.isAccepting = false;
     this.#responseTimeout?.stop();

@@ -375,6 +375,6 @@ function toPlainSpec(spec: AttemptSpec): ContextSpec {
 }
 
 /** The error for attempts that are cut short by shutdown. */
-function attemptStopped(): KronError {
+export function attemptStopped(): KronError {
   return new KronError("KRON_STOPPED", "Kron shut down before the attempt finished");
 }

@@ -4,7 +4,8 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { until } from "../../../scripts/harness/deadline.ts";
-import type { TargetRunner } from "../../../src/ports.ts";
+import { isAlive } from "../../../scripts/harness/processes.ts";
+import type { AttemptHandle, TargetRunner } from "../../../src/ports.ts";
 import { type HostDeps, ModuleHosts } from "../../../src/runners/module/module-hosts.ts";
 import { Reaper } from "../../../src/system/process/reaper.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
@@ -28,14 +29,6 @@ function createHosts(options: Partial<HostDeps> = {}): ModuleHosts {
 
 function pidsOf(hosts: ModuleHosts): number[] {
   return hosts.views().flatMap((view) => view.pid ?? []);
-}
-
-function isAlive(id: number): boolean {
-  try {
-    return process.kill(id, 0);
-  } catch {
-    return false;
-  }
 }
 
 const healthy = files.write("fine.mjs", "export default ({ payload }) => payload ?? 'fine';");
@@ -181,6 +174,72 @@ test("kills the host if a thread can't be terminated, and reports that in the re
   stuck.handle.abort(timeout);
   stuck.handle.terminate?.();
   assert.is(formatResult(await stuck.outcome), "failed process-killed KRON_RUN_TIMEOUT: Took too long");
+});
+
+/** Starts a program that ignores SIGTERM, logs its PID, and then does what the payload says. */
+const encodes = files.write(
+  "encodes.mjs",
+  `import { spawn } from "node:child_process";
+   import { once } from "node:events";
+   export default async ({ payload, signal, log }) => {
+     const encoder = spawn("sh", ["-c", "trap '' TERM; echo; exec sleep 600"], { stdio: ["ignore", "pipe", "ignore"] });
+     await once(encoder.stdout, "data");
+     log.info("encoding", { pid: encoder.pid });
+
+     if (payload === "exit") process.exit(1);
+     if (payload === "obey") await once(signal, "abort").then(() => signal.throwIfAborted());
+     await once(encoder, "exit");
+   };`,
+);
+
+async function startEncoder(hosts: ModuleHosts, payload: string) {
+  const attempt = startAttempt(hosts, files.spec(encodes, { isolate: "process", payload }));
+  const line = await until(() => files.logged.find(([, runId]) => runId === attempt.runId), "the encoder has started");
+  return { ...attempt, encoderPid: (line.at(-1) as { pid: number }).pid };
+}
+
+const endings: Readonly<Record<string, (handle: AttemptHandle, hostPid: number) => void>> = {
+  ignore(handle) {
+    handle.abort(timeout);
+    handle.terminate?.();
+  },
+  obey: (handle) => handle.abort(timeout),
+  exit: () => undefined,
+  crash: (_, hostPid) => process.kill(hostPid, "SIGKILL"),
+};
+
+for (const [payload, end] of Object.entries(endings)) {
+  test(`an attempt that's cut short (${payload}) takes its subprocesses with it, and no other attempt's`, async () => {
+    const hosts = createHosts({ threads: 2 });
+    const bystander = await startEncoder(hosts, "ignore");
+    const { handle, outcome, encoderPid } = await startEncoder(hosts, payload);
+
+    end(handle, pidsOf(hosts)[1] as number);
+    assert.is.not((await outcome).kind, "succeeded");
+    await until(() => !isAlive(encoderPid), "the encoder has exited", 10_000);
+
+    assert.ok(isAlive(bystander.encoderPid));
+    process.kill(bystander.encoderPid, "SIGKILL");
+    assert.is((await bystander.outcome).kind, "succeeded");
+  });
+}
+
+test("a module gets no more processes than it would threads, and its other attempts wait their turn", async () => {
+  const hosts = createHosts({ threads: 2 });
+  const [first, second] = [await startEncoder(hosts, "obey"), await startEncoder(hosts, "obey")];
+  const start = () => startAttempt(hosts, files.spec(encodes, { isolate: "process", payload: "exit" }));
+  const [cancelled, next, last] = [start(), start(), start()];
+  assert.equal([hosts.views().length, next.handle.executingMs?.()], [2, undefined]);
+
+  cancelled.handle.abort(timeout);
+  assert.is(formatResult(await cancelled.outcome), "failed KRON_RUN_TIMEOUT: Took too long");
+
+  first.handle.abort(timeout);
+  for (const { outcome } of [next, last]) assert.match(formatResult(await outcome), "lost KRON_RUNNER_LOST");
+
+  const [, waiting] = [await startEncoder(hosts, "obey"), start()];
+  await hosts.close();
+  for (const { outcome } of [second, waiting]) assert.match(formatResult(await outcome), "lost KRON_STOPPED");
 });
 
 test("unusable modules have the same errors as in a thread", async () => {
