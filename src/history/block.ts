@@ -12,7 +12,13 @@
 
 import { inflateRawSync } from "node:zlib";
 import { decodeDefinition, encodeDefinition } from "../core/model/definition-codec.ts";
-import type { FinishedRun, HistoryDetail, HistoryFilter, HistoryRow } from "../core/model/history.ts";
+import {
+  type FinishedRun,
+  type HistoryDetail,
+  type HistoryFilter,
+  type HistoryRow,
+  retentionMsOf,
+} from "../core/model/history.ts";
 import { tenantOf, tenantSeparator } from "../core/model/ids.ts";
 import { outcomeCode, outcomeOf, type RunOutcome } from "../core/model/outcome.ts";
 import { noPayload } from "../core/model/payload.ts";
@@ -87,6 +93,7 @@ const numberCount = 23 * stride;
 /** The bits of `flags` above the outcome code. `waitedFor` sits above these. */
 const flag = { isManual: 8, hasStarted: 16, isOneShot: 32, hasOwnPayload: 64 } as const;
 const outcomeBits = 7;
+const successCode = outcomeCode("SUCCEEDED");
 const waitedShift = 7;
 const tagSeparator = "\n";
 const noTags: readonly string[] = Object.freeze([]);
@@ -521,7 +528,7 @@ export function decodeBlockRows({ header, bytes }: Block): BlockRows {
   };
 }
 
-/** A row has expired if it finished more than `ageMs` before `nowMs`, unless its timer sets its own `history.age`. */
+/** What decides whether a row has expired. `ageMs` is the scheduler's `history.age`. See `retentionMsOf`. */
 export interface RowAge {
   readonly nowMs: number;
   readonly ageMs: number;
@@ -553,10 +560,13 @@ export function createRowFinder(
       const seq = numbers[column.seq + at] as number;
       const finishedAtMs = numbers[column.finishedAtMs + at] as number;
       if (seq <= above || seq >= below || finishedAtMs < sinceMs || finishedAtMs >= beforeMs) continue;
-      const cutoffMs = nowMs - ((numbers[column.ageMs + at] as number) || ageMs);
+      const outcome = (numbers[column.flags + at] as number) & outcomeBits;
+      if ((outcomes & (1 << outcome)) === 0) continue;
+
+      const ownAgeMs = numbers[column.ageMs + at] || undefined;
+      const cutoffMs = nowMs - retentionMsOf(outcome === successCode, ownAgeMs, ageMs);
       if (finishedAtMs < cutoffMs && correctedMs(corrections, finishedAtMs) < cutoffMs) continue;
 
-      if ((outcomes & (1 << ((numbers[column.flags + at] as number) & outcomeBits))) === 0) continue;
       if (run !== undefined && numbers[column.run + at] !== run) continue;
       const idNumber = numbers[column.id + at] as number;
       if (timerId !== undefined && !hasId(texts, idNumber)) continue;

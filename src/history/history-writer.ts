@@ -14,8 +14,8 @@ import type { History } from "./history.ts";
 import {
   bytesOf,
   chooseSegmentsToDrop,
+  createExpiryLookup,
   type DropReason,
-  expiryOf,
   findNeededSegments,
   withDropped,
 } from "./pruning.ts";
@@ -83,7 +83,8 @@ export class HistoryWriter implements CheckpointedHistory {
     const segments = await this.#archive.segments();
     const needed = findNeededSegments(segments, history.recent.state);
     const prunable = segments.filter((segment) => !needed.has(segment));
-    const chosen = chooseSegmentsToDrop(prunable, history.retention, nowMs, history.clockCorrections);
+    const expiryOf = createExpiryLookup(prunable, history.recent.state, history.retention);
+    const chosen = chooseSegmentsToDrop(prunable, history.retention, (segment) => expiryOf(segment) < nowMs);
     const retained = prunable.filter((segment) => !chosen.some(([candidate]) => candidate === segment));
     this.#storedBytes = bytesOf(retained);
 
@@ -108,10 +109,7 @@ export class HistoryWriter implements CheckpointedHistory {
     history.prunedAtMs = nowMs;
 
     const recheckAtMs = needed.size > 0 ? nowMs + hourMs : Number.POSITIVE_INFINITY;
-    return Math.min(
-      recheckAtMs,
-      ...retained.map((segment) => expiryOf(segment, history.retention, history.clockCorrections)),
-    );
+    return Math.min(recheckAtMs, ...retained.map(expiryOf));
   }
 
   async #recordDropped(

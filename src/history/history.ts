@@ -5,13 +5,14 @@
  */
 
 import type { Retention } from "../core/model/definition.ts";
-import type {
-  FinishedRun,
-  HistoryBatch,
-  HistoryFilter,
-  HistoryGaps,
-  HistoryScope,
-  HistorySource,
+import {
+  type FinishedRun,
+  type HistoryBatch,
+  type HistoryFilter,
+  type HistoryGaps,
+  type HistoryScope,
+  type HistorySource,
+  retentionMsOf,
 } from "../core/model/history.ts";
 import { outcomeCode } from "../core/model/outcome.ts";
 import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
@@ -169,12 +170,7 @@ export class History implements HistorySource {
     return count;
   }
 
-  async gaps({
-    outcomes,
-    sinceMs = 0,
-    isOneShot,
-    ageMs = this.retention.ageMs,
-  }: HistoryScope = {}): Promise<HistoryGaps> {
+  async gaps({ outcomes, sinceMs = 0, isOneShot, ageMs }: HistoryScope = {}): Promise<HistoryGaps> {
     await this.verify();
 
     const isInScope = (series: Series): boolean =>
@@ -183,7 +179,8 @@ export class History implements HistorySource {
 
     const times = this.pruneRecord.dropped.filter(({ series }) => isInScope(series)).map(({ untilMs }) => untilMs);
     // Reads hide expired rows before their segment is dropped.
-    const expiredMs = this.#deps.clock.nowMs() - ageMs;
+    const hasSuccesses = outcomes?.includes("SUCCEEDED") ?? true;
+    const expiredMs = this.#deps.clock.nowMs() - retentionMsOf(hasSuccesses, ageMs, this.retention.ageMs);
     if (correctedMs(this.clockCorrections, Math.min(this.#oldestMs, this.recent.oldestMs)) < expiredMs)
       times.push(expiredMs);
 

@@ -1,9 +1,9 @@
 /**
  * Decides which segments to drop, and records what was dropped.
  *
- * A segment is dropped once all of its rows are older than `history.age`. Above `history.size`, we drop the oldest
- * segment of one series at a time: high-frequency timers while they use more than an eighth of the space, then the
- * largest series, and dead runs last.
+ * A segment is dropped once all of its rows have expired (see `retentionMsOf`). Above `history.size`, we drop the
+ * oldest segment of one series at a time: high-frequency timers while they use more than an eighth of the space, then
+ * the largest series, and dead runs last.
  *
  * Dropped rows can come back, because replaying the log recreates every row after the snapshot. The prune record
  * therefore lists which row numbers it has counted, and a row in one of those ranges is never counted again, either as
@@ -11,11 +11,12 @@
  */
 
 import type { Retention } from "../core/model/definition.ts";
+import { retentionMsOf } from "../core/model/history.ts";
 import { Status } from "../core/model/outcome.ts";
-import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
+import { correctedMs } from "../core/state/clock-corrections.ts";
 import { type Dependency, isUnfinishedPhase } from "../core/state/dependency-table.ts";
 import type { State } from "../core/state/state.ts";
-import type { Series, Summary } from "./summary.ts";
+import { hasOnlySuccesses, type Series, type Summary } from "./summary.ts";
 
 /** The retention limit that caused a segment to be dropped. */
 export type DropReason = "age" | "size";
@@ -51,10 +52,8 @@ const maxBusySeriesShare = 1 / 8;
 export function chooseSegmentsToDrop(
   segments: readonly Summary[],
   retention: Retention,
-  nowMs: number,
-  corrections: readonly ClockCorrection[],
+  isOld: (segment: Summary) => boolean,
 ): (readonly [Summary, DropReason])[] {
-  const isOld = (segment: Summary): boolean => expiryOf(segment, retention, corrections) < nowMs;
   const chosen = segments.filter(isOld).map((segment): readonly [Summary, DropReason] => [segment, "age"]);
 
   const retained = (series: Series): Summary[] =>
@@ -81,6 +80,40 @@ export function chooseSegmentsToDrop(
  * limits.
  */
 export function findNeededSegments(segments: readonly Summary[], { dependencies, runs }: State): ReadonlySet<Summary> {
+  const waiting = [...dependencies.values()].filter(({ phase }) => isUnfinishedPhase(phase));
+  const running = [...runs.values()].filter(({ metadata }) => metadata?.dependencies !== undefined);
+  return findSegmentsOf(segments, [
+    ...waiting.map((dependent) => dependent.dependencies),
+    ...running.map((run) => dependencies.ofRun(run)),
+  ]);
+}
+
+/**
+ * Returns a function that gives the time after which every row of a segment has expired. A result that the retry of a
+ * failed job would read is kept like the failure itself.
+ */
+export function createExpiryLookup(
+  segments: readonly Summary[],
+  { dependencies, timers, clockCorrections }: State,
+  retention: Retention,
+): (segment: Summary) => number {
+  const retriable = [...dependencies.values()].filter(
+    ({ phase, timerIndex }) => !isUnfinishedPhase(phase) && timers.status.get(timerIndex) !== Status.COMPLETED,
+  );
+  const neededByRetries = findSegmentsOf(
+    segments,
+    retriable.map((dependent) => dependent.dependencies),
+  );
+
+  return (segment) => {
+    const canExpireEarly = hasOnlySuccesses(segment) && !neededByRetries.has(segment);
+    const keptMs = retentionMsOf(canExpireEarly, Math.max(segment.ageMs, retention.ageMs), retention.ageMs);
+    return correctedMs(clockCorrections, segment.maxMs) + keptMs;
+  };
+}
+
+/** Returns the segments that may hold the results of these dependencies. */
+function findSegmentsOf(segments: readonly Summary[], lists: readonly (readonly Dependency[])[]): ReadonlySet<Summary> {
   const needed = new Set<Summary>();
   const candidates = segments.filter(({ series }) => series === "jobs" || series === "dead");
   let matches: Summary[] = [];
@@ -97,19 +130,8 @@ export function findNeededSegments(segments: readonly Summary[], { dependencies,
     for (const segment of matches) needed.add(segment);
   };
 
-  for (const dependent of dependencies.values())
-    if (isUnfinishedPhase(dependent.phase)) dependent.dependencies.forEach(add);
-  for (const run of runs.values()) if (run.metadata?.dependencies !== undefined) dependencies.ofRun(run).forEach(add);
+  for (const list of lists) list.forEach(add);
   return needed;
-}
-
-/** The time after which every row of a segment is past its `history.age`. */
-export function expiryOf(
-  { maxMs, ageMs }: Summary,
-  retention: Retention,
-  corrections: readonly ClockCorrection[],
-): number {
-  return correctedMs(corrections, maxMs) + Math.max(ageMs, retention.ageMs);
 }
 
 /** Returns the total size of these segments. */

@@ -13,7 +13,7 @@
 
 import { basename } from "node:path";
 import type { Retention } from "../core/model/definition.ts";
-import { defaultRetention } from "../core/model/history.ts";
+import { defaultRetention, retentionMsOf } from "../core/model/history.ts";
 import {
   ignoreErrors,
   removeIfExists,
@@ -40,7 +40,15 @@ import {
   segmentName,
 } from "./history-files.ts";
 import { maxBlocksPerSegment, SegmentReader, type StoredBlock } from "./segment.ts";
-import { type BlockFilter, type Header, mayMatch, mergeSummaries, type Series, type Summary } from "./summary.ts";
+import {
+  type BlockFilter,
+  type Header,
+  hasOnlySuccesses,
+  mayMatch,
+  mergeSummaries,
+  type Series,
+  type Summary,
+} from "./summary.ts";
 
 /** The dependencies of `SegmentFiles`. */
 export interface SegmentFilesDeps {
@@ -320,10 +328,11 @@ export class SegmentFiles implements Archive {
 
   #fits(summary: Summary, blocks: readonly StoredBlock[], next: Header): boolean {
     const { bytes, ageMs } = this.#deps.retention ?? defaultRetention;
+    const keptMs = retentionMsOf(hasOnlySuccesses(summary), undefined, ageMs);
     return (
       blocks.length < maxBlocksPerSegment &&
       summary.bytes + next.bytes <= Math.min(maxBytes, bytes * sizeFraction) &&
-      next.maxMs - summary.minMs <= Math.min(ageMs, defaultRetention.ageMs) * ageFraction &&
+      next.maxMs - summary.minMs <= Math.min(keptMs, defaultRetention.ageMs) * ageFraction &&
       blocks.reduce((sum, { header }) => sum + header.count, next.count) <= maxTerms
     );
   }

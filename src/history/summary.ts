@@ -42,6 +42,11 @@ export interface Summary {
 /** Set in `Summary.outcomes` if some rows are in two blocks, which makes `Summary.rows` too high. See `Archive`. */
 export const overlapBit = 1 << 8;
 
+/** Whether every row with this summary is a success. */
+export function hasOnlySuccesses({ outcomes }: Summary): boolean {
+  return (outcomes & ~overlapBit) === 1 << outcomeCode("SUCCEEDED");
+}
+
 /** Merges two summaries. `older` must have the older rows. */
 export function mergeSummaries(older: Summary, newer: Summary): Summary {
   return {

@@ -295,7 +295,7 @@ test("rewrites blocks after a failed sync", async () => {
   assert.is(lab.writtenBytes, 2 * writtenBytes);
 });
 
-test("hides and prunes expired rows, unless their timer has a longer retention", async () => {
+test("hides and prunes expired rows, unless they're dead or their timer has a longer retention", async () => {
   const lab = new FilesLab({ ...unlimitedRetention, ageMs: 8 * dayMs });
   const currentIds = async (): Promise<string[]> => (await readAll(lab.history)).map(({ timerId }) => timerId);
   lab.job("dead", { isDead: true });
@@ -308,14 +308,18 @@ test("hides and prunes expired rows, unless their timer has a longer retention",
   await lab.checkpoint();
   assert.equal(await currentIds(), ["long", "default", "dead"]);
   lab.atMs += 10 * dayMs;
-  assert.equal(await currentIds(), ["long"]);
+  assert.equal(await currentIds(), ["long", "dead"]);
   await lab.checkpoint();
   const { retained, dropped, missingRows } = await lab.inspect();
   assert.equal(
     dropped.map(({ series, reason, rows }) => `${series} ${reason} ${rows}`),
-    ["dead age 1", "jobs age 1"],
+    ["jobs age 1"],
   );
-  assert.equal([retained.length, missingRows, lab.history.droppedThrough], [1, 0, { jobs: 2, dead: 1 }]);
+  assert.equal([retained.length, missingRows, lab.history.droppedThrough], [2, 0, { jobs: 2, dead: 0 }]);
+
+  lab.atMs += 13 * dayMs;
+  await lab.checkpoint();
+  assert.equal([await currentIds(), lab.history.droppedThrough], [[], { jobs: 4, dead: 1 }]);
 });
 
 test.slow(
@@ -373,7 +377,7 @@ test("prunes dead runs last when over the size limit", async () => {
 test("prunes even when the disk is full, and counts the pruned rows once space frees up", async () => {
   const lab = new FilesLab({ ...unlimitedRetention, ageMs: dayMs });
   await lab.fill(2);
-  lab.atMs += 2 * dayMs;
+  lab.atMs += 31 * dayMs;
   lab.faults = { write: "ENOSPC" };
   assert.is(await lab.checkpoint().catch(({ code }) => code), "ENOSPC");
   assert.equal(lab.pathsOf("jobs"), []);

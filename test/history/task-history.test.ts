@@ -4,63 +4,130 @@ import { createKron, freshDirectory } from "../support/runtimes.ts";
 import type { Kron } from "../support/shipped.ts";
 import { suite } from "../support/suite.ts";
 
-const test = suite("a task's history option");
+const test = suite("a short history.age");
 
-async function start(clock: VirtualClock, age: string | undefined, dataDir = freshDirectory()): Promise<Kron> {
-  const kron = createKron({ clock, dataDir });
-  kron.task("reset", { retry: false, history: age === undefined ? undefined : { age } }, ({ jobId }) => {
-    if (jobId === "dead") throw new Error("Bounced");
+/** Where the option is set. */
+const owners = ["task", "scheduler"] as const;
+
+async function start(
+  clock: VirtualClock,
+  age: string | undefined,
+  owner: (typeof owners)[number] = "task",
+  dataDir = freshDirectory(),
+): Promise<Kron> {
+  const history = age === undefined ? undefined : { age };
+  const kron = createKron({ clock, dataDir, history: owner === "scheduler" ? history : undefined });
+
+  const options = { retry: false, history: owner === "task" ? history : undefined } as const;
+  kron.task("reset", options, ({ jobId, isManual, payload }) => {
+    if (jobId?.startsWith("dead") && !isManual) throw new Error("Bounced");
+    return jobId === "first" ? payload : undefined;
   });
+  kron.task("collect", options, async ({ dependencies }) =>
+    (await dependencies()).map(({ result }) => result ?? "none"),
+  );
   await kron.start();
   return kron;
+}
+
+/** Advances the clock, and prunes whatever has expired by then. */
+async function prune(kron: Kron, clock: VirtualClock, duration: string): Promise<void> {
+  // Kron prunes nothing after a day without a write, in case the clock is wrong.
+  await kron.schedule("tick", { every: "20h" }, () => undefined);
+  await kron.checkpoint();
+  await clock.advance(duration);
+  await kron.checkpoint();
+  await clock.settle();
 }
 
 async function search(kron: Kron): Promise<string[]> {
   return (await kron.search("secret")).items.map(({ timerId }) => timerId).sort();
 }
 
-test("finished jobs disappear and free their IDs, unless they have a longer age of their own", async () => {
-  const clock = new VirtualClock();
-  const kron = await start(clock, "1m");
-  await kron.enqueue("reset", "secret", { id: "completed" });
-  await kron.enqueue("reset", "secret", { id: "dead" });
-  await kron.enqueue("reset", "secret", { id: "cancelled", after: "1d" });
-  await kron.enqueue("reset", "secret", { id: "kept", history: { age: "1h" } });
-  await kron.cancel("cancelled");
+for (const owner of owners) {
+  test(`on a ${owner}, it expires successes and frees their IDs, but keeps every other job for 30 days`, async () => {
+    const clock = new VirtualClock();
+    const kron = await start(clock, "1m", owner);
+    await kron.enqueue("reset", "secret", { id: "completed" });
+    await kron.enqueue("reset", "secret", { id: "dead" });
+    await kron.enqueue("reset", "secret", { id: "cancelled", after: "1d" });
+    await kron.enqueue("reset", "secret", { id: "missed", at: clock.nowMs() - 3_600_000, misfire: "skip" });
+    await kron.enqueue("reset", "secret", { id: "kept", history: { age: "1h" } });
+    await kron.cancel("cancelled");
 
-  await clock.advance("59s");
-  assert.deepEqual(await search(kron), ["cancelled", "completed", "dead", "kept"]);
+    await clock.advance("59s");
+    assert.deepEqual(await search(kron), ["cancelled", "completed", "dead", "kept", "missed"]);
 
-  await clock.advance("2s");
-  assert.deepEqual(await search(kron), ["kept"]);
-  assert.equal((await kron.queue("reset").status()).dead, 0);
-  for (const id of ["completed", "dead", "cancelled"]) {
-    assert.equal(await kron.status(id), undefined);
-    assert.equal((await kron.enqueue("reset", "again", { id })).action, "created");
-  }
-  await kron.shutdown();
-});
+    await clock.advance("2s");
+    assert.deepEqual(await search(kron), ["cancelled", "dead", "kept", "missed"]);
+    assert.equal(await kron.status("completed"), undefined);
+    assert.equal((await kron.enqueue("reset", "again", { id: "completed" })).action, "created");
 
-test.slow("a job that was evicted from memory keeps its ID until it expires", async () => {
-  const clock = new VirtualClock();
-  const kron = await start(clock, "1m");
-  // Payloads this large push each other out.
-  for (const id of "abcd") {
-    await kron.enqueue("reset", Buffer.alloc(3 << 20), { id });
+    await prune(kron, clock, "29d");
+    assert.deepEqual(await search(kron), ["cancelled", "dead", "missed"]);
+    for (const id of ["cancelled", "dead", "missed"]) assert.equal((await kron.jobs.get(id))?.state, id);
+    assert.equal((await kron.queue("reset").counts()).dead, 1);
+    assert.equal((await kron.search("dead")).prunedUntilMs, undefined);
+
+    await prune(kron, clock, "2d");
+    assert.deepEqual([await search(kron), await kron.jobs.count()], [[], 0]);
+    await kron.shutdown();
+  });
+
+  test(`on a ${owner}, it leaves a failed pipeline ready to continue, with its earlier results`, async () => {
+    const [clock, dataDir] = [new VirtualClock(), freshDirectory()];
+    const before = await start(clock, "1m", owner, dataDir);
+    const steps = await before.enqueueMany(["first", "dead"].map((id) => ({ task: "reset", id, payload: 7 })));
+    await before.enqueue("collect", null, { id: "last", dependsOn: steps });
     await clock.settle();
-  }
-  assert.equal((await kron.enqueue("reset", 1, { id: "a" })).action, "unchanged");
+    await prune(before, clock, "3h");
+    await before.shutdown();
 
-  await clock.advance("2m");
-  for (const id of "abcd") assert.equal((await kron.enqueue("reset", 1, { id })).action, "created");
-  await kron.shutdown();
-});
+    const kron = await start(clock, "1m", owner, dataDir);
+    assert.equal(await kron.jobs.get("first"), undefined);
+    await kron.retry("dead");
+    await clock.settle();
+    assert.deepEqual((await kron.finished("last")).result, [7, "none"]);
+    await kron.shutdown();
+  });
+
+  test.slow(`on a ${owner}, a job that was evicted from memory keeps its ID until it expires`, async () => {
+    const clock = new VirtualClock();
+    const kron = await start(clock, "1m", owner);
+    // This keeps the successes on disk, since they share a file with it.
+    await kron.cancel((await kron.enqueue("reset", null, { after: "1h" })).id);
+    // Payloads this large push each other out.
+    for (const id of "abcd") {
+      await kron.enqueue("reset", Buffer.alloc(3 << 20), { id });
+      await clock.settle();
+    }
+    assert.equal((await kron.enqueue("reset", 1, { id: "a" })).action, "unchanged");
+
+    await clock.advance("2m");
+    for (const id of "abcd") assert.equal((await kron.enqueue("reset", 1, { id })).action, "created");
+    await kron.shutdown();
+  });
+
+  test.slow(`on a ${owner}, dead jobs that were evicted from memory stay listed, counted, and retryable`, async () => {
+    const clock = new VirtualClock();
+    const kron = await start(clock, "1m", owner);
+    for (const id of "abcde") {
+      await kron.enqueue("reset", Buffer.alloc(3 << 20), { id: `dead-${id}` });
+      await clock.settle();
+    }
+
+    await prune(kron, clock, "1d");
+    assert.deepEqual([await kron.jobs.count("dead"), (await kron.queue("reset").counts()).dead], [5, 5]);
+    assert.equal((await kron.jobs.retry({ task: "reset" })).changedCount, 5);
+    await kron.shutdown();
+  });
+}
 
 test("existing jobs and timers pick up the option without changing, and jobs expire while Kron is down", async () => {
   const [clock, dataDir] = [new VirtualClock(), freshDirectory()];
   const actions: string[] = [];
   for (const age of [undefined, "1h", undefined]) {
-    const kron = await start(clock, age, dataDir);
+    const kron = await start(clock, age, "task", dataDir);
     actions.push((await kron.schedule("hourly", { task: "reset", every: "1h" })).action);
     await clock.advance("1s");
     actions.push((await kron.enqueue("reset", 1, { id: "a", after: "1h" })).action);
@@ -68,23 +135,6 @@ test("existing jobs and timers pick up the option without changing, and jobs exp
     await clock.advance("2h");
   }
   assert.deepEqual(actions, ["created", "created", "unchanged", "unchanged", "unchanged", "created"]);
-});
-
-test.slow("evicted dead jobs leave their queue's count when they expire", async () => {
-  const clock = new VirtualClock();
-  const kron = createKron({ clock, dataDir: freshDirectory() });
-  const task = kron.task("bounce", { retry: false }, () => Promise.reject(new Error("Bounced")));
-  await kron.start();
-  for (const age of ["1m", "3m", "1d", "1d", "1d"]) {
-    await task.enqueue(Buffer.alloc(3 << 20), { history: { age } });
-    await clock.settle();
-  }
-
-  for (const count of [5, 4, 3]) {
-    assert.deepEqual([await task.jobs.count("dead"), (await kron.queue("bounce").counts()).dead], [count, count]);
-    await clock.advance("2m");
-  }
-  await kron.shutdown();
 });
 
 test.run();

@@ -63,8 +63,6 @@ export interface EvictedFailures {
 
 /** Changed timers are recounted in batches of this size, which bounds the work that's left for a read. */
 const batchSize = 1_024;
-/** Counting evicted jobs reads every dead row, so a stream of expiring jobs only triggers it this often. */
-const minRecountIntervalMs = 10_000;
 
 const instances = new WeakMap<State, JobCounts>();
 
@@ -92,8 +90,6 @@ export class JobCounts {
   readonly #initialCount: Promise<void>;
   /** The tombstones' `failedRevision` when `evictedDead` was last counted. */
   #failedRevision: number | undefined;
-  /** When to count again because a job has passed its own `history.age`, which doesn't change its tombstone. */
-  #recountAtMs = Number.POSITIVE_INFINITY;
   #evictedCount: Promise<void> = Promise.resolve();
 
   constructor(state: State) {
@@ -108,7 +104,7 @@ export class JobCounts {
    */
   async read(history: HistorySource, nowMs: () => number): Promise<readonly TaskCounts[]> {
     await this.#initialCount;
-    await this.#countEvicted(history, nowMs);
+    await this.#countEvicted(history);
     this.#recountStale();
 
     const atMs = nowMs();
@@ -190,22 +186,15 @@ export class JobCounts {
   }
 
   /** A tombstone doesn't know its task, so evicted dead and missed jobs are counted from the history. */
-  #countEvicted(history: HistorySource, nowMs: () => number): Promise<void> {
+  #countEvicted(history: HistorySource): Promise<void> {
     const count = async (): Promise<void> => {
       const { tombstones, timers } = this.#state;
       const { failedRevision } = tombstones;
-      if (failedRevision === this.#failedRevision && nowMs() < this.#recountAtMs) return;
+      if (failedRevision === this.#failedRevision) return;
 
-      let nextExpiryMs = Number.POSITIVE_INFINITY;
       const found = new Map<string, EvictedFailures>();
       for await (const rows of lastRowsOf(this.#state, history, ["dead", "missed"], {})) {
-        for (const [row] of rows) {
-          if (timers.indexOf(row.timerId) !== undefined) continue;
-          addFailure(found, row);
-
-          const ageMs = row.definition?.history?.ageMs;
-          if (ageMs !== undefined) nextExpiryMs = Math.min(nextExpiryMs, row.finishedAtMs + ageMs + 1);
-        }
+        for (const [row] of rows) if (timers.indexOf(row.timerId) === undefined) addFailure(found, row);
       }
       this.evictedFailures = [...found.values()];
 
@@ -215,7 +204,6 @@ export class JobCounts {
       }
 
       this.#failedRevision = failedRevision;
-      this.#recountAtMs = Math.max(nextExpiryMs, nowMs() + minRecountIntervalMs);
     };
 
     this.#evictedCount = this.#evictedCount.then(count, count);

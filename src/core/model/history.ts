@@ -194,6 +194,15 @@ export const defaultRetention: Retention = {
   bytes: 256 * 2 ** 20,
 };
 
+/**
+ * Returns how long a finished run is kept, given its timer's own `history.age`, if any. A short age only applies to
+ * successes, because any other run is work that wasn't done, and someone may still want to retry it.
+ */
+export function retentionMsOf(isSuccess: boolean, ownAgeMs: number | undefined, schedulerAgeMs: number): number {
+  if (isSuccess) return ownAgeMs ?? schedulerAgeMs;
+  return Math.max(ownAgeMs ?? 0, schedulerAgeMs, defaultRetention.ageMs);
+}
+
 /** No limits, apart from each timer's own. Used when the configured retention is unknown, since it isn't in the log. */
 export const unlimitedRetention: Retention = {
   count: Number.POSITIVE_INFINITY,

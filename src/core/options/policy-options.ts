@@ -289,7 +289,7 @@ function parseConcurrency({ concurrency: value, overlap = "delay" }: RawOptions,
 
 const historyProperties: OptionSpecs = {
   count: { type: integer(1), help: "how many entries to show in this timer's history" },
-  age: { type: duration, help: "how long to keep finished occurrences" },
+  age: { type: duration, help: "how long to keep successes. Other outcomes stay for at least 30 days" },
 };
 const historyNames = new Set([...Object.keys(historyProperties), "size"]);
 

@@ -82,7 +82,7 @@ export interface JitterOptions {
 /**
  * How much history to keep. Any limit that a timer omits falls back to the scheduler's.
  *
- * The limits apply to dead runs too. A finished job expires with its history, which frees its ID. Kron prunes
+ * A finished job expires with its history, which frees its ID. Kron prunes
  * [whole files](docs/internals/history-format.md#series-and-files), so the limits have
  * [some slack](docs/limits.md#history) on disk. Tenants share `size`, so a busy tenant can push out the history of
  * others.
@@ -93,7 +93,10 @@ export interface HistoryOptions {
    * by default.
    */
   readonly count?: number | undefined;
-  /** How long to keep finished runs, at least 1 ms. Defaults to 30 days. */
+  /**
+   * How long to keep finished runs, at least 1 ms. Defaults to 30 days. A shorter age only applies to successes, so that
+   * you can still find and retry a job that's dead, missed, or cancelled.
+   */
   readonly age?: DurationInput | undefined;
   /**
    * The disk space limit, at least 4 KiB. Defaults to 256 MiB, and can't be set per timer. Above it, Kron prunes the
@@ -142,7 +145,7 @@ export interface AttemptOptions {
    */
   readonly priority?: number | undefined;
   /**
-   * How much history to keep. A finished job expires after `age`, which hides it from every read and frees its ID.
+   * How much history to keep. A completed job expires after `age`, which hides it from every read and frees its ID.
    * Defaults to the scheduler's `history`.
    */
   readonly history?: Omit<HistoryOptions, "size"> | undefined;

@@ -243,17 +243,15 @@ export class Jobs {
       // Until the log has a clock step, the job's history may look expired.
       await this.#engine.clockMonitor.shiftProvisional();
       const isRestored = await this.#engine.finishedTimers.restore(job.id);
-      if (isRestored === false && this.#hasOwnHistoryAge(job)) this.#replacingExpired.add(job);
+      if (isRestored === false && this.#canExpireEarly(job)) this.#replacingExpired.add(job);
     };
     return Promise.all(reused.map(restore));
   }
 
-  /**
-   * Whether the job or its task sets a history age. Such a job's tombstone can outlive it by weeks, so only the history
-   * knows whether the ID is still taken.
-   */
-  #hasOwnHistoryAge(job: Registration): boolean {
-    return this.#engine.taskDefaults.fill(job, tenantOf(job.id)).definition.history?.ageMs !== undefined;
+  /** Such a job's tombstone can outlive it by weeks, so only the history knows whether the ID is still taken. */
+  #canExpireEarly(job: Registration): boolean {
+    const { taskDefaults, finishedTimers } = this.#engine;
+    return finishedTimers.earlyExpiryAgeMsOf(taskDefaults.fill(job, tenantOf(job.id)).definition) !== undefined;
   }
 
   /**
@@ -271,7 +269,7 @@ export class Jobs {
     if (previous === undefined || this.#restoreTried.has(job)) return false;
 
     const { status, isDeclared } = previous;
-    if (!isDeclared && this.#hasOwnHistoryAge(job)) return true;
+    if (!isDeclared && this.#canExpireEarly(job)) return true;
 
     const getsRun = job.intent === "coalesce" || status === Status.CANCELLED;
     return getsRun && (job.atMs !== undefined || isDeclared || status === Status.DEAD || status === Status.DISMISSED);

@@ -5,9 +5,10 @@
  */
 
 import type { Applied } from "../../core/apply/applied.ts";
-import type { HistorySource } from "../../core/model/history.ts";
-import { finishedStateOf, outcomeCode } from "../../core/model/outcome.ts";
+import { defaultRetention, type HistorySource, retentionMsOf } from "../../core/model/history.ts";
+import { finishedStateOf, Status } from "../../core/model/outcome.ts";
 import { Kind, payloadBytesOf } from "../../core/model/record.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { correctedMs } from "../../core/state/clock-corrections.ts";
 import type { State } from "../../core/state/state.ts";
@@ -82,7 +83,7 @@ export class FinishedTimers {
   #dropping: Promise<void> | undefined;
   /** The history's `prunedAtMs` as of which every expired job has been evicted. */
   #expiredAtMs = 0;
-  /** When a job next passes its own `history.age`. Starts at 0, because the loaded state may already have one. */
+  /** When the next success expires early. It's 0 until we've looked, because the loaded state may already have one. */
   #nextExpiryAtMs = 0;
   #lastExpiryScanAtMs = 0;
   /** The IDs pinned by active `withPinned` calls. */
@@ -101,7 +102,7 @@ export class FinishedTimers {
   applied(applied: Applied, isLeading: boolean): void {
     for (const timerIndex of applied.evictable) {
       this.#retainCallback(timerIndex);
-      this.#nextExpiryAtMs = Math.min(this.#nextExpiryAtMs, this.#ownExpiryOf(timerIndex));
+      this.#nextExpiryAtMs = isLeading ? Math.min(this.#nextExpiryAtMs, this.#earlyExpiryOf(timerIndex)) : 0;
     }
     if (!isLeading) return;
 
@@ -145,7 +146,7 @@ export class FinishedTimers {
   }
 
   /**
-   * Evicts jobs older than `history.age`, and frees the IDs whose rows the history has pruned. Only the leader calls
+   * Evicts the jobs that have expired, and frees the IDs whose rows the history has pruned. Only the leader calls
    * this, and its records keep all nodes in agreement.
    */
   syncWithHistory(): void {
@@ -177,10 +178,7 @@ export class FinishedTimers {
     return Math.max(this.#nextExpiryAtMs, this.#lastExpiryScanAtMs + minExpiryIntervalMs);
   }
 
-  /**
-   * Drops the jobs that have passed their own `history.age`, which may be long before the history is next pruned.
-   * Leader only.
-   */
+  /** Removes the completed jobs that are past their `earlyExpiryAgeMsOf`. Leader only. */
   expire(nowMs: number): void {
     this.#lastExpiryScanAtMs = Math.min(this.#lastExpiryScanAtMs, nowMs);
     if (this.#nextExpiryAtMs > nowMs || this.nextWakeMs() > nowMs) return;
@@ -191,31 +189,33 @@ export class FinishedTimers {
     this.#nextExpiryAtMs = Number.POSITIVE_INFINITY;
     this.#lastExpiryScanAtMs = nowMs;
     for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
-      const atMs = this.#ownExpiryOf(timerIndex);
+      const atMs = this.#earlyExpiryOf(timerIndex);
       this.#nextExpiryAtMs = Math.min(this.#nextExpiryAtMs, atMs);
       if (atMs > nowMs || expired.length === maxExpiredPerEntry) continue;
       if (!this.#isPinned(timerIndex) && !this.#deps.isChanging(timerIndex)) expired.push(timerIndex);
     }
 
-    for (const timerIndex of expired.filter((index) => this.#hasFinishTime(index))) {
+    for (const timerIndex of expired) {
       const id = timers.ids.read(timerIndex);
       this.#logWriter.propose([Kind.TIMER_REMOVED, id], undefined, 16 + 3 * id.length);
     }
-    // Only the history knows when the others finished. Once they're evicted, they disappear with their last row.
-    this.#proposeEviction(expired.filter((index) => !this.#hasFinishTime(index)));
   }
 
   /**
-   * Returns the earliest time at which a finished job may be past its own `history.age`, or Infinity if `expire` must
-   * leave it alone.
+   * Returns the age at which this job expires if it succeeds, provided that its history file may last much longer, as
+   * it does if it also holds failures or other tasks' runs. Otherwise, the job simply expires along with that file.
    */
-  #ownExpiryOf(timerIndex: number): number {
-    const { evictable } = this.#state;
-    const ageMs = evictable.has(timerIndex) ? this.#state.definitionOf(timerIndex).history?.ageMs : undefined;
-    if (ageMs === undefined || !this.#state.isJob(timerIndex) || this.#isDeclaredJob(timerIndex)) {
-      return Number.POSITIVE_INFINITY;
-    }
-    if (!this.#hasFinishTime(timerIndex) && this.#mustRetain(timerIndex)) return Number.POSITIVE_INFINITY;
+  earlyExpiryAgeMsOf({ history }: TimerDefinition): number | undefined {
+    const { ageMs } = this.#deps.history().retention;
+    return history?.ageMs ?? (ageMs < defaultRetention.ageMs ? ageMs : undefined);
+  }
+
+  /** Returns when `expire` should remove a finished job, or Infinity if it must leave it alone. */
+  #earlyExpiryOf(timerIndex: number): number {
+    const state = this.#state;
+    const ageMs = state.evictable.has(timerIndex) ? this.earlyExpiryAgeMsOf(state.definitionOf(timerIndex)) : undefined;
+    if (ageMs === undefined || !this.#hasSucceeded(timerIndex)) return Number.POSITIVE_INFINITY;
+    if (!state.isJob(timerIndex) || this.#isDeclaredJob(timerIndex)) return Number.POSITIVE_INFINITY;
 
     return this.#finishedAtMs(timerIndex) + ageMs + 1;
   }
@@ -228,13 +228,8 @@ export class FinishedTimers {
     );
   }
 
-  /**
-   * Whether `lastFinishedAtMs` is when the job finished. It isn't for one that was cancelled or missed before it
-   * started.
-   */
-  #hasFinishTime(timerIndex: number): boolean {
-    const outcome = this.#state.timers.lastOutcome.get(timerIndex);
-    return outcome === outcomeCode("SUCCEEDED") || outcome === outcomeCode("DEAD");
+  #hasSucceeded(timerIndex: number): boolean {
+    return this.#state.timers.status.get(timerIndex) === Status.COMPLETED;
   }
 
   /** Like `syncWithHistory`, but resolves once its records have settled. */
@@ -245,18 +240,18 @@ export class FinishedTimers {
   }
 
   /** An edited job waits until its last row has been pruned, so that it can't be restored without the edit. */
-  #findExpired(nowMs: number, defaultAgeMs: number, prunedThroughRow: number): number[] {
+  #findExpired(nowMs: number, schedulerAgeMs: number, prunedThroughRow: number): number[] {
     const { timers, evictable } = this.#state;
     const expired: number[] = [];
     for (let timerIndex = evictable.newest; timerIndex !== undefined; timerIndex = evictable.before(timerIndex)) {
       const definition = this.#state.definitionOf(timerIndex);
       // `expire` handles these.
-      if (this.#ownExpiryOf(timerIndex) !== Number.POSITIVE_INFINITY) continue;
+      if (this.#earlyExpiryOf(timerIndex) !== Number.POSITIVE_INFINITY) continue;
 
       // This is too early for a job that never ran, which is harmless: it can be restored for as long as the history
       // has its row.
-      const finishedAtMs = this.#finishedAtMs(timerIndex);
-      if (finishedAtMs >= nowMs - (definition.history?.ageMs ?? defaultAgeMs)) continue;
+      const keptMs = retentionMsOf(this.#hasSucceeded(timerIndex), definition.history?.ageMs, schedulerAgeMs);
+      if (this.#finishedAtMs(timerIndex) >= nowMs - keptMs) continue;
 
       if (!isOneShot(definition) || this.#isDeclaredJob(timerIndex) || this.#isPinned(timerIndex)) continue;
       if (this.#mustRetain(timerIndex) && timers.lastRow.get(timerIndex) > prunedThroughRow) continue;
