@@ -24,6 +24,16 @@ test("Kron packs, and PostgreSQL starts", async () => {
   postgres = await PostgresServer.start("fsync=off");
 });
 
+// Nest 10 shuts its modules down in another order, which closes the database under running jobs.
+test("npm refuses to install Kron beside Nest 10", () => {
+  const directory = scratchDirectory();
+  const dependencies = { "@nestjs/common": "10", "@nestjs/core": "10" };
+  writeFileSync(join(directory, "package.json"), JSON.stringify({ name: "user", version: "1.0.0", dependencies }));
+
+  const { stderr } = spawnSync(`npm install --dry-run ${tarballs}/*.tgz`, { cwd: directory, shell: true });
+  assert.match(String(stderr), "ERESOLVE");
+});
+
 for (const { version, config, type, jest } of [
   { version: 11, config: 4, type: "commonjs", jest: "npx jest" },
   { version: 12, config: 12, type: "module", jest: "NODE_OPTIONS=--experimental-vm-modules npx jest" },
