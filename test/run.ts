@@ -16,7 +16,7 @@ import { availableParallelism } from "node:os";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { findTestFiles, type Tier, tierOf, tiers } from "./support/find-test-files.ts";
+import { findTestFiles, needsOwnCore, type Tier, tiers } from "./support/find-test-files.ts";
 import { type FileResult, killTestProcesses, runTestFile } from "./support/run-test-file.ts";
 import { freshSeed } from "./support/seeded.ts";
 
@@ -79,11 +79,9 @@ async function main(): Promise<number> {
     }
   };
 
-  // A campaign keeps several processes busy. With more than one per core, they miss Kron's own deadlines.
-  const campaigns = files.filter((file) => tierOf(file) === "campaign");
-  await Promise.all(Array.from({ length: Math.min(jobs, availableParallelism()) }, () => work(campaigns)));
-
-  const others = files.filter((file) => tierOf(file) !== "campaign");
+  const demanding = files.filter((file) => needsOwnCore(values.root, file));
+  const others = files.filter((file) => !demanding.includes(file));
+  await Promise.all(Array.from({ length: Math.min(jobs, availableParallelism()) }, () => work(demanding)));
   await Promise.all(Array.from({ length: jobs }, () => work(others)));
   return summarize(results, unmatched, !values["no-skips"]);
 }

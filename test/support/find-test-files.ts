@@ -1,6 +1,6 @@
 /** Selects the test files for a run of `run.ts`. */
 
-import { readdirSync, readFileSync, statSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 
 /**
@@ -22,7 +22,7 @@ export function tierOf(file: string): Tier {
 
 /**
  * Returns the compiled test files under `root` that are in one of `selectedTiers` and match one of `patterns` (if any
- * are given). The slowest come first, so that a run doesn't end with one long file. `unmatched` lists the patterns that
+ * are given). The largest come first, so that a run doesn't end with one slow file. `unmatched` lists the patterns that
  * match nothing.
  */
 export function findTestFiles(
@@ -41,17 +41,23 @@ export function findTestFiles(
 
   const files = candidates
     .filter((name) => patterns.length === 0 || patterns.some((pattern) => name.includes(pattern)))
-    .map((name) => ({ name, rank: tiers.indexOf(tierOf(name)), bytes: bytesOf(join(root, name)) }))
-    .sort((a, b) => b.rank - a.rank || b.bytes - a.bytes)
+    .map((name) => ({ name, rank: tiers.indexOf(tierOf(name)), size: readWithHelpers(join(root, name)).length }))
+    .sort((a, b) => b.rank - a.rank || b.size - a.size)
     .map(({ name }) => name);
   return { files, unmatched: patterns.filter((pattern) => !candidates.some((name) => name.includes(pattern))) };
 }
 
-/** A rough measure of a file's running time: its size plus that of the helpers it imports from its own directory. */
-function bytesOf(path: string): number {
-  const text = readFileSync(path, "utf8");
-  return [...text.matchAll(/ from "(\.\/[^"]+)"/g)].reduce(
-    (sum, [, name = ""]) => sum + (statSync(join(dirname(path), name), { throwIfNoEntry: false })?.size ?? 0),
-    text.length,
-  );
+/**
+ * Whether a file needs a core to itself. Once a process is killed or suspended, the others race Kron's own leases and
+ * grace periods, which, unlike the tests' deadlines, don't stretch on a busy machine.
+ */
+export function needsOwnCore(root: string, file: string): boolean {
+  return tierOf(file) === "campaign" || /SIGKILL|SIGSTOP|\.kill\(\)/.test(readWithHelpers(join(root, file)));
+}
+
+/** Returns a file's code, along with that of the helpers it imports from its own directory. */
+function readWithHelpers(path: string): string {
+  const code = readFileSync(path, "utf8");
+  const helpers = Array.from(code.matchAll(/ from "(\.\/[^"]+)"/g), ([, name = ""]) => join(dirname(path), name));
+  return [code, ...helpers.filter(existsSync).map((helper) => readFileSync(helper, "utf8"))].join("");
 }

@@ -1,6 +1,7 @@
 /** Checks that the test runner catches every kind of failure and reports its cause. */
 
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { scratchDirectory } from "../bin/command-line.ts";
@@ -171,6 +172,33 @@ test("runs the unit tier by default, and other tiers on request", () => {
   assert.equal(ran("--tier", "integration"), ["b"]);
   assert.equal(ran("--all"), ["a", "b", "c", "d"]);
   assert.equal(ran("c.campaign"), ["c"]);
+});
+
+test("runs files that kill or suspend processes one per core, before any other", () => {
+  const directory = scratchDirectory();
+  const logging = (name: string): string => `import { appendFileSync } from "node:fs";
+    appendFileSync(${JSON.stringify(join(directory, "log"))}, "+${name} ");
+    process.on("exit", () => appendFileSync(${JSON.stringify(join(directory, "log"))}, "-${name} "));
+    ${good}`;
+
+  const files: Record<string, string> = {
+    "other.test.js": logging("other"),
+    "helper.js": `export const signal = "SIGSTOP";`,
+  };
+  for (let n = 0; n <= availableParallelism(); n++) {
+    files[`kills-${n}.test.js`] = `const signal = "SIGKILL"; ${logging("demanding")}`;
+    files[`suspends-${n}.test.js`] = `import { signal } from "./helper.js"; ${logging("demanding")}`;
+  }
+  assert.is(runFixtures(files, ["--jobs", "1000"]).exitCode, 0);
+
+  const events = readFileSync(join(directory, "log"), "utf8").trim().split(" ");
+  assert.equal(events.slice(-2), ["+other", "-other"]);
+
+  let running = 0;
+  for (const event of events) {
+    running += event.startsWith("+") ? 1 : -1;
+    assert.ok(running <= availableParallelism(), events.join(" "));
+  }
 });
 
 test("runs a unit file's slow tests with the integration tier", () => {
