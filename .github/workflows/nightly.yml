@@ -10,22 +10,27 @@ permissions:
 
 jobs:
   all:
-    name: npm run ${{ matrix.script }}
+    name: ${{ matrix.script }} on Node.js ${{ matrix.node }}
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 180
     strategy:
       fail-fast: false
       matrix:
-        script: ["test:all", coverage]
+        # test:all includes the integration tier.
+        include:
+          - { script: "test:all", node: 20 }
+          - { script: "test:integration", node: 22 }
+          - { script: "test:integration", node: 24 }
+          - { script: coverage, node: 20 }
     env:
       CHROMIUM: /usr/bin/google-chrome
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
-          node-version: 20
+          node-version: ${{ matrix.node }}
           cache: npm
       - run: npm ci
       - run: sudo --preserve-env=CHROMIUM bash .ci/install-tools
