@@ -11,39 +11,57 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 90
     env:
       CHROMIUM: /usr/bin/google-chrome
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 24
       - run: sudo --preserve-env=CI,CHROMIUM env "PATH=$PATH" bash .ci/run
+      - run: sudo --preserve-env=CI,CHROMIUM env "PATH=$PATH" npm run test:integration -- --no-skips
 
-  publish:
-    needs: check
-    permissions:
-      contents: read
-      id-token: write
+  # Dependencies run code during the build, so this job has no right to publish.
+  build:
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 24
+          package-manager-cache: false
       - run: test "$GITHUB_REF_NAME" = "v$(node --print 'require("./package.json").version')"
-      - run: npm ci
-      - name: npm publish
+      - run: npm ci --ignore-scripts
+      - run: npm pack
+      - run: node scripts/pack-smoke.mjs ./kron-scheduler-*.tgz
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: tarball
+          path: kron-scheduler-*.tgz
+          if-no-files-found: error
+
+  # Waits for the environment's reviewers. npm trusts this job's identity, so there's no token.
+  publish:
+    needs: [check, build]
+    environment: npm
+    permissions:
+      id-token: write
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    steps:
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
+        with:
+          node-version: 24
+          package-manager-cache: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: tarball
+      - run: npm publish ./kron-scheduler-*.tgz --ignore-scripts --provenance --access public --tag "$DIST_TAG"
         env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
           DIST_TAG: ${{ contains(github.ref_name, '-') && 'next' || 'latest' }}
-        run: |
-          registry=$(npm config get registry)
-          if [ -n "$NPM_TOKEN" ]; then npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"; fi
-          npm publish --provenance --access public --tag "$DIST_TAG"
