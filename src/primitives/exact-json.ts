@@ -9,7 +9,10 @@ import { KronError } from "./errors.ts";
  */
 const tokens = /\\.|"|-?\d[\d.eE+-]*/gs;
 
-/** Parses JSON. Throws a `SyntaxError` if it's invalid, or whatever `checkIntegers` throws. */
+/**
+ * Parses the owner's own files and arguments. Use `parseUntrustedJson` for anyone else's. Throws a `SyntaxError` if the
+ * JSON is invalid, or whatever `checkIntegers` throws.
+ */
 export function parseExactJson(text: string): unknown {
   const value: unknown = JSON.parse(text);
   checkIntegers(text);

@@ -7,10 +7,10 @@ import type { IncomingHttpHeaders } from "node:http";
 import type { HttpTarget } from "../core/model/definition.ts";
 import { encodeResult } from "../core/model/payload.ts";
 import { decodeValue, encodeValue } from "../core/values/encoded-value.ts";
+import { parseUntrustedJson } from "../core/values/untrusted-json.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpec, TargetRunner } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
-import { parseExactJson } from "../primitives/exact-json.ts";
 import { ExchangeError, type HttpResponse, readResponse } from "../system/net/http-connections.ts";
 import { type Environment, resolveReferences } from "./environment.ts";
 import { OutboundHttp } from "./outbound-http.ts";
@@ -204,7 +204,7 @@ function storedBody(response: HttpResponse): Readonly<Record<string, unknown>> {
 
 function tryParseJson(text: string): unknown {
   try {
-    const value = parseExactJson(text);
+    const value = parseUntrustedJson(text);
     encodeValue(value, "body", maxResultBodyBytes);
     return value;
   } catch {

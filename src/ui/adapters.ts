@@ -3,8 +3,7 @@
 import { once } from "node:events";
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { optionError } from "../core/options/option-parser.ts";
-import { messageOf } from "../primitives/errors.ts";
-import { checkIntegers } from "../primitives/exact-json.ts";
+import { parseUntrustedJson } from "../core/values/untrusted-json.ts";
 import { linkSignals } from "../system/link-signals.ts";
 import { yieldToEventLoop } from "../system/system.ts";
 import type { DashboardRequest, DashboardResponse } from "./handler.ts";
@@ -129,10 +128,5 @@ async function readJson(body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>, 
   }
 
   const text = Buffer.concat(chunks).toString("utf8");
-  checkIntegers(text);
-  try {
-    return text === "" ? undefined : JSON.parse(text);
-  } catch (error) {
-    throw optionError("body", `Request body isn't valid JSON: ${messageOf(error)}`);
-  }
+  return text === "" ? undefined : parseUntrustedJson(text);
 }

@@ -649,6 +649,19 @@ const insertAndGetErrors = async (database: PgPool, schema: string, jobs: readon
   return rows.map(({ error }) => String(error));
 };
 
+test("a row that's too complex to parse is rejected, but the most complex payload isn't", async () => {
+  const schema = newSchema();
+  const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
+  const largest = Array.from({ length: 2 ** 18 - 1 }, () => ({ $bytes: 0 }));
+  await kron.within(pool).enqueue("note", largest);
+
+  const errors = await insertAndGetErrors(pool, schema, [{ task: "note", payload: Array(500_000).fill([]) }]);
+  match(errors.join("\n"), /^.*300,000 arrays and objects.*$/);
+  await until(() => payloads.length === 1, "the valid job");
+  deepStrictEqual(payloads, [largest]);
+  await kron.shutdown();
+});
+
 test("a row can't take a reserved ID, and gets a valid one whatever its task is called", async () => {
   const schema = newSchema();
   const { kron } = await start({ outbox: { url: server.url, schema } });

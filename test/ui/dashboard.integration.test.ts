@@ -264,6 +264,19 @@ test("rejects an invalid or oversized body", async () => {
   }
 });
 
+test("rejects JSON that's too complex before parsing it, in both handlers", async () => {
+  const { fetch } = dashboard(kron, { authorize: () => true });
+  const headers = { "x-kron": "1" };
+  for (const [body, reason] of [
+    ["[".repeat(100_000), /64 levels/],
+    [`[${"{},".repeat(500_000)}`, /300,000 arrays and objects/],
+  ] as const) {
+    assert.match((await as("reader").post("call=timer.get", body)).text, reason);
+    const response = await fetch(new Request("http://localhost/?call=timer.get", { method: "POST", body, headers }));
+    assert.match(await response.text(), reason);
+  }
+});
+
 test("works under Fastify, which consumes the body first", async () => {
   const app = fastify();
   app.all("/kron", dashboard(kron, { authorize: (request: FastifyRequest) => request.id !== "" }));

@@ -16,6 +16,7 @@ import { jobIdPrefix, requireIdIfUnique } from "../../core/options/job-options.t
 import { isPlainObject, optionError, type RawOptions } from "../../core/options/option-parser.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { fromTaggedJson } from "../../core/values/json.ts";
+import { parseUntrustedJson } from "../../core/values/untrusted-json.ts";
 import { exceedsMaxBacklog } from "../../engine/commands/back-pressure.ts";
 import { type Registration, taskOf } from "../../engine/commands/registration.ts";
 import { parseTraceparent } from "../../engine/execution/tracing.ts";
@@ -31,7 +32,6 @@ import {
 } from "../../postgres/tables/outbox-table.ts";
 import { describe } from "../../primitives/describe.ts";
 import { isKronError, type KronErrorCode, messageOf } from "../../primitives/errors.ts";
-import { parseExactJson } from "../../primitives/exact-json.ts";
 import { systemClock } from "../../system/system.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
 import type { Runtime } from "../runtime.ts";
@@ -291,7 +291,7 @@ export class OutboxReader {
   #parseRow({ key, text, ageMs }: OutboxJob): Row {
     try {
       if (text === undefined) throw tooLargeError();
-      const job = parseExactJson(text);
+      const job = parseUntrustedJson(text);
       if (!isPlainObject(job)) throw optionError("job", `Expected a job to be an object, got ${describe(job)}`);
       requireIdIfUnique(job);
 

@@ -8,11 +8,9 @@ import { type HttpName, routes } from "../../api/contract/routes.ts";
 import type { ServerApi } from "../../api/handlers/engine-api.ts";
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import type { NetworkAddress } from "../../core/options/option-parser.ts";
-import { maxJsonDepth } from "../../core/values/json.ts";
+import { parseUntrustedJson } from "../../core/values/untrusted-json.ts";
 import type { Clock, Logger } from "../../ports.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
-import { checkIntegers } from "../../primitives/exact-json.ts";
-import { formatCount } from "../../text/format.ts";
 import type { AuditLog } from "../audit/audit-record.ts";
 import { HttpError, toHttpError, WaitingCallers } from "./call.ts";
 import { admit, type GateDeps, OpenSessions } from "./gate.ts";
@@ -220,82 +218,11 @@ function notFound({ url }: FastifyRequest): HttpError {
   return new HttpError(405, { error: "method not allowed" }, { allow: methods.join(", ") });
 }
 
-/**
- * Each array or object costs about 56 bytes of memory but as little as 3 bytes of body. A valid payload can have up to
- * 262,000.
- */
-const maxContainers = 300_000;
-
-/**
- * Installs a strict JSON body parser. It rejects invalid UTF-8, prototype pollution, and integers that would lose
- * precision. An empty body is treated as no body.
- */
+/** Replaces Fastify's body parsers with a strict one for JSON. An empty body is treated as no body. */
 function installJsonParser(app: FastifyInstance): void {
   app.removeAllContentTypeParsers();
-  const parse = app.getDefaultJsonParser("error", "ignore");
-  app.addContentTypeParser("application/json", { parseAs: "buffer" }, (request, body, done) => {
-    const bytes = body as Buffer;
-    if (bytes.length === 0) done(null, undefined);
-    else if (!isUtf8(bytes)) done(new HttpError(400, { error: "the body isn't valid UTF-8" }));
-    else {
-      const text = bytes.toString("utf8");
-      try {
-        checkComplexity(bytes);
-        checkIntegers(text);
-      } catch (error) {
-        done(error as HttpError | KronError);
-        return;
-      }
-      void parse(request, text, done);
-    }
+  app.addContentTypeParser("application/json", { parseAs: "buffer" }, async (_: FastifyRequest, bytes: Buffer) => {
+    if (!isUtf8(bytes)) throw new HttpError(400, { error: "the body isn't valid UTF-8" });
+    return bytes.length === 0 ? undefined : parseUntrustedJson(bytes.toString("utf8").replace(/^\uFEFF/, ""));
   });
-}
-
-/** Throws a 400 if parsing this JSON would nest too deeply or take far more memory than the text itself. */
-function checkComplexity(bytes: Buffer): void {
-  let depth = 0;
-  let containers = 0;
-  for (let at = 0; at < bytes.length; at += 1) {
-    switch (bytes[at]) {
-      case quote:
-        at = findStringEnd(bytes, at);
-        break;
-      case openBracket:
-      case openBrace:
-        depth += 1;
-        containers += 1;
-        if (depth > maxJsonDepth)
-          throw new HttpError(400, { error: `the body is nested more than ${maxJsonDepth} levels deep` });
-        if (containers > maxContainers) {
-          const error = `the body has more than ${formatCount(maxContainers)} arrays and objects; split it into smaller batches`;
-          throw new HttpError(400, { error });
-        }
-        break;
-      case closeBracket:
-      case closeBrace:
-        depth -= 1;
-        break;
-      default:
-    }
-  }
-}
-
-const quote = 0x22;
-const backslash = 0x5c;
-const openBracket = 0x5b;
-const closeBracket = 0x5d;
-const openBrace = 0x7b;
-const closeBrace = 0x7d;
-
-/**
- * Returns the index of the quote that closes the string at `start`. A quote after an odd number of backslashes is
- * escaped.
- */
-function findStringEnd(bytes: Buffer, start: number): number {
-  for (let end = bytes.indexOf(quote, start + 1); end >= 0; end = bytes.indexOf(quote, end + 1)) {
-    let first = end;
-    while (bytes[first - 1] === backslash) first -= 1;
-    if ((end - first) % 2 === 0) return end;
-  }
-  return bytes.length;
 }

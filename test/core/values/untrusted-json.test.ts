@@ -1,0 +1,37 @@
+import * as assert from "uvu/assert";
+import { stringifyJson } from "../../../src/core/values/json.ts";
+import { maxValueDepth, maxValueObjects } from "../../../src/core/values/plain-data.ts";
+import { parseUntrustedJson } from "../../../src/core/values/untrusted-json.ts";
+import { codeOf } from "../../support/runtimes.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("untrusted JSON");
+
+const codeOfParsing = (text: string): Promise<string> => codeOf(() => parseUntrustedJson(text));
+
+test("rejects too much structure without parsing it", async () => {
+  for (const text of ["[".repeat(65), `["\\\\",${"[],".repeat(300_000)}`, `[${'{"$object":0},'.repeat(300_001)}`])
+    assert.is(await codeOfParsing(text), "KRON_PAYLOAD_INVALID");
+});
+
+test("rejects invalid JSON, inexact integers, and __proto__ keys", async () => {
+  for (const text of ["", "{", '"a\\"']) assert.is(await codeOfParsing(text), "KRON_OPTION_INVALID", text);
+  for (const text of ["9007199254740993", '{"__proto__":1}', '[{"\\u005F_pr\\u006fto__" :1}]'])
+    assert.is(await codeOfParsing(text), "KRON_PAYLOAD_INVALID", text);
+});
+
+test("ignores what's inside strings", () => {
+  const value = { [`"${"[".repeat(100)}`]: "__proto__", 'a"__proto__': "\\", _id: '{"__proto__":1}', __PROTO__: 1 };
+  assert.equal(parseUntrustedJson(JSON.stringify(value)), value);
+});
+
+test.slow("accepts the deepest and widest payloads, even if every object needs a wrapper", async () => {
+  let deepest: unknown = new Date(0);
+  for (let depth = 0; depth < maxValueDepth; depth++) deepest = { $object: deepest };
+  const widest = Array(maxValueObjects - 1).fill({ $bytes: 0 });
+
+  for (const payload of [deepest, widest])
+    assert.is(await codeOfParsing(stringifyJson({ jobs: [{ task: "t", payload }] }, "tagged")), "none");
+});
+
+test.run();
