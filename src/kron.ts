@@ -193,7 +193,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     }
 
     this.#tasks = new Tasks(settings, this.#recurrences, ({ runId, fencingToken }, offset) =>
-      this.#lifecycle.call((runtime) => runtime.execute("run.dependencies", { runId, fencingToken, offset }), null),
+      this.#lifecycle.call(
+        (runtime) => runtime.execute("run.dependencies", { runId, fencingToken, offset }, null),
+        null,
+      ),
     );
     this.#outbox = this.#createOutbox(settings);
     this.#warnings = new ScheduleWarnings(settings);
@@ -563,7 +566,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
     return this.#lifecycle.admit(scopeOf(input), async () => {
       if (needsValidation) await this.#validatePayload(id, input.options);
-      await this.#lifecycle.change((runtime) => runtime.execute("timer.update", input), { kind: "one", id: input.id });
+      await this.#lifecycle.change((runtime) => runtime.execute("timer.update", input, null), {
+        kind: "one",
+        id: input.id,
+      });
 
       const row = await readChangedTimer(() => this.#lifecycle.read("timer.get", { id, orNull: true }), "updated");
       return row.timer;
@@ -717,7 +723,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const needsValidation = payload !== undefined && this.#tasks.hasSchemas;
     const run = await this.#lifecycle.admit(
       { ...scopeOf(input), pipeline: this.#lifecycle.triggerPipelineOf(input.id) },
-      () => this.#lifecycle.changeStarted((runtime) => runtime.execute("timer.trigger", input)),
+      () => this.#lifecycle.changeStarted((runtime) => runtime.execute("timer.trigger", input, null)),
       needsValidation ? this.#validatePayload(id, { payload }) : undefined,
     );
     return toTriggeredRun(run, this.#waitForResult) as TriggeredRun<Received<Result>>;
@@ -1009,7 +1015,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   /** Changes one timer. Also works before `start()`. */
   #change(name: TimerOperationName, id: string, options: object = {}): Promise<ChangeResult> {
     const input = parseTimerChange(name, parseId(id), options);
-    const execute = (runtime: TimerCalls) => runtime.execute(name, input);
+    const execute = (runtime: TimerCalls) => runtime.execute(name, input, null);
 
     return this.#lifecycle.admit({ ...scopeOf(input), pipeline: timerPipeline }, () => {
       // With an outbox, a call that finds no timer is made again, so later ones have to wait for it.
@@ -1019,13 +1025,13 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   #changeMany<Name extends HandlerName>(name: Name, input: InputOf<Name> & object) {
-    const execute = (runtime: TimerCalls) => runtime.execute(name, input);
+    const execute = (runtime: TimerCalls) => runtime.execute(name, input, null);
     return this.#lifecycle.admitOperation(input, () => this.#lifecycle.change(execute, { kind: "many" }));
   }
 
   /** Unlike timers, runs can't be changed before `start()`. */
   #changeRuns<Name extends HandlerName>(name: Name, input: InputOf<Name> & object) {
-    const execute = (runtime: TimerCalls) => runtime.execute(name, input);
+    const execute = (runtime: TimerCalls) => runtime.execute(name, input, null);
     return this.#lifecycle.admitOperation(input, () => this.#lifecycle.changeStarted(execute));
   }
 }

@@ -177,12 +177,16 @@ async function longestDelayMs(kron: Kron, nowMs: number): Promise<number> {
   let untilMs = nowMs;
   let cursor: string | undefined;
   do {
-    const page = await execute("job.list", {
-      state: ["scheduled", "retrying", "waiting"],
-      allTenants: true,
-      limit: 1_000,
-      cursor,
-    });
+    const page = await execute(
+      "job.list",
+      {
+        state: ["scheduled", "retrying", "waiting"],
+        allTenants: true,
+        limit: 1_000,
+        cursor,
+      },
+      null,
+    );
     for (const { dueAtMs = 0, delayedBy } of page.items)
       untilMs = Math.max(untilMs, dueAtMs, gatesOpenAtMs(delayedBy, nowMs));
     cursor = page.cursor;

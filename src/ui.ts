@@ -97,10 +97,10 @@ export function dashboard<FrameworkRequest = IncomingMessage>(
     logger,
     about: () => ({ title, source: internalsOf(kron).source ?? null }),
     authenticate: async ({ native }) => toViewer(await authorize(native as FrameworkRequest)),
-    async execute(name, input) {
+    async execute(name, input, callerTenant) {
       // A shutdown waits for in-flight requests, so an open page's event stream has to end.
       if (name === "pulse" && kron.state === "draining") throw new KronError("KRON_STOPPED", "Kron is shutting down");
-      return internalsOf(kron).execute(name, input as never);
+      return internalsOf(kron).execute(name, input as never, callerTenant);
     },
   });
 

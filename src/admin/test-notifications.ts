@@ -73,8 +73,8 @@ export async function sendTestNotifications(
 
     try {
       await sender.ready();
-      return await waitForDeliveries(await sender.execute("notify.test", {}), (id) =>
-        sender.execute("run.wait", { id }),
+      return await waitForDeliveries(await sender.execute("notify.test", {}, null), (id) =>
+        sender.execute("run.wait", { id }, null),
       );
     } finally {
       await sender.closeNow();

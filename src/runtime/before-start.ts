@@ -102,7 +102,7 @@ export class BeforeStart {
 
     const withRequestId: TimerCalls = {
       schedule: (registration, callback) => runtime.schedule(registration, callback, call.requestId),
-      execute: (name, input) => runtime.execute(name, input, call.requestId),
+      execute: (name, input, callerTenant) => runtime.execute(name, input, callerTenant, call.requestId),
     };
     await applyChange(withRequestId, queued);
 

@@ -18,7 +18,7 @@ const loadAssess = lazily(() => import("../core/health/assess.ts"));
  * issue.
  */
 export async function callHealth(runtime: Runtime, tenant: string | undefined, clock: Clock): Promise<Health> {
-  const response = runtime.execute("health", { tenant }).catch((error: unknown) => {
+  const response = runtime.execute("health", { tenant }, null).catch((error: unknown) => {
     if (isKronError(error, "KRON_UNREACHABLE") || isKronError(error, "KRON_NOT_LEADER")) return undefined;
     throw error;
   });

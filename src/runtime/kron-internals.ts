@@ -25,7 +25,7 @@ const internalsKey = Symbol.for("kron.watch");
 /** Makes `internalsOf` work for a new instance. */
 export function registerInternals(kron: object, lifecycle: Lifecycle): void {
   const getInternals = (): KronInternals => ({
-    execute: (name, input) => lifecycle.call((runtime) => runtime.execute(name, input)),
+    execute: (name, input, callerTenant) => lifecycle.call((runtime) => runtime.execute(name, input, callerTenant)),
     ready: () => lifecycle.ready(),
     deferSupervisedReady: () => lifecycle.deferSupervisedReady(),
     configureAsService: (drainMs) => lifecycle.configureAsService(drainMs),

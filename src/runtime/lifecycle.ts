@@ -326,12 +326,12 @@ export class Lifecycle {
    * the start.
    */
   metrics(input: InputOf<"runtime.metrics">): Promise<readonly Metric[]> {
-    return this.#node?.metrics(input) ?? this.call((runtime) => runtime.execute("runtime.metrics", input));
+    return this.#node?.metrics(input) ?? this.call((runtime) => runtime.execute("runtime.metrics", input, null));
   }
 
   /** Like `call`, but before `start()` it reads from a copy of the stored state. */
   read<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
-    const query = (runtime: TimerCalls) => runtime.execute(name, input);
+    const query = (runtime: TimerCalls) => runtime.execute(name, input, null);
     if (this.#isBeforeStart) return this.beforeStart.query(query);
 
     const { timerId, id = timerId } = input as { readonly id?: string; readonly timerId?: string };
@@ -650,7 +650,7 @@ export class Lifecycle {
     const { kron } = this.#deps;
     this.#stopMetrics = await serveMetrics(address, (options) => kron.metrics(options), this.#settings.logger);
     // Counters start with the first query, which must come before the first run. A cluster node starts its own.
-    if (!this.#isProducer) await this.#runtime?.execute("runtime.metrics", { maxTimers: 0 });
+    if (!this.#isProducer) await this.#runtime?.execute("runtime.metrics", { maxTimers: 0 }, null);
   }
 
   /** Handles a shutdown request from another process, such as the CLI. */

@@ -4,6 +4,7 @@ import type { FinishedOptions, RunResult } from "../api/contract/finished.ts";
 import type { InputOf, ResponseOf } from "../api/contract/operations.ts";
 import type { RuntimeView } from "../api/contract/results.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
+import type { Tenant } from "../core/model/ids.ts";
 import type { RequestIdSource } from "../core/model/request-id.ts";
 import type { RawOptions } from "../core/options/option-parser.ts";
 import type { QueueDeclaration } from "../core/policy/queue.ts";
@@ -49,10 +50,11 @@ export interface Runtime {
   ): Promise<ScheduleResult>;
   /** Registers callbacks for existing timers, ignoring any that are unknown. */
   register(byTimer: ReadonlyMap<string, Callback>): Promise<void>;
-  /** Executes an operation from `src/api/handlers/handlers.ts`. IDs are tenant-scoped. */
+  /** Executes an operation, as `executeOperation` does. IDs are tenant-scoped. */
   execute<Name extends HandlerName>(
     name: Name,
     input: InputOf<Name>,
+    callerTenant: Tenant,
     requestId?: RequestIdSource,
   ): Promise<ResponseOf<Name>>;
   /** Adds or replaces one of this process's queues. Call it before registering a task that's in the queue. */

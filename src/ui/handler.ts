@@ -94,8 +94,8 @@ export interface Backend<Native, ViewerType extends Viewer = Viewer> {
   authenticate(request: DashboardRequest<Native>): ViewerType | Promise<ViewerType>;
   /** Exchanges a one-time link's secret for a token. Throws `KRON_UNAUTHORIZED`. */
   redeem?(link: unknown): string;
-  /** Executes an operation. IDs are tenant-qualified, and streaming operations resolve to an array. */
-  execute(name: CallableName, input: object, signal: AbortSignal): Promise<unknown>;
+  /** Executes an operation for a viewer's tenant. IDs are tenant-qualified, and streaming operations resolve to an array. */
+  execute(name: CallableName, input: object, callerTenant: Tenant, signal: AbortSignal): Promise<unknown>;
   /** Audits a call, with its error if it failed. The response waits for this. */
   record?(viewer: ViewerType, call: DashboardCall, error: unknown): Promise<void>;
 }
@@ -204,17 +204,17 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
 
     if (!this.#calls.tryAcquire(viewer.tenant)) throw tooMany("concurrent dashboard requests");
     try {
-      return await this.#callWithDeadline(name, input, request.signal);
+      return await this.#callWithDeadline(name, input, viewer.tenant, request.signal);
     } finally {
       this.#calls.release(viewer.tenant);
     }
   }
 
-  #callWithDeadline(name: CallableName, input: object, signal: AbortSignal): Promise<unknown> {
+  #callWithDeadline(name: CallableName, input: object, callerTenant: Tenant, signal: AbortSignal): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const onTimeout = (): void => reject(new KronError("KRON_DEADLINE", `${name} timed out after ${deadlineMs} ms`));
       const cancel = this.#backend.clock.wakeAfter(deadlineMs, onTimeout, false);
-      void this.#backend.execute(name, input, signal).then(resolve, reject).finally(cancel);
+      void this.#backend.execute(name, input, callerTenant, signal).then(resolve, reject).finally(cancel);
     });
   }
 
@@ -240,7 +240,7 @@ export class Handler<Native, ViewerType extends Viewer = Viewer> {
 
     try {
       for (let count = 1; !signal.aborted; count++) {
-        yield `${JSON.stringify(await this.#callWithDeadline("pulse", input, signal))}\n`;
+        yield `${JSON.stringify(await this.#callWithDeadline("pulse", input, viewerTenant, signal))}\n`;
         await sleep(this.#backend.clock, pulseMs, signal);
         if (signal.aborted || (count % pulsesPerCheck > 0 && this.#backend.login === "application")) continue;
 

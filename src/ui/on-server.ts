@@ -6,6 +6,7 @@
 import type { IncomingMessage, RequestListener } from "node:http";
 import { callOperation } from "../api/contract/call-operation.ts";
 import { operations } from "../api/contract/operations.ts";
+import { callParams } from "../api/contract/params.ts";
 import { type HttpName, routes } from "../api/contract/routes.ts";
 import { createLocalCaller } from "../api/handlers/local-caller.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
@@ -72,7 +73,8 @@ export function createServerDashboard(deps: ServerDashboardDeps): RequestListene
 
       return { identity, name: identity.actor, tenant: identity.tenant, canChange: allows(identity.role, "operator") };
     },
-    execute: (name, input, signal) => callOperation(caller, name, input as never, { signal }),
+    execute: (name, input, callerTenant, signal) =>
+      callOperation(caller, name, callParams(input, callerTenant) as never, { signal }),
     async record({ identity }, { name, tenant, input }, error) {
       const target = auditTarget(input, tenant);
       const action = routes[name as HttpName]?.action ?? name;

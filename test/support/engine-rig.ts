@@ -272,7 +272,7 @@ export class EngineRig {
 
   /** Makes a change under a request ID. */
   once<Result>(requestId: string, change: (call: Call) => Promise<Result>): Promise<Result> {
-    return this.engine.sessions.run(requestId, [], change);
+    return this.engine.sessions.run(requestId, [], null, change);
   }
 
   /** Builds the registration that a `schedule` call would submit at the current time. */

@@ -318,4 +318,22 @@ test("works in an attached process, and an open page doesn't keep the server fro
   await attached.shutdown();
 });
 
+test("a tenant's request IDs don't affect another's, in the leader or an attached process", async () => {
+  const attached = new Kron({ dataDir, logger: quiet });
+  await attached.start({ attach: true });
+
+  for (const [at, instance] of [kron, attached].entries()) {
+    const requestId = `kron_${String(at).repeat(20)}_1_1`;
+    for (const tenant of ["acme", "other"]) {
+      const id = `${tenant}-${at}`;
+      await kron.tenant(tenant).schedule(id, { cron: "0 3 1 1 *" }, noop);
+      const { fetch } = dashboard(instance, { authorize: () => ({ role: "operator", tenant }) });
+      const init = { method: "POST", body: JSON.stringify({ id, requestId }), headers: { "x-kron": "1" } };
+      const response = await fetch(new Request("http://localhost/?call=timer.pause", init));
+      assert.equal(await response.json(), { timerId: id, changed: true });
+    }
+  }
+  await attached.shutdown();
+});
+
 test.run();

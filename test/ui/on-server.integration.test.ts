@@ -77,6 +77,18 @@ test("enforces a token's role and tenant, and audits its calls", async () => {
   assert.equal(pauses.sort(), ["acme error timer=report", "operator ok timer=report", "reader forbidden timer=report"]);
 });
 
+test("a tenant's calls use its own sessions, which it shares with its calls to the API", async () => {
+  const requestId = `kron_${"a".repeat(20)}_1_1`;
+  const pause = (name: string, id: string, more = {}) => as(name).post("call=timer.pause", { id, requestId, ...more });
+  assert.equal((await pause("operator", "report")).json, { timerId: "report", changed: false });
+  assert.equal((await pause("acme", "own")).json, { timerId: "own", changed: true });
+  assert.is((await pause("acme", "own", { callerTenant: "" })).status, 400);
+
+  const options = { token: tokens.get("acme"), body: { request_id: requestId } };
+  const { json } = await send(port(), "POST", "/v1/timers/own/pause", options);
+  assert.equal(json, { timer_id: "own", changed: true });
+});
+
 test("one tenant can't use up the dashboard connection limit, and pipelined streams don't leak", async () => {
   const request = `POST /ui?pulse HTTP/1.1\r\nhost: localhost\r\nx-kron: 1\r\nauthorization: Bearer ${tokens.get("acme")}\r\n\r\n`;
   const sockets: Socket[] = [];

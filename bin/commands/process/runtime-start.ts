@@ -292,10 +292,10 @@ function formatStatus(timers: number, running: number): string {
 /** Adapts a started `kron` to the `TimerStore` interface. */
 function asTimerStore(kron: Kron, runtime: Pick<Runtime, "execute">): TimerStore {
   return timerStore({
-    find: async (id) => toStoredTimer(await runtime.execute("timer.get", { id, orNull: true })),
+    find: async (id) => toStoredTimer(await runtime.execute("timer.get", { id, orNull: true }, null)),
     schedule: (id, options) => kron.schedule(id, options),
     cancel: (id) => kron.cancel(id),
-    marks: () => runtime.execute("sync.marks", {}),
-    mark: (marks) => runtime.execute("sync.mark", { marks }),
+    marks: () => runtime.execute("sync.marks", {}, null),
+    mark: (marks) => runtime.execute("sync.mark", { marks }, null),
   });
 }

@@ -41,7 +41,8 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
           output.message(`kron: ${message}: ${printable(messageOf(err))}`),
       },
       about: () => ({ title, source: store === undefined ? dataDir : "PostgreSQL" }),
-      execute: (name, input, signal) => source.execute(name, input, signal),
+      // The local user isn't confined to a tenant.
+      execute: (name, input, _callerTenant, signal) => source.execute(name, input, signal),
       onLink(link) {
         removeRedirect?.();
         printLink(link, "Link for another browser");

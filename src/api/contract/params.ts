@@ -3,6 +3,7 @@
  * `Kron` and `Client` methods.
  */
 
+import { parseName, type Tenant } from "../../core/model/ids.ts";
 import { copyPayload, maxPayloadBytes } from "../../core/model/payload.ts";
 import {
   isPlainObject,
@@ -45,6 +46,25 @@ export function parseInput<Name extends MethodName>(name: Name, params: unknown)
   // Null stands for a missing parameter, but it's a valid payload.
   const hasNullPayload = "payload" in properties && (params as RawOptions | undefined)?.payload === null;
   return (hasNullPayload ? { ...input, payload: null } : input) as InputOf<Name>;
+}
+
+/**
+ * Returns the socket parameters for a call on someone's behalf. Their tenant isn't part of any operation's input, so
+ * they can't set it themselves. Only a request ID needs it.
+ */
+export function callParams<Input extends object>(input: Input, callerTenant: Tenant): Input {
+  return callerTenant === null || !("requestId" in input) ? input : { ...input, callerTenant };
+}
+
+/** The inverse of `callParams`. Throws as `parseInput` does. */
+export function parseCall<Name extends MethodName>(
+  name: Name,
+  params: unknown,
+): { readonly input: InputOf<Name>; readonly callerTenant: Tenant } {
+  if (!isPlainObject(params) || !("callerTenant" in params))
+    return { input: parseInput(name, params), callerTenant: null };
+  const { callerTenant, ...input } = params;
+  return { input: parseInput(name, input), callerTenant: parseName(callerTenant) };
 }
 
 /**

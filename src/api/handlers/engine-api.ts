@@ -57,15 +57,12 @@ export interface ServerApi extends Methods<EngineWorkApi> {
   withLocalReads(): ServerApi;
   /** Lists the workers of one tenant, or of all, including recently lost ones. */
   workers(tenant?: Tenant): Promise<readonly WorkerInfo[]>;
-  /**
-   * Executes an operation on timers or runs. Doesn't check permissions. A change needs `callerTenant`, which scopes its
-   * request ID.
-   */
+  /** Executes an operation on timers or runs, as `executeOperation` does. Doesn't check permissions. */
   call<Name extends HandlerName>(
     name: Name,
     input: InputOf<Name>,
+    callerTenant: Tenant,
     signal?: AbortSignal,
-    callerTenant?: Tenant,
   ): Promise<ResponseOf<Name>>;
   /** Yields a list page by page. */
   pages<Name extends ListName, Sent>(
@@ -101,10 +98,9 @@ export function openApi(
   const leader = createLeaderGuard(runtime);
 
   const createReads = (source: ServedRuntime): Pick<ServerApi, "call" | "pages" | "workers"> => ({
-    call: (name, input, signal, callerTenant) => {
+    call: (name, input, callerTenant, signal) => {
       const { kind, requiresLeader, isLocal }: Operation = operations[name];
-      const execute = () =>
-        executeOperation(callerTenant ? { ...runtime, callerTenant } : runtime, name, input, signal);
+      const execute = () => executeOperation(runtime, name, input, callerTenant, signal);
       if (requiresLeader) return leader.run(execute);
       return isLocal || kind === "change" ? execute() : readFromLeader(source, name, input, signal, execute);
     },

@@ -2,7 +2,7 @@
 
 import type { TargetSpec } from "../../core/model/definition.ts";
 import { decodeDefinition, definitionKey } from "../../core/model/definition-codec.ts";
-import { decodeTenant, scopeToTenant, splitScopedId } from "../../core/model/ids.ts";
+import { decodeTenant, scopeToTenant, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { type NotificationFacts, notificationPrefix } from "../../core/model/notification.ts";
 import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outcome.ts";
 import { encodePayload } from "../../core/model/payload.ts";
@@ -131,13 +131,15 @@ export type HandlerName = keyof typeof handlers | ListName;
 const neverAborted = new AbortController().signal;
 
 /**
- * Executes an operation, returning a list in full. `signal` aborts a wait. Deliberately not `async`, because thousands
- * of calls may be pending.
+ * Executes an operation, returning a list in full. `callerTenant` is the tenant that the caller is confined to, whose
+ * sessions its request ID belongs to, or null. `signal` aborts a wait. Deliberately not `async`, because thousands of
+ * calls may be pending.
  */
 export function executeOperation<Name extends HandlerName>(
   context: QueryContext,
   name: Name,
   input: InputOf<Name>,
+  callerTenant: Tenant,
   signal: AbortSignal = neverAborted,
 ): Promise<ResponseOf<Name>> {
   // The compiler can't resolve an operation's types while its name is generic.
@@ -146,7 +148,7 @@ export function executeOperation<Name extends HandlerName>(
   const handler = handlers[name as keyof typeof handlers] as (...args: unknown[]) => unknown;
   try {
     return Promise.resolve(
-      executeOnce(context, name, input, (scoped) => handler(scoped, input, signal)) as ResponseOf<Name>,
+      executeOnce(context, name, input, callerTenant, (scoped) => handler(scoped, input, signal)) as ResponseOf<Name>,
     );
   } catch (error) {
     return Promise.reject(error);
@@ -158,6 +160,7 @@ export function executeOnce<Context extends QueryContext>(
   context: Context,
   name: MethodName,
   input: object,
+  callerTenant: Tenant,
   execute: (context: Context) => unknown,
 ): unknown {
   const { requestId, dryRun, tenant, id, runId, queue, action, jobs } = input as RawOptions;
@@ -165,7 +168,7 @@ export function executeOnce<Context extends QueryContext>(
 
   const subject = id ?? runId ?? queue ?? (jobs as readonly RawOptions[] | undefined)?.[0]?.id;
   const scope = [name, tenant ?? "", subject, action];
-  return context.engine.sessions.run(requestId, scope, (call) => execute({ ...context, call }), context.callerTenant);
+  return context.engine.sessions.run(requestId, scope, callerTenant, (call) => execute({ ...context, call }));
 }
 
 const loadJobs = lazily(() => import("../jobs/list-jobs.ts"));

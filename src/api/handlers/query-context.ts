@@ -12,6 +12,4 @@ export interface QueryContext {
   readonly events: EventHub;
   /** Set while executing a change that may be resent. */
   readonly call?: Call;
-  /** The tenant that an HTTP request is confined to, which has its own sessions. */
-  readonly callerTenant?: string;
 }

@@ -23,7 +23,7 @@ import {
   type OutputOf,
   operations,
 } from "../contract/operations.ts";
-import { parseInput } from "../contract/params.ts";
+import { parseCall, parseInput } from "../contract/params.ts";
 import type { NodePrerequisiteReport, PrerequisiteReport, TaskView } from "../contract/results.ts";
 import { sendEvents } from "../telemetry/send-events.ts";
 import { sampleStats, sendStats } from "../telemetry/stats-feed.ts";
@@ -108,8 +108,9 @@ function createMethod(runtime: ServedRuntime, leader: LeaderGuard, reads: BurstL
   return {
     kind: "unary",
     async call(params, { signal }) {
-      const input = parseInput(name, params);
-      const execute = async () => executeOnce(runtime, name, input, (context) => handler(context, input, signal));
+      const { input, callerTenant } = parseCall(name, params);
+      const execute = async () =>
+        executeOnce(runtime, name, input, callerTenant, (context) => handler(context, input, signal));
       if (requiresLeader) return leader.run(execute);
       if (kind === "change" || isLocal) return execute();
       return reads.run(() => readFromLeader(runtime, name, input, signal, execute));

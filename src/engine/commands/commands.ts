@@ -193,7 +193,7 @@ export class Commands {
     requestId: unknown,
   ): Promise<ScheduleResult> {
     let isResend = true;
-    const result = await this.#engine.sessions.run(requestId, ["schedule", registration.id], (call) => {
+    const result = await this.#engine.sessions.run(requestId, ["schedule", registration.id], null, (call) => {
       isResend = false;
       return this.schedule(registration, attach, call);
     });

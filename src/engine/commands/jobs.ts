@@ -138,7 +138,7 @@ export class Jobs {
   enqueueOnce(jobs: readonly Registration[], areIdsNew: boolean, requestId: unknown): Promise<ScheduleResult[]> {
     const enqueue = (call: Call) => this.enqueue(jobs, areIdsNew, call.map(packActions)).then(packActions);
     return this.#engine.sessions
-      .run(requestId, ["enqueue", jobs[0]?.id], enqueue)
+      .run(requestId, ["enqueue", jobs[0]?.id], null, enqueue)
       .then((packed) => unpackActions(jobs, packed));
   }
 

@@ -47,8 +47,8 @@ export class Sessions {
   run<Result>(
     requestId: unknown,
     scope: readonly unknown[],
+    tenant: Tenant,
     execute: (call: Call) => Result | Promise<Result>,
-    tenant?: Tenant,
   ): Promise<Result> {
     // Not async, because thousands of calls may be pending, and every garbage collection would copy their frames.
     try {

@@ -9,6 +9,7 @@ import { setMaxListeners } from "node:events";
 import type { FinishedOptions, RunResult } from "../../api/contract/finished.ts";
 import { type InputOf, isLoggedChange, type ResponseOf } from "../../api/contract/operations.ts";
 import type { HandlerName } from "../../api/handlers/handlers.ts";
+import type { Tenant } from "../../core/model/ids.ts";
 import { ClientSession, clientIdBytes, type RequestIdSource } from "../../core/model/request-id.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
@@ -135,11 +136,12 @@ export class ElectedRuntime implements Runtime {
   execute<Name extends HandlerName>(
     name: Name,
     input: InputOf<Name>,
+    callerTenant: Tenant,
     requestId?: RequestIdSource,
   ): Promise<ResponseOf<Name>> {
-    if (!isLoggedChange(name)) return this.#call((runtime) => runtime.execute(name, input), "read");
+    if (!isLoggedChange(name)) return this.#call((runtime) => runtime.execute(name, input, callerTenant), "read");
     return this.#change(
-      (runtime, _isRetry, id) => runtime.execute(name, input, id),
+      (runtime, _isRetry, id) => runtime.execute(name, input, callerTenant, id),
       requestId ?? ownRequestIdOf(input),
     );
   }

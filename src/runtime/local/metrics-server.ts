@@ -101,7 +101,7 @@ export function serveRuntimeMetrics(
 ): Promise<() => void> {
   statsOf(runtime);
   const source: MetricsSource = async (options) => {
-    const metrics = await executeOperation(runtime, "runtime.metrics", options);
+    const metrics = await executeOperation(runtime, "runtime.metrics", options, null);
     const { phase } = runtime.engine;
     return formatMetrics([...roleMetrics(serverStatus(runtime).state === "ready", phase !== "following"), ...metrics]);
   };

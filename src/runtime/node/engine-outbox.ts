@@ -22,7 +22,7 @@ export function createEngineOutbox(
   const calls: OutboxCalls = {
     enqueue: (registrations, _areIdsNew, requestId) => jobs.enqueueOnce(registrations, false, requestId?.()),
     schedule: (registration, callback, requestId) => host.schedule(registration, callback, requestId?.()),
-    execute: (name, input) => executeOperation(context, name, input),
+    execute: (name, input, callerTenant) => executeOperation(context, name, input, callerTenant),
   };
 
   const { schema } = table;

@@ -252,7 +252,7 @@ export class OutboxReader {
     this.#nextReportMs = nowMs + reportIntervalMs;
 
     readOutboxFacts(this.#database, this.#deps.schema)
-      .then((facts) => this.#deps.call((runtime) => runtime.execute("outbox.report", facts)))
+      .then((facts) => this.#deps.call((runtime) => runtime.execute("outbox.report", facts, null)))
       .catch(ignore);
   }
 

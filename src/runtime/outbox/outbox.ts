@@ -280,7 +280,9 @@ export class Outbox {
   async #lookUp(timers: readonly Registration[]): Promise<ReadonlyMap<string, TimerRow>> {
     const existing = new Map<string, TimerRow>();
     const find = async ({ id }: Registration): Promise<void> => {
-      const row = await this.#deps.call((runtime) => runtime.execute("timer.get", { id, orNull: true })).catch(ignore);
+      const row = await this.#deps
+        .call((runtime) => runtime.execute("timer.get", { id, orNull: true }, null))
+        .catch(ignore);
       if (row && row.timer.state !== "cancelled") existing.set(id, row);
     };
 

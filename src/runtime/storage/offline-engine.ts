@@ -8,6 +8,7 @@ import { executeOperation, type HandlerName } from "../../api/handlers/handlers.
 import type { QueryContext } from "../../api/handlers/query-context.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import type { StoreSettings } from "../../config/store-options.ts";
+import type { Tenant } from "../../core/model/ids.ts";
 import type { Entry } from "../../core/model/record.ts";
 import type { State } from "../../core/state/state.ts";
 import { Commands, type ScheduleResult } from "../../engine/commands/commands.ts";
@@ -70,8 +71,12 @@ export class InMemoryCopy implements TimerCalls {
     return (await this.#load()).commands.schedule(registration);
   }
 
-  async execute<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
-    return executeOperation(await this.#load(), name, input);
+  async execute<Name extends HandlerName>(
+    name: Name,
+    input: InputOf<Name>,
+    callerTenant: Tenant,
+  ): Promise<ResponseOf<Name>> {
+    return executeOperation(await this.#load(), name, input, callerTenant);
   }
 
   async close(): Promise<void> {

@@ -99,7 +99,7 @@ export function serverHandlers(deps: ServerHandlerDeps): Handlers<ServerRoute> {
         startedAtMs,
         timers,
         workers,
-        pauses: await api.call("pause.list", { tenant: tenant ?? undefined }),
+        pauses: await api.call("pause.list", { tenant: tenant ?? undefined }, tenant ?? null),
         uptimeMs: Math.max(0, clock.nowMs() - startedAtMs),
         lastLogIndex: index,
         lastApplied: index === null ? null : { index, term: status.appliedTerm },
@@ -351,7 +351,7 @@ async function serverMetrics(
   tenant: TenantScope,
   maxTimers?: number,
 ): Promise<string> {
-  const metrics = await api.call("runtime.metrics", { tenant: encodeTenantScope(tenant), maxTimers });
+  const metrics = await api.call("runtime.metrics", { tenant: encodeTenantScope(tenant), maxTimers }, tenant ?? null);
   const { state, role, startedAtMs } = api.status();
   if (tenant !== undefined) {
     return formatMetrics([readyMetric(state === "ready"), ...loadMetrics(await api.tenantStats(tenant)), ...metrics]);

@@ -22,6 +22,7 @@ import {
   splitScopedId,
   type Tenant,
   type TenantScope,
+  tenantOf,
   withoutTenant,
 } from "../../core/model/ids.ts";
 import { scheduleChoices } from "../../core/options/options.ts";
@@ -45,8 +46,9 @@ const maxPayloadSize = 4 * 1024;
 /** Creates the handlers for the timer, job, and run routes. */
 export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute> {
   const callAs = <Name extends HandlerName>(tenant: TenantScope, name: Name, input: InputOf<Name>) =>
-    api.call(name, input, undefined, tenant);
-  const find = (tenant: TenantScope, id: string) => api.call("timer.get", { id: qualifyId(tenant, id), orNull: true });
+    api.call(name, input, tenant ?? null);
+  const find = (tenant: TenantScope, id: string) =>
+    callAs(tenant, "timer.get", { id: qualifyId(tenant, id), orNull: true });
 
   // Module, command, and HTTP targets run with the server's privileges and could read any tenant's data, so only a
   // global admin may use them.
@@ -54,7 +56,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     api.targets.filter((kind) => kind === "task" || isGlobalAdmin(identity));
 
   const toScheduleResponse = async ({ timerId: id, action }: OutputOf<"timer.schedule">, isPython: boolean) => {
-    const row = await readChangedTimer(() => api.call("timer.get", { id, orNull: true }), action);
+    const row = await readChangedTimer(() => api.call("timer.get", { id, orNull: true }, tenantOf(id)), action);
     return { ...toTimerResponse(row, isPython), action } as TimerResponse;
   };
 
@@ -147,7 +149,12 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     "timer.history": ({ tenant, input: { id, limit = 100, ...range } }) =>
       firstPage(api, "timer.history", { ...range, id: qualifyId(tenant, id) }, limit, (entry) => entry),
     search: ({ tenant, input: { allTenants, ...query }, caller }) =>
-      api.call("search", { ...query, tenant: listFilter(tenant, { allTenants }).tenant }, caller.signal),
+      api.call(
+        "search",
+        { ...query, tenant: listFilter(tenant, { allTenants }).tenant },
+        tenant ?? null,
+        caller.signal,
+      ),
     "run.list"({ tenant, input }) {
       const { timerId, limit = 100, cursor } = input;
       const query = { ...listFilter(tenant, input), cursor, timerId: timerId && qualifyId(tenant, timerId) };
@@ -156,8 +163,12 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
     async "timer.events"({ tenant, input }) {
       const row = await find(tenant, input.id);
       if (row === null) return [];
-      const finished = await api.call("timer.history", { id: row.id, limit: maxPageItems });
-      return historyEvents(row.timer, finished, await api.call("run.list", { timerId: row.id, limit: maxPageItems }));
+      const finished = await callAs(tenant, "timer.history", { id: row.id, limit: maxPageItems });
+      return historyEvents(
+        row.timer,
+        finished,
+        await callAs(tenant, "run.list", { timerId: row.id, limit: maxPageItems }),
+      );
     },
     async "run.wait"({ tenant, input: { id, runId, waitMs = 0 }, caller }) {
       const timeout = new AbortController();
@@ -165,7 +176,7 @@ export function timerHandlers(api: ServerApi, clock: Clock): Handlers<TimerRoute
       const { signal, unlink } = linkSignals([caller.signal, timeout.signal]);
 
       try {
-        const entry = await api.call("run.wait", { id: qualifyId(tenant, id), runId }, signal);
+        const entry = await api.call("run.wait", { id: qualifyId(tenant, id), runId }, tenant ?? null, signal);
         return { ...entry, state: toRunResult(entry).state };
       } catch (error) {
         if (signal.aborted) return null;

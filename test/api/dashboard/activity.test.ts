@@ -19,7 +19,7 @@ function column({ buckets }: ActivitySeries, name: keyof ActivityBucket): readon
 
 function enqueue({ rig, context }: Shop, task: string, count: number, tenant?: string): Promise<unknown> {
   const jobs = Array.from({ length: count }, (_, n) => ({ task, id: `${task}-${n}` }));
-  return rig.settle(executeOperation(context, "job.enqueue", { jobs, tenant }));
+  return rig.settle(executeOperation(context, "job.enqueue", { jobs, tenant }, null));
 }
 
 test("reconstructs the queue's historical backlog, even after a restart", async () => {
@@ -33,8 +33,8 @@ test("reconstructs the queue's historical backlog, even after a restart", async 
   const observed: number[] = [];
   for (let minutes = 0; minutes < 6; minutes++) {
     if (minutes > 0) await rig.clock.advance(minute);
-    if (minutes === 3) await rig.settle(executeOperation(shop.context, "timer.cancel", { id: "resize-14" }));
-    observed.push((await executeOperation(shop.context, "queue.get", { queue: "resize" })).waiting);
+    if (minutes === 3) await rig.settle(executeOperation(shop.context, "timer.cancel", { id: "resize-14" }, null));
+    observed.push((await executeOperation(shop.context, "queue.get", { queue: "resize" }, null)).waiting);
     assert.equal(column(await shop.query("activity"), "waiting"), observed);
   }
   assert.equal(observed, [13, 11, 10, 7, 5, 3]);
@@ -92,7 +92,7 @@ test("pruned history is a gap", async () => {
   await shop.rig.clock.advance("5m");
   const { context } = shop;
   context.history.gaps = async () => ({ prunedUntilMs: startMs + 150_000 });
-  assert.equal(column(await executeOperation(context, "activity", {}), "completed"), [0, 0, 0]);
+  assert.equal(column(await executeOperation(context, "activity", {}, null), "completed"), [0, 0, 0]);
 });
 
 test.slow("splits activity by tenant and by queue, and marks bursts and pauses", async () => {
@@ -102,7 +102,7 @@ test.slow("splits activity by tenant and by queue, and marks bursts and pauses",
   await enqueue(shop, "export", 1_000);
   await enqueue(shop, "import", 2, "acme");
   await shop.mail();
-  await shop.rig.settle(executeOperation(shop.context, "queue.pause", { queue: "export", by: "dana" }));
+  await shop.rig.settle(executeOperation(shop.context, "queue.pause", { queue: "export", by: "dana" }, null));
   const summarize = async (tenant: string | undefined) => {
     const { buckets, queues } = await shop.query("activity", { tenant, byQueue: true });
     return [buckets.at(-1)?.completed, buckets.at(-1)?.waiting, queues.map(({ name }) => name)];

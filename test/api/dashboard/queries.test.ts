@@ -403,7 +403,7 @@ test("unnamed processes get a default name based on their kind", async () => {
   const apps = () => [{ ...view, instance: 2 }];
   const hosts = () => ["0 /jobs/send mail.js", "0"].map((key) => ({ ...view, key }));
   const context = { ...new Shop().context, apps, hosts };
-  const { processes } = await executeOperation(context, "process.list", {});
+  const { processes } = await executeOperation(context, "process.list", {}, null);
   assert.equal(
     processes.slice(1).map(({ name }) => name),
     ["instance 2", "send mail.js", "modules"],

@@ -27,7 +27,7 @@ export class Shop {
 
   query<Name extends DashboardQueryName>(name: Name, input = {} as InputOf<Name>): Promise<ResponseOf<Name>> {
     // The dashboard queries the default tenant.
-    return executeOperation(this.context, name, { tenant: "", ...input });
+    return executeOperation(this.context, name, { tenant: "", ...input }, null);
   }
 
   add(id: string, options: ScheduleOptions): Promise<unknown> {

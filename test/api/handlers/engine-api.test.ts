@@ -28,11 +28,11 @@ function schedule(
   options: Record<string, unknown>,
   overrides: object = {},
 ): Promise<ScheduleResult> {
-  return api.call("timer.schedule", { id, options, targets: api.targets, ...overrides });
+  return api.call("timer.schedule", { id, options, targets: api.targets, ...overrides }, null);
 }
 
 async function timerOf(api: ServerApi, id: string): Promise<TimerView | undefined> {
-  return (await api.call("timer.get", { id, orNull: true }))?.timer;
+  return (await api.call("timer.get", { id, orNull: true }, null))?.timer;
 }
 
 async function assertRejects(promise: Promise<unknown>, code: KronErrorCode): Promise<void> {
@@ -60,7 +60,7 @@ test("tenants can reuse IDs and can't access each other's timers", async () => {
     await rig.settle(schedule(api, scopedId(tenant, "report"), { ...mail, payload: tenant }));
   }
   assert.is((await timerOf(api, "acme␟report"))?.payload, "acme");
-  assert.is((await rig.settle(api.call("timer.cancel", { id: "other␟report" }))).changed, true);
+  assert.is((await rig.settle(api.call("timer.cancel", { id: "other␟report" }, null))).changed, true);
   assert.is((await timerOf(api, "report"))?.state, "scheduled");
   await rig.clock.advance("10s");
   const claim = { workerId: "w", tasks: ["mail"], max: 9, waitMs: 0, signal };
@@ -71,8 +71,8 @@ test("tenants can reuse IDs and can't access each other's timers", async () => {
   );
   const [run] = own;
   assert.ok(run !== undefined);
-  assert.is(await api.call("run.status", { runId: run.runId, tenant: "other" }), null);
-  await assertRejects(api.call("run.cancel", { runId: run.runId, tenant: "other" }), "KRON_RUN_NOT_FOUND");
+  assert.is(await api.call("run.status", { runId: run.runId, tenant: "other" }, null), null);
+  await assertRejects(api.call("run.cancel", { runId: run.runId, tenant: "other" }, null), "KRON_RUN_NOT_FOUND");
   const report = { runId: run.runId, fencingToken: run.fencingToken, outcome: "succeeded" } as const;
   assert.equal(await rig.settle(api.report("w", "other", [report])), [{ ok: false, reason: "other-tenant" }]);
   // The same worker ID without a tenant is a different worker, which can claim runs from any tenant.
@@ -105,7 +105,7 @@ test("pages() returns timers sorted by ID and applies filters", async () => {
   for await (const { items, next } of api.pages("timer.list", {}, pageOptions))
     pages.push(`${items.join(" ")}, ${next}`);
   assert.equal(pages, ["a a␟b, a␟b", "b c, c", "z␟a, undefined"]);
-  const found = async (query: object) => (await api.call("timer.list", query)).map(({ timer }) => timer.id);
+  const found = async (query: object) => (await api.call("timer.list", query, null)).map(({ timer }) => timer.id);
   assert.equal(await found({ tenant: "" }), ["a", "b", "c"]);
   assert.equal(await found({ task: "print" }), ["b", "b"]);
   assert.equal(await found({ prefix: "a" }), ["a", "a"]);
@@ -119,17 +119,17 @@ test("trigger() deduplicates concurrent and repeated calls with the same request
   await rig.settle(schedule(api, "a", { ...mail, overlap: "allow" }));
   const both = await rig.settle(
     Promise.all([
-      api.call("timer.trigger", { id: "a", payload: 1, requestId: "r" }),
-      api.call("timer.trigger", { id: "a", payload: 1, requestId: "r" }),
+      api.call("timer.trigger", { id: "a", payload: 1, requestId: "r" }, null),
+      api.call("timer.trigger", { id: "a", payload: 1, requestId: "r" }, null),
     ]),
   );
   assert.equal(both[0], both[1]);
-  assert.equal(await rig.settle(api.call("timer.trigger", { id: "a", payload: 1, requestId: "r" })), both[0]);
+  assert.equal(await rig.settle(api.call("timer.trigger", { id: "a", payload: 1, requestId: "r" }, null)), both[0]);
   assert.is.not(
-    (await rig.settle(api.call("timer.trigger", { id: "a", payload: 1, requestId: "s" }))).runId,
+    (await rig.settle(api.call("timer.trigger", { id: "a", payload: 1, requestId: "s" }, null))).runId,
     both[0]?.runId,
   );
-  const items = await api.call("run.list", {});
+  const items = await api.call("run.list", {}, null);
   assert.equal(
     items.map(({ state, task }) => [state, task]),
     [
@@ -137,10 +137,14 @@ test("trigger() deduplicates concurrent and repeated calls with the same request
       ["waiting", "mail"],
     ],
   );
-  await assertRejects(api.call("timer.trigger", { id: "a", payload: 1, requestId: "" }), "KRON_OPTION_INVALID");
+  await assertRejects(api.call("timer.trigger", { id: "a", payload: 1, requestId: "" }, null), "KRON_OPTION_INVALID");
   await rig.settle(schedule(api, "b", mail));
-  const other = await rig.settle(api.call("timer.trigger", { id: "b", payload: 1, requestId: "r" }));
-  assert.is((await api.call("run.status", { runId: other.runId }))?.timerId, "b", "request IDs are scoped to a timer");
+  const other = await rig.settle(api.call("timer.trigger", { id: "b", payload: 1, requestId: "r" }, null));
+  assert.is(
+    (await api.call("run.status", { runId: other.runId }, null))?.timerId,
+    "b",
+    "request IDs are scoped to a timer",
+  );
 });
 
 test("run.retry starts a retrying run's next attempt immediately", async () => {
@@ -150,14 +154,14 @@ test("run.retry starts a retrying run's next attempt immediately", async () => {
   const [first] = await rig.settle(api.claim({ ...claim, waitMs: 0 }));
   assert.ok(first !== undefined);
   const own = { runId: first.runId, tenant: undefined };
-  await assertRejects(api.call("run.retry", own), "KRON_TIMER_STATE");
+  await assertRejects(api.call("run.retry", own, null), "KRON_TIMER_STATE");
   const error = { name: "Error", message: "boom" };
   await rig.settle(api.report("w", undefined, [{ ...first, outcome: "failed", error }]));
   const next = api.claim({ ...claim, waitMs: 60_000 });
   const response = { timerId: "a", runId: first.runId, state: "waiting", isNewRun: false };
-  assert.equal(await rig.settle(api.call("run.retry", { ...own, requestId: "r" })), response);
+  assert.equal(await rig.settle(api.call("run.retry", { ...own, requestId: "r" }, null)), response);
   assert.is((await rig.settle(next))[0]?.attempt, 2);
-  assert.equal(await api.call("run.retry", { ...own, requestId: "r" }), response);
+  assert.equal(await api.call("run.retry", { ...own, requestId: "r" }, null), response);
 });
 
 test("Kron for Python's history format includes each attempt's fencing token", async () => {
@@ -174,7 +178,7 @@ test("Kron for Python's history format includes each attempt's fencing token", a
   }
   const timer = await timerOf(api, "a");
   assert.ok(timer !== undefined);
-  const recorded = historyEvents(timer, await api.call("timer.history", { id: "a" }), []);
+  const recorded = historyEvents(timer, await api.call("timer.history", { id: "a" }, null), []);
   const tokensOfType = (type: string) =>
     recorded.filter((event) => event.type === type).map((event) => event.fencingToken);
   assert.equal([tokensOfType("RUN_CLAIMED"), tokensOfType("RUN_FAILED")], [tokens, tokens.slice(0, 2)]);
@@ -205,7 +209,7 @@ test.slow("events() filters by query and tells slow or late subscribers how many
   const unknownCursor = api.events({ since: "0000-5" }, () => undefined);
   assert.equal([unknownCursor.take().lostCount, unknownCursor.take().lostCount], [1, 0]);
   for (let n = 0; n < 5_000; n++)
-    void api.call("timer.pause", { id: "a" }).then(() => api.call("timer.resume", { id: "a" }));
+    void api.call("timer.pause", { id: "a" }, null).then(() => api.call("timer.resume", { id: "a" }, null));
   await rig.clock.settle();
   for (let n = 0; n < 9_000; n++)
     rig.engine.logWriter.propose([n % 2 === 0 ? 12 : 13, rig.engine.state.timers.reference(0)]);
@@ -220,8 +224,8 @@ test.slow("events() filters by query and tells slow or late subscribers how many
 test("events() doesn't tell a tenant who paused a shared queue", async () => {
   const { api, rig } = open();
   const feeds = [{}, { tenant: "acme" }].map((query) => api.events(query, () => undefined));
-  await rig.settle(api.call("queue.pause", { queue: "mail", isDeclared: true, by: "root" }));
-  await rig.settle(api.call("queue.pause", { queue: "mail", isDeclared: true, tenant: "acme", by: "ada" }));
+  await rig.settle(api.call("queue.pause", { queue: "mail", isDeclared: true, by: "root" }, null));
+  await rig.settle(api.call("queue.pause", { queue: "mail", isDeclared: true, tenant: "acme", by: "ada" }, null));
   assert.equal(
     feeds.map((feed) => feed.take().events.map(({ by }) => by)),
     [
@@ -237,8 +241,8 @@ test("events() doesn't show a tenant the runs and groups of jobs without a tenan
   const types = ["RUN_DUE", "QUEUE_PAUSED"] as const;
   const feeds = [{ types }, { types, tenant: "acme" }].map((query) => api.events(query, () => undefined));
   await rig.settle(schedule(api, "a", mail));
-  await rig.settle(api.call("timer.trigger", { id: "a" }));
-  await rig.settle(api.call("queue.pause", { queue: "mail", isDeclared: true, group: "globex" }));
+  await rig.settle(api.call("timer.trigger", { id: "a" }, null));
+  await rig.settle(api.call("queue.pause", { queue: "mail", isDeclared: true, group: "globex" }, null));
   assert.equal(
     feeds.map((feed) =>
       feed
@@ -312,14 +316,14 @@ test.slow("events() replays missed events after reconnecting to another process,
   const [seen] = reader.take().events;
   first.close();
 
-  await rig.settle(first.call("timer.pause", { id: "a" }));
+  await rig.settle(first.call("timer.pause", { id: "a" }, null));
   await rig.settle(schedule(first, "acme␟b", mail));
   const second = openApi(runtime, { replay });
   const notified: string[] = [];
   const open = (query: EventsQuery) => second.events(query, () => notified.push(JSON.stringify(query)));
   const readers = [{ since: position }, { since: seen?.id }, { since: position, tenant: "acme" }].map(open);
   assert.equal(readers[0]?.take(), { events: [], lostCount: 0, isExact: true });
-  await rig.settle(second.call("timer.resume", { id: "a" }));
+  await rig.settle(second.call("timer.resume", { id: "a" }, null));
   await rig.clock.settle();
   assert.is(replayCount, 1, "simultaneous reconnects share one replay");
   assert.is(notified.length, 3);
@@ -384,7 +388,7 @@ test("metrics() and status() count past and current runs", async () => {
   assert.equal([events.RUN_CLAIMED, events.RUN_SUCCEEDED, workersAlive], [1, 1, 1]);
   assert.equal([latenessSeconds.sum, attemptSeconds.sum], [2, 3]);
   assert.equal([api.status().state, api.status().timers, api.status().workers], ["ready", 1, 1]);
-  const items = await api.call("timer.history", { id: "a" });
+  const items = await api.call("timer.history", { id: "a" }, null);
   assert.equal(
     items.map(({ outcome, workerId, fencingToken }) => [outcome, workerId, fencingToken]),
     [["SUCCEEDED", "w", claim.fencingToken]],
@@ -392,7 +396,7 @@ test("metrics() and status() count past and current runs", async () => {
   await rig.clock.advance("12s");
   const [last] = await rig.settle(api.claim({ workerId: "w", tasks: ["mail"], max: 1, waitMs: 0, signal }));
   assert.ok(last !== undefined);
-  await rig.settle(api.call("timer.cancel", { id: "a" }));
+  await rig.settle(api.call("timer.cancel", { id: "a" }, null));
   await rig.settle(
     api.report("w", undefined, [{ ...last, outcome: "failed", error: { name: "Error", message: "no" } }]),
   );
@@ -405,8 +409,8 @@ test("rejects a time filter that is neither a string nor a number", async () => 
   const { api, rig } = open();
   await rig.settle(schedule(api, "a", mail));
   for (const since of [{ toString: 1, valueOf: 1 }, [], true] as never[]) {
-    await assertRejects(api.call("timer.list", { since }), "KRON_OPTION_INVALID");
-    await assertRejects(api.call("timer.history", { id: "a", since }), "KRON_OPTION_INVALID");
+    await assertRejects(api.call("timer.list", { since }, null), "KRON_OPTION_INVALID");
+    await assertRejects(api.call("timer.history", { id: "a", since }, null), "KRON_OPTION_INVALID");
   }
 });
 

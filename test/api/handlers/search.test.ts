@@ -258,7 +258,7 @@ test.slow("scans read only the payloads that they match or return", async () => 
   const get = mock.method(shop.rig.engine.state.timers.payloads, "get");
   const countReads = async (name: HandlerName, input: object): Promise<number> => {
     get.mock.resetCalls();
-    await executeOperation(shop.runtime, name, input);
+    await executeOperation(shop.runtime, name, input, null);
     return get.mock.callCount();
   };
 

@@ -16,8 +16,8 @@ function open() {
   const api = openApi(runtime);
   /** Resolves with "ok", or with the error code. */
   const settle = (call: Promise<unknown>) => rig.settle(call.then(() => "ok", codeOf));
-  const schedule = (options: Record<string, unknown>) => api.call("timer.schedule", { id, options });
-  const trigger = (payload?: string) => api.call("timer.trigger", { id, payload, targets: ["task"] });
+  const schedule = (options: Record<string, unknown>) => api.call("timer.schedule", { id, options }, null);
+  const trigger = (payload?: string) => api.call("timer.trigger", { id, payload, targets: ["task"] }, null);
   const commandPayloads = () => rig.targets.attempts.map(({ spec }) => spec.payload);
   return { rig, api, settle, schedule, trigger, commandPayloads };
 }
@@ -28,7 +28,7 @@ test("a task timer can't become a command while a run has its own payload", asyn
   const { runId } = await rig.settle(trigger("injected"));
   const code = await settle(schedule(command));
   assert.equal([code, commandPayloads()], ["KRON_TIMER_STATE", []]);
-  await rig.settle(api.call("run.cancel", { runId }));
+  await rig.settle(api.call("run.cancel", { runId }, null));
   await rig.settle(trigger());
   assert.is(await settle(schedule(command)), "ok");
   assert.equal(commandPayloads(), [undefined]);
@@ -56,9 +56,9 @@ test("a task's dead run can't be retried as a command, even during the change", 
   rig.task("failing", () => Promise.reject(new Error("Failed")));
   await rig.settle(schedule({ every: "1h", task: "failing", retry: false }));
   await rig.settle(trigger("injected"));
-  const code = await settle(Promise.all([schedule(command), api.call("timer.retry", { id })]));
+  const code = await settle(Promise.all([schedule(command), api.call("timer.retry", { id }, null)]));
   assert.equal([code, commandPayloads()], ["KRON_TIMER_STATE", []]);
-  const { items } = await rig.settle(api.call("timer.change", { action: "retry", ids: [id] }));
+  const { items } = await rig.settle(api.call("timer.change", { action: "retry", ids: [id] }, null));
   assert.equal([items[0]?.code, commandPayloads()], ["KRON_TIMER_STATE", []]);
 });
 

@@ -40,7 +40,7 @@ class Shop {
   start<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
     const { engine, commands, runHistory: history } = this.rig;
     const events = new EventHub({ has: () => false, emit: () => undefined });
-    return executeOperation({ engine, commands, history, events }, name, input);
+    return executeOperation({ engine, commands, history, events }, name, input, null);
   }
 
   async call<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {

@@ -12,7 +12,7 @@ test("enqueues, triggers, and bulk changes share the limit on waiters", async ()
   const { engine, commands, runHistory: history } = rig;
   const { admission } = engine;
   const context = { engine, commands, history, events: new EventHub({ has: () => false, emit: () => undefined }) };
-  const enqueue = () => executeOperation(context, "job.enqueue", { jobs: [{ task: "mail", id: "a" }] });
+  const enqueue = () => executeOperation(context, "job.enqueue", { jobs: [{ task: "mail", id: "a" }] }, null);
   let unlock: () => void = () => undefined;
   void admission.run({ keys: ["a"] }, () => new Promise<void>((resolve) => (unlock = resolve)));
   for (let left = 100_000; left > 0; left -= 1) void admission.run({ keys: ["a"] }, async () => undefined);

@@ -17,13 +17,13 @@ function contextOf({ engine, commands, runHistory }: EngineRig): QueryContext {
 }
 
 const pause = (rig: EngineRig, input: InputOf<"all.pause"> = {}) =>
-  rig.settle(executeOperation(contextOf(rig), "all.pause", input));
+  rig.settle(executeOperation(contextOf(rig), "all.pause", input, null));
 const resume = (rig: EngineRig, input: InputOf<"all.resume"> = {}) =>
-  rig.settle(executeOperation(contextOf(rig), "all.resume", input));
+  rig.settle(executeOperation(contextOf(rig), "all.resume", input, null));
 
 function enqueue(rig: EngineRig, tenant: string | undefined, ...ids: string[]): Promise<unknown> {
   const jobs = ids.map((id) => ({ id, task: "mail" }));
-  return rig.settle(executeOperation(contextOf(rig), "job.enqueue", { jobs, tenant }));
+  return rig.settle(executeOperation(contextOf(rig), "job.enqueue", { jobs, tenant }, null));
 }
 
 test("no attempt starts during a pause, and waiting work starts when it ends", async () => {
@@ -41,7 +41,7 @@ test("no attempt starts during a pause, and waiting work starts when it ends", a
   await rig.clock.advance("20s");
   await enqueue(rig, undefined, "new");
   is((await rig.settle(rig.commands.trigger("manual", undefined))).state, "waiting");
-  is((await rig.settle(executeOperation(contextOf(rig), "timer.retry", { id: "fails" }))).state, "waiting");
+  is((await rig.settle(executeOperation(contextOf(rig), "timer.retry", { id: "fails" }, null))).state, "waiting");
   await rig.clock.advance("39s");
   equal([rig.historySummary("long"), mail.startedAt, manual.startedAt, attempts], [["SUCCEEDED @0"], [0], [], [1]]);
   const { state, delayedBy } = rig.view("new");
@@ -147,7 +147,7 @@ test("a tenant's pause affects only its own timers, and outlasts a global pause"
   is(rig.view(scopeToTenant("globex", { id: "two" }).id).delayedBy, "everything is paused until resumed");
   const ignored = await resume(rig, { tenant: "globex" });
   equal([ignored.changed, ignored.pause?.tenant, ran], [false, null, []]);
-  const seen = await executeOperation(contextOf(rig), "pause.list", { tenant: "acme" });
+  const seen = await executeOperation(contextOf(rig), "pause.list", { tenant: "acme" }, null);
   equal(
     seen.map(({ tenant }) => tenant),
     ["acme", null],
@@ -163,7 +163,7 @@ test("a start proposed just after a pause is rejected, and happens once the paus
   const work = new Work(rig, 0);
   await rig.add("t", { after: "1s" }, work.run);
   rig.log.isHeld = true;
-  const paused = executeOperation(contextOf(rig), "all.pause", { for: "1m" });
+  const paused = executeOperation(contextOf(rig), "all.pause", { for: "1m" }, null);
   await rig.clock.advance("2s");
   rig.log.isHeld = false;
   rig.log.commit();

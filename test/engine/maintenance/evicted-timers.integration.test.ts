@@ -33,7 +33,7 @@ class Shop {
   call<Name extends HandlerName>(name: Name, input: InputOf<Name>): Promise<ResponseOf<Name>> {
     const { engine, commands, runHistory: history } = this.rig;
     const events = new EventHub({ has: () => false, emit: () => undefined });
-    return this.rig.settle(executeOperation({ engine, commands, history, events }, name, input));
+    return this.rig.settle(executeOperation({ engine, commands, history, events }, name, input, null));
   }
 
   async enqueue(task: string, id: string, options: object = {}, tenant?: string): Promise<string | undefined> {

@@ -208,7 +208,7 @@ test("rejects a body that arrives after its token was revoked or restricted", as
     await clock.advance(1);
     const [response] = await once(sent.end(JSON.stringify({ every: "1h", command: ["true"] })), "response");
     assert.is(response.resume().statusCode, status);
-    assert.is(await rig.api.call("timer.get", { id: "late", orNull: true }), null);
+    assert.is(await rig.api.call("timer.get", { id: "late", orNull: true }, null), null);
     assert.is(server.audited.at(-1)?.outcome, status === 401 ? "unauthorized" : "forbidden");
     await server.close();
   }

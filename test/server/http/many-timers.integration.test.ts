@@ -125,7 +125,7 @@ test("paginates with Link headers, and doesn't chunk a long list for a client th
   const nameOf = (index: number): string => `t${String(index).padStart(5, "0")}`;
   const options = { task: "work", every: "1h" };
   const keys = Array.from({ length: total }, (_, index) => `many␟${nameOf(index)}`);
-  await Promise.all(keys.map((id) => rig.api.call("timer.schedule", { id, options })));
+  await Promise.all(keys.map((id) => rig.api.call("timer.schedule", { id, options }, null)));
   const seen: string[] = [];
   let path: string | undefined = "/v1/timers?limit=500";
   while (path !== undefined) {
@@ -141,7 +141,7 @@ test("paginates with Link headers, and doesn't chunk a long list for a client th
 });
 
 test("since accepts the same time expressions as search", async () => {
-  await rig.api.call("timer.schedule", { id: "words␟t", options: { task: "work", every: "1h" } });
+  await rig.api.call("timer.schedule", { id: "words␟t", options: { task: "work", every: "1h" } }, null);
   const get = (path: string) => rig.send("GET", `/v1/timers${path}`, { token: "reader@words" });
   const paths = ["?since=yesterday", "?since=2h", "?since=2100-01-01", "?since=2000-01-01T00:00:00Z"];
   const responses = await Promise.all([...paths, "/t/occurrences?since=2h&before=today"].map(get));
@@ -156,9 +156,13 @@ test("lists omit large payloads unless requested, and then cap the page size", a
   const payload = "x".repeat(200 * 1024);
   const keys = Array.from({ length: 12 }, (_, index) => `long␟t${index}`);
   await Promise.all(
-    keys.map((id) => rig.api.call("timer.schedule", { id, options: { task: "work", every: "1h", payload } })),
+    keys.map((id) => rig.api.call("timer.schedule", { id, options: { task: "work", every: "1h", payload } }, null)),
   );
-  await rig.api.call("timer.schedule", { id: "long␟short", options: { task: "work", every: "1h", payload: "y" } });
+  await rig.api.call(
+    "timer.schedule",
+    { id: "long␟short", options: { task: "work", every: "1h", payload: "y" } },
+    null,
+  );
   interface Listed {
     readonly payload?: unknown;
     readonly payload_omitted?: true;
