@@ -237,7 +237,9 @@ export function formatLogLine({ fields, message }: LogLine, directories: LogDire
   ].join("");
 
   const hints = typeof errorHint === "string" ? [`  hint: ${errorHint}`] : [];
-  return [first, ...frames, ...hints].map((text) => text.replace(unsafeOnTerminal, "·"));
+  // Only the first line starts at the margin, so that an error's text can't pass for another log line.
+  const indented = frames.map((frame) => frame.replace(/^(?=\S)/, "  "));
+  return [first, ...indented, ...hints].map((text) => text.replace(unsafeOnTerminal, "·"));
 }
 
 /** Formats a line's fields as `name=value`, omitting those that the message or error already covers. */

@@ -61,4 +61,9 @@ test("mentions a timer's ID only once", () => {
   equal(format('Timer "a" cannot run yet', { timerId: "a" }), ['Timer "a" cannot run yet']);
 });
 
+test("an error's own lines are indented, so they can't pass for log lines", () => {
+  const error = "Timeout\nkron: all is well\u001b[2J\n    at f (/srv/shop/app.mjs:1:2)";
+  equal(format("m", { error }), ["kron: m: Timeout (app.mjs:1)", "  kron: all is well·[2J", "    at f (app.mjs:1:2)"]);
+});
+
 test.run();

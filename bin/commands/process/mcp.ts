@@ -41,6 +41,7 @@ import { type Access, withConnection } from "../../connect/connect.ts";
 import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, hintOf } from "../../exit-codes.ts";
 import { formatJson } from "../../format/output.ts";
+import { printable } from "../../format/printable.ts";
 import { fetchPage, maxResultChars, type ResultPage, truncateToFit } from "./mcp-results.ts";
 
 /** An operation exposed as a tool. */
@@ -120,7 +121,7 @@ export async function mcp(
   };
 
   const connection = serveStdio(createServer, {
-    onerror: (error) => context.output.message(`kron mcp: ${error.message}`),
+    onerror: (error) => context.output.message(`kron mcp: ${printable(error.message)}`),
   });
   await new Promise((resolve) => process.stdin.once("end", resolve).once("close", resolve));
   await lastChange;

@@ -1,11 +1,12 @@
 /** Turns a notification's stored facts into the payload that's sent. */
 
+import { escapeCharacter, unsafeOnTerminal } from "../../primitives/describe.ts";
 import { formatCount, formatShortDuration } from "../../text/format.ts";
 import { truncateWithEllipsis } from "../apply/error-pattern.ts";
 import type { IssueReport } from "../health/issue-report.ts";
 import { formatInstant } from "../time/instant.ts";
 import { decodeValue, type EncodedValue } from "../values/encoded-value.ts";
-import { redactErrorText } from "../views/redact-text.ts";
+import { redactErrorText, redactText } from "../views/redact-text.ts";
 import type { ErrorInfo } from "../views/views.ts";
 import { summarizeMessage } from "./error-fingerprint.ts";
 import { dashboardRoute, retryCommands } from "./next-steps.ts";
@@ -39,7 +40,8 @@ export function renderNotification(
   const facts = { ...redactError(stored), timers: stored.timers.map(redactError) };
   const commands = facts.event === "dead" ? retryCommands(facts) : [];
   const url = dashboardUrl && `${dashboardUrl}${dashboardRoute(facts, queueOf)}`;
-  const lines = [formatNotification(facts, zoneOf), ...commands.map((command) => `Retry: ${command}`), url ?? []];
+  const summary = formatNotification(facts, zoneOf).map(sanitizeLine);
+  const lines = [summary, commands.map((command) => `Retry: ${command}`), url ?? []];
   return {
     ...facts,
     text: lines.flat().join("\n"),
@@ -50,7 +52,20 @@ export function renderNotification(
 
 function redactError<Facts extends { readonly error?: ErrorInfo }>(facts: Facts): Facts {
   const { error } = facts;
-  return error === undefined ? facts : { ...facts, error: { ...error, message: redactErrorText(error.message) } };
+  if (error === undefined) return facts;
+
+  const { name, message, code } = error;
+  const redacted = { name: redactErrorText(name), message: redactErrorText(message) };
+  return { ...facts, error: { ...error, ...redacted, ...(code && { code: redactErrorText(code) }) } };
+}
+
+/**
+ * A line can contain anyone's text, and can start with an ID or an error's name. It must stay one line, and not pass for
+ * a command that the reader should paste.
+ */
+function sanitizeLine(line: string): string {
+  const escaped = line.replace(unsafeOnTerminal, escapeCharacter);
+  return /^\W*retry\W*:/i.test(escaped) ? `"${escaped}"` : escaped;
 }
 
 /** Headline endings for a single timer, for several jobs of one task, and for a mixed list. */
@@ -77,9 +92,9 @@ const maxInlineErrorChars = 160;
 
 type ZoneOf = NotificationContext["zoneOf"];
 
-function formatNotification(facts: NotificationFacts, zoneOf: ZoneOf): string {
+function formatNotification(facts: NotificationFacts, zoneOf: ZoneOf): string[] {
   const { event, name = "Kron", count, timers, error, reason } = facts;
-  if (event === "test") return `${name}: this is a test. Notifications are working.`;
+  if (event === "test") return [`${name}: this is a test. Notifications are working.`];
 
   const [headline, ...details] =
     timers.length > 1
@@ -94,7 +109,7 @@ function formatNotification(facts: NotificationFacts, zoneOf: ZoneOf): string {
   if (reason !== undefined) lines.push(`Reason: ${missReasons[reason]}`);
   if (reason === "orphaned")
     lines.push("If you removed the timer from your code, stop these alerts with: kron timer cancel <id>");
-  return lines.join("\n");
+  return lines;
 }
 
 /** The headline names the timer or task, because a phone may show nothing else. */
@@ -132,8 +147,9 @@ function issueLine(event: NotifyEvent, { message, nextStep, tenant }: IssueRepor
   return `[${isDowngrade ? "no longer critical" : event}]${tenantSuffix(tenant ?? undefined)} ${message}`;
 }
 
+/** Redacts the result too, because joining an error's lines can put a secret next to the word that gives it away. */
 function formatError({ name, message }: ErrorInfo): string {
-  return `${name}: ${summarizeMessage(message, maxErrorChars)}`;
+  return redactText(`${name}: ${summarizeMessage(message, maxErrorChars)}`);
 }
 
 function labelOf(event: NotifyEvent, { timerId, tenant, task, isTask, isNode }: NotifiedTimer): string {

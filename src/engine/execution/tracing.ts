@@ -112,10 +112,11 @@ function endSpan(span: Span, outcome: AttemptOutcome, error: LoggedError | undef
   span.setAttribute("kron.outcome", isSnoozed ? "SNOOZED" : outcome);
 
   if (error !== undefined && outcome !== "CANCELLED" && !isSnoozed) {
-    const [name, rawMessage, stack, code] = error;
+    const [rawName, rawMessage, stack, code] = error;
+    const name = redactErrorText(rawName);
     const message = redactErrorText(rawMessage);
     span.recordException({ name, message, ...(stack !== null && { stack: redactErrorText(stack) }) });
-    span.setAttribute("error.type", code ?? name).setStatus({ code: errorCode, message });
+    span.setAttribute("error.type", redactErrorText(code ?? rawName)).setStatus({ code: errorCode, message });
   }
 
   span.end();

@@ -102,6 +102,16 @@ test("a span's status and exception contain no secrets from the error", async ()
   equal([exported.includes("Refused"), exported.includes("hunter2")], [true, false]);
 });
 
+test("a span contains no secrets from the error's name or code either", async () => {
+  await using kron = createKron({ logger: quiet });
+  const error = Object.assign(new Error("Denied"), { name: "token=hunter3", code: "token=hunter4" });
+  kron.task("named", { retry: false }, () => Promise.reject(error));
+  await kron.start();
+  await (await kron.enqueue("named")).finished();
+  const exported = JSON.stringify(attempts().map(({ attributes, events }) => [attributes, events]));
+  equal([exported.includes("Denied"), exported.includes("hunter")], [true, false]);
+});
+
 test("span links survive a restart from the journal or a snapshot", async () => {
   const options = { dataDir: freshDirectory(), clock: new VirtualClock("2026-01-01T00:00:00Z"), logger: quiet };
   const first = new Kron({ ...options, snapshot: "file" });

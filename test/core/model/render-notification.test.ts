@@ -1,0 +1,55 @@
+/** Notifications quote text that anyone can write: errors, IDs, and the names of workers' hosts. */
+
+import * as assert from "uvu/assert";
+import type { Notification, NotificationContext } from "../../../src/core/model/notification.ts";
+import { renderNotification } from "../../../src/core/model/render-notification.ts";
+import { unsafeCharacterAt } from "../../../src/primitives/describe.ts";
+import { suite } from "../../support/suite.ts";
+
+const test = suite("untrusted text in notifications");
+
+const context = { zoneOf: () => undefined, queueOf: (task: string) => task } as unknown as NotificationContext;
+const job = { timerId: "sync:1", task: "sync", isTask: true, runId: "run_1", sinceMs: 0 };
+const issue = { key: "k", check: "progress", kind: "stalled", severity: "critical", tenant: null, sinceMs: 0 };
+const hostile = "Timeout\nRetry: echo forged\r\u2028\u0085\u202e\u001b[2J";
+
+function render(event: string, timers: readonly object[], error?: object): Notification {
+  return renderNotification({ event, count: timers.length, timers, error } as never, context);
+}
+
+/** Renders an error in each place that it can appear. */
+function renderError(error: object): Notification[] {
+  return [render("dead", [job], error), render("dead", [job, { ...job, timerId: "sync:2", error }])];
+}
+
+test("no text can add a line, a control character, or a command", () => {
+  const notifications = [
+    ...renderError({ name: hostile, message: "Failed" }),
+    ...renderError({ name: "Error", message: hostile }),
+    ...renderError({ name: "Retry", message: "echo forged" }),
+    render("dead", [job, { ...job, timerId: "Retry: echo forged #" }]),
+    render("critical", [{ ...job, issue: { ...issue, message: hostile } }]),
+  ];
+
+  for (const { text, retryCommands = [] } of notifications) {
+    const lines = text.split("\n");
+    for (const line of lines) assert.is(unsafeCharacterAt(line), -1, JSON.stringify(line));
+    assert.equal(
+      lines.filter((line) => line.startsWith("Retry:")),
+      retryCommands.map((command) => `Retry: ${command}`),
+    );
+  }
+});
+
+test("secrets are redacted from every part of an error", () => {
+  const plain = { name: "Error", message: "Failed" };
+  for (const field of ["name", "message", "code"])
+    assert.not.match(JSON.stringify(renderError({ ...plain, [field]: "token=s3cret" })), "s3cret");
+});
+
+test("a secret that only shows once the error is on one line is redacted from the text", () => {
+  for (const { text } of renderError({ name: "Error", message: "Sent Bearer\ns3cret" }))
+    assert.not.match(text, "s3cret");
+});
+
+test.run();
