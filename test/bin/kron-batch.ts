@@ -99,7 +99,7 @@ export class KronBatch {
     const { KRON_HOME: _home, KRON_STORE: _store, FORCE_COLOR: _force, NO_COLOR: _no, ...env } = process.env;
     const requests = this.#open("requests");
     const responses = this.#open("responses");
-    const files = ["stdout", "stderr"].map((name) => openSync(this.#path(name), "a"));
+    const files = ["stdout", "stderr"].map((name) => openSync(this.#path(name), "a", 0o600));
     const child = spawn(process.execPath, [repositoryPath("dist/test/bin/kron-batch-child.js")], {
       env: { ...env, TZ: "UTC" },
       stdio: ["ignore", ...files, requests.reader, responses.writer],

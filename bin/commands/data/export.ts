@@ -8,6 +8,7 @@ import { reportDamage } from "../../connect/notes.ts";
 import { type CommandContext, jsonVersion, type Options } from "../../context.ts";
 import type { ExitCodeValue } from "../../exit-codes.ts";
 import { truncateText } from "../../format/printable.ts";
+import { warnIfOutputIsShared } from "../../format/secret-output.ts";
 import { reportPrunedHistory } from "../../format/times.ts";
 
 const maxListedIds = 20;
@@ -17,6 +18,7 @@ export async function exportLines(
   context: CommandContext,
   { history: hasHistory = false, secrets = false }: Options<never, "history" | "secrets">,
 ): Promise<ExitCodeValue> {
+  if (secrets) warnIfOutputIsShared(context.output);
   return withStorage(context, async (storage) => printExport(context, await storage.read(), hasHistory, secrets));
 }
 

@@ -29,6 +29,7 @@ import { type CommandContext, jsonVersion, type Options, parseCountOption } from
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
+import { warnIfOutputIsShared } from "../../format/secret-output.ts";
 import { type LabeledValue, printLabeled } from "../../format/table.ts";
 
 /** Verifies every journal frame and snapshot value, and checks that no acknowledged entry is missing. */
@@ -79,6 +80,9 @@ export async function journalDump(
   const to = parseCountOption(options.to, "--to", { fallback: unlimited, min: 1, max: unlimited });
   const limit = parseCountOption(options.limit, "--limit", { fallback: unlimited, min: 0, max: unlimited });
   let next = parseCountOption(options.from, "--from", { fallback: 1, min: 1, max: unlimited });
+
+  // Definitions are printed as they're stored, with their secrets.
+  warnIfOutputIsShared(output);
 
   let count = 0;
   const visit: EntryVisitor = (index, term, entry, location) => {

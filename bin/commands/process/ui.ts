@@ -13,6 +13,7 @@ import { listenOnLoopback } from "../../../src/ui/on-loopback.ts";
 import { type CommandContext, type Options, parseCountOption } from "../../context.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";
 import { printable } from "../../format/printable.ts";
+import { warnIfOutputIsShared } from "../../format/secret-output.ts";
 import { createDashboardSource } from "./ui-source.ts";
 
 /** Serves the dashboard until SIGINT or SIGTERM. The data directory doesn't have to exist yet. */
@@ -50,6 +51,7 @@ export async function ui(context: CommandContext, options: Options<"port", "allo
     });
 
     const stopped = new Promise((resolve) => process.once("SIGINT", resolve).once("SIGTERM", resolve));
+    warnIfOutputIsShared(output);
     printLink(server.link, "Dashboard");
     const readOnlyNote = canChange ? "" : " Read-only. Use --allow-changes to enable actions.";
     output.message(`Each link works once.${readOnlyNote} Press Ctrl-C to stop.`);

@@ -3,7 +3,7 @@
  * them.
  */
 
-import { existsSync, fchmodSync, fstatSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { checkDirectory } from "../../../src/admin/presence.ts";
 import type { Caller } from "../../../src/api/contract/operations.ts";
@@ -22,6 +22,7 @@ import type { CommandContext, Options } from "../../context.ts";
 import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { printList, printResult } from "../../format/print-result.ts";
 import { printable } from "../../format/printable.ts";
+import { makeOutputPrivate, warnIfOutputIsShared } from "../../format/secret-output.ts";
 import type { Cell, Column } from "../../format/table.ts";
 import { type DisplayZone, displayZone, formatLocalTime } from "../../format/times.ts";
 
@@ -51,6 +52,7 @@ export async function tokenCreate(context: CommandContext, name: string, options
     client.call("token.create", { token: logged, keepOldMs }),
   );
 
+  warnIfOutputIsShared(output);
   printResult(context, { name, role: token.role, tenant: token.tenant, token: secret }, () => {
     output.line(secret);
     output.message("kron: save this token now; it won't be shown again");
@@ -60,17 +62,6 @@ export async function tokenCreate(context: CommandContext, name: string, options
       );
     }
   });
-}
-
-/** A file that the shell creates for `>` is usually world-readable. */
-function makeOutputPrivate(): void {
-  const stdout = 1;
-  try {
-    const stats = fstatSync(stdout);
-    if (stats.isFile() && stats.size === 0) fchmodSync(stdout, 0o600);
-  } catch {
-    // The file belongs to another user, or standard output is closed.
-  }
 }
 
 /** Lists the tokens. */
