@@ -32,10 +32,17 @@ export class IssueTracker {
    * update.
    */
   update(facts: HealthFacts): void {
-    const { state, logWriter } = this.#engine;
-    const before = this.issues.open;
-    this.issues = updateTrackedIssues(facts, this.issues);
-    this.#log(changesBetween(before, this.issues.open, facts.nowMs));
+    const { state, logWriter, logger } = this.#engine;
+    const before = this.issues;
+    this.issues = updateTrackedIssues(facts, before);
+    this.#log(changesBetween(before.open, this.issues.open, facts.nowMs));
+
+    const { untrackedCount } = this.issues;
+    if (untrackedCount > 0 && before.untrackedCount === 0)
+      logger.error(
+        { untrackedCount },
+        "Too many health issues are open, so new ones won't send alerts. Run `kron health`",
+      );
 
     if (this.#proposedCount > 0 || !logWriter.isWritable) return;
     for (const record of changesBetween([...state.alerts.issues.values()], this.issues.open, facts.nowMs)) {

@@ -23,10 +23,12 @@ export interface TrackedIssues {
   readonly open: readonly IssueReport[];
   /** Newest first. */
   readonly resolved: readonly ResolvedIssue[];
+  /** How many issues didn't fit in `open`, and so send no alerts. */
+  readonly untrackedCount: number;
 }
 
 /** The initial state, before any assessment. */
-export const noTrackedIssues: TrackedIssues = { open: [], resolved: [] };
+export const noTrackedIssues: TrackedIssues = { open: [], resolved: [], untrackedCount: 0 };
 
 const maxListed = 100;
 /** How many timers get their own issue for each check and tenant. */
@@ -100,10 +102,14 @@ export function updateTrackedIssues(facts: HealthFacts, tracked: TrackedIssues):
   const cleared = new Set(tracked.open.filter((issue) => !found.has(issue.key) && canImprove(issue)));
   const open = new Map(tracked.open.flatMap((issue) => (cleared.has(issue) ? [] : [[issue.key, issue] as const])));
 
+  let untrackedCount = 0;
   for (const finding of [...omissions, ...causes]) {
     const before = open.get(finding.key);
     const isCritical = finding.severity === "critical";
-    if (before === undefined && open.size >= maxTracked * (isCritical ? 2 : 1)) continue;
+    if (before === undefined && open.size >= maxTracked * (isCritical ? 2 : 1)) {
+      untrackedCount += 1;
+      continue;
+    }
     if (before?.severity === "critical" && !isCritical && !canImprove(before)) continue;
     open.set(finding.key, reportOf(finding, Math.min(finding.sinceMs, before?.sinceMs ?? nowMs), nowMs));
   }
@@ -117,6 +123,7 @@ export function updateTrackedIssues(facts: HealthFacts, tracked: TrackedIssues):
     resolved: [...resolved, ...tracked.resolved]
       .filter(({ resolvedAtMs }) => nowMs - resolvedAtMs < dayMs)
       .slice(0, maxTracked),
+    untrackedCount,
   };
 }
 
