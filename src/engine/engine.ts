@@ -416,6 +416,7 @@ export class Engine implements LogWriterListener {
     const { state } = this;
     this.clockMonitor.onBecomeLeader(this.scheduler);
     this.healthSchedule.reset();
+    this.backPressure.taskQuota.reset();
     this.workerRegistry.start();
     this.apps.lead();
 

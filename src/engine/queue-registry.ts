@@ -14,6 +14,7 @@ import {
   DeclaredQueues,
   linkedLimits,
   maxQueues,
+  maxTenantNames,
   noLimits,
   placeTask,
   type Queue,
@@ -256,7 +257,9 @@ export class QueueRegistry {
     for (const [tenant, own] of processes) {
       const live = own.flatMap(({ queues }) => queues);
       if (live.length === 0 && !logged.has(tenant)) continue;
-      const retained = withoutSuperseded(this.#state.queues.declaredBy(tenant), own);
+      // A tenant can't remove a retired queue, so those don't count toward its quota, and have a limit of their own.
+      const maxRetained = tenant === null ? maxQueues : maxTenantNames;
+      const retained = withoutSuperseded(this.#state.queues.declaredBy(tenant), own).slice(0, maxRetained);
       merged.set(tenant, new DeclaredQueues([...retained, ...implicitQueues(own), ...live]));
     }
 
@@ -302,5 +305,5 @@ function withoutSuperseded(logged: DeclaredQueues | undefined, processes: readon
     if (remaining.length === 0) continue;
     retained.push(liveQueues.has(name) ? [name, remaining, ...noLimits] : [name, remaining, ...limits]);
   }
-  return retained.slice(0, maxQueues);
+  return retained;
 }

@@ -454,6 +454,13 @@ export const ERROR_CODES = {
   KRON_STORE_UNUSABLE:
     "the driver, the tables, or a privilege is missing, the schema has other tables, or the database may lose committed changes",
   /**
+   * - **When**: A job, a timer, a worker, or a change to a queue would give a tenant more than 200 distinct task and
+   *   queue names. A batch of jobs is rejected as a whole.
+   * - **What to do**: Put what varies in the payload or the `group`, not the name. To free a name, cancel or dismiss its
+   *   jobs and timers, stop its workers, and remove its queue's pause and overrides.
+   */
+  KRON_TASKS_FULL: "the tenant has too many task names",
+  /**
    * - **When**: `schedule()` or `enqueue()` would exceed the limit on timers and jobs.
    * - **What to do**: Cancel the timers you no longer need. A single timer that you `trigger()` with different payloads
    *   can often replace many.

@@ -69,7 +69,7 @@ export async function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta,
 
   restoreAuxiliaryState(state, meta, backend.get(auxiliaryStateKey));
   for (const run of runs.sort((a, b) => a.id - b.id)) addRun(state, run);
-  restoreDefinitionRefCounts(state);
+  restoreReferenceCounts(state);
   loadTombstones(backend, state.tombstones);
   applyMeta(state, meta);
 }
@@ -106,12 +106,13 @@ async function loadPayloads(
   if (count < timerIndexes.length) throw incompleteSnapshotError(`the payload for timer index ${timerIndexes[count]}`);
 }
 
-function restoreDefinitionRefCounts(state: State): void {
+function restoreReferenceCounts(state: State): void {
   const { timers, definitions } = state;
   for (let timerIndex = 0; timerIndex < timers.indexCount; timerIndex++) {
     if (!timers.has(timerIndex)) continue;
     if (!definitions.restoreReference(timers.definition.get(timerIndex)))
       throw incompleteSnapshotError(`the definition for timer index ${timerIndex}`);
+    state.recountTasks(timerIndex);
   }
 }
 

@@ -662,6 +662,16 @@ test("a row that's too complex to parse is rejected, but the most complex payloa
   await kron.shutdown();
 });
 
+test("a row over its tenant's task quota is rejected, and doesn't block other rows", async () => {
+  const schema = newSchema();
+  const { kron, payloads } = await start({ outbox: { url: server.url, schema } });
+  const rows = Array.from({ length: 201 }, (_, at) => ({ task: `stray-${at}`, tenant: "acme" }));
+  const errors = await insertAndGetErrors(pool, schema, [...rows, { task: "note", payload: 1 }]);
+  match(errors.join("\n"), /^.*too many task and queue names.*$/);
+  await until(() => payloads.length === 1, "the valid job");
+  await kron.shutdown();
+});
+
 test("a row can't take a reserved ID, and gets a valid one whatever its task is called", async () => {
   const schema = newSchema();
   const { kron } = await start({ outbox: { url: server.url, schema } });

@@ -146,7 +146,9 @@ test("one tenant can't crowd out the series of the others", async () => {
   await using kron = createKron();
   await kron.start();
   const [noisy, quiet] = [kron.tenant("noisy"), kron.tenant("quiet")];
-  await noisy.enqueueMany(Array.from({ length: 1_000 }, (_, index) => ({ task: `task${index}` })));
+  // It takes five tenants' quotas to fill the task series.
+  for (const [at, tenant] of [noisy, ...["a", "b", "c", "d"].map((name) => kron.tenant(name))].entries())
+    await tenant.enqueueMany(Array.from({ length: 200 }, (_, index) => ({ task: `task${200 * at + index}` })));
   for (const id of ["a", "b", "c"]) await noisy.schedule(id, { every: "1h", task: "task0", tags: ["metrics"] });
   await quiet.schedule("d", { every: "1h", task: "mail" });
   await kron.schedule("e", { every: "1h", task: "report" });

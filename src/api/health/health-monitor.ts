@@ -184,11 +184,11 @@ class HealthMonitor {
       if (run && run.outcome === "DEAD" && timerIndex !== undefined) scan.addDeadTimer(timerIndex, run.finishedAtMs);
     }
 
-    if (tombstones.counts.dead + tombstones.counts.missed > 0) {
-      const jobCounts = jobCountsOf(engine.state);
-      await jobCounts.read(history, () => scan.nowMs);
-      for (const failures of jobCounts.evictedFailures) scan.addEvicted(failures);
-    }
+    const jobCounts = tombstones.counts.dead + tombstones.counts.missed > 0 ? jobCountsOf(engine.state) : undefined;
+    await jobCounts?.read(history, () => scan.nowMs);
+    const evictedFailures = jobCounts?.evictedFailures ?? [];
+    for (const failures of evictedFailures) scan.addEvicted(failures);
+    engine.backPressure.taskQuota.setEvicted(evictedFailures);
 
     return { ...scan.finish(), ...origin, nowMs: scan.nowMs, outlook: scan.outlook };
   }

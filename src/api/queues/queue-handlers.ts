@@ -150,7 +150,9 @@ async function changeQueue(
 
     engine.requireWritable();
     const receipt = call?.progressReceipt(() => null);
-    const { kind } = await engine.logWriter.submit(record, undefined, receipt);
+    const { kind } = await engine.backPressure.withRoomFor(record, () =>
+      engine.logWriter.submit(record, undefined, receipt),
+    );
 
     // Starts that were proposed under the old settings may follow the record. Wait for them, so that none appears after
     // we respond.

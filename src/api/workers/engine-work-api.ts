@@ -73,7 +73,7 @@ export class EngineWorkApi {
 
   /**
    * Registers a worker or updates its registration. Rejects if it's invalid or can't be written, or with
-   * `KRON_WORKERS_FULL`.
+   * `KRON_WORKERS_FULL` or `KRON_TASKS_FULL`.
    */
   async registerWorker(worker: WorkerRegistration): Promise<void> {
     await this.#workers.register(worker);
@@ -463,7 +463,8 @@ class KnownWorkers {
 
     this.#engine.requireWritable();
     const estimatedBytes = 64 + 3 * fingerprint.length;
-    const outcome = await this.#engine.logWriter.submit(record, estimatedBytes);
+    const { backPressure, logWriter } = this.#engine;
+    const outcome = await backPressure.withRoomFor(record, () => logWriter.submit(record, estimatedBytes));
     if (outcome.kind === "rejected")
       throw new KronError(outcome.code, `Cannot register worker "${id}": ${outcome.reason}`);
 

@@ -68,6 +68,7 @@ function detach(state: State, timerIndex: number): void {
   if (timers.payloads.hasLarge(timerIndex)) changes.touchLargePayload(timerIndex);
   evictable.delete(timerIndex);
   state.dependencies.delete(timerIndex);
+  state.tenantTasks.delete(timerIndex);
   definitions.release(timers.definition.get(timerIndex));
 }
 

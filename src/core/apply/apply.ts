@@ -95,6 +95,7 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
     else if (record[0] === Kind.CALL_RECORDED) i = applyCall(state, entry, i, applied, after);
   }
 
+  for (const timerIndex of applied.timerIndexes) state.recountTasks(timerIndex);
   if (applied.outcomes.some(({ kind }) => kind !== "rejected")) state.queues.groupStarts.expire(atMs);
   return applied;
 }

@@ -23,6 +23,9 @@ export const maxQueueLimit = 10_000;
 /** The most queues that one process can declare. */
 export const maxQueues = 1_000;
 
+/** The limit on the distinct names of a tenant's tasks and queues. It's well below those on metrics and health issues. */
+export const maxTenantNames = 200;
+
 /** At most `count` starts in any `withinMs` window. */
 export interface Rate {
   readonly count: number;

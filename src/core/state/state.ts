@@ -23,6 +23,7 @@ import { RunTable } from "./run-table.ts";
 import { SessionTable } from "./session-table.ts";
 import type { Spill } from "./spill.ts";
 import { SyncMarks } from "./sync-marks.ts";
+import { TenantTasks } from "./tenant-tasks.ts";
 import { TimerTable } from "./timer-table.ts";
 import type { Token } from "./tokens.ts";
 import { type DroppedDeadJobs, Tombstones } from "./tombstones.ts";
@@ -102,6 +103,7 @@ export class State {
   readonly changes = new Changes();
   readonly evictable = new EvictableTimers((timerIndex) => this.timers.payloads.bytesOf(timerIndex));
   readonly tombstones = new Tombstones();
+  readonly tenantTasks = new TenantTasks();
   /** The newest format that records and snapshots may use. See `format.ts`. */
   format = 1;
   appliedIndex = 0;
@@ -193,6 +195,14 @@ export class State {
 
   definitionOf(timerIndex: number): TimerDefinition {
     return this.definitions.get(this.timers.definition.get(timerIndex));
+  }
+
+  /** Updates `tenantTasks` for a timer that has been loaded or changed. */
+  recountTasks(timerIndex: number): void {
+    const { timers } = this;
+    const tenant = timers.has(timerIndex) ? timers.tenantOf(timerIndex) : null;
+    if (tenant !== null)
+      this.tenantTasks.recount(timerIndex, tenant, this.definitionOf(timerIndex), timers.status.get(timerIndex));
   }
 
   /** Returns the size of the payload that a run gets, or else the timer's next run, without reading it. */

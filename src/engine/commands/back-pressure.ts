@@ -16,6 +16,7 @@ import { estimateDependencyBytes } from "../../core/state/dependency-table.ts";
 import { baseRunBytes } from "../../core/state/run-table.ts";
 import type { State } from "../../core/state/state.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { TaskQuota, type TenantNames } from "./task-quota.ts";
 
 /** How many bytes of each resource the backlog may use. It's read for every change, so any getter must be cheap. */
 export type BacklogLimits = Readonly<Record<BacklogResource, number>>;
@@ -37,6 +38,7 @@ export interface Growth {
   /** Runs' own payloads, which stay in memory. */
   runPayloadBytes: number;
   dependencyBytes: number;
+  names: TenantNames | undefined;
 }
 
 const resources = Object.keys(noBacklogLimits) as BacklogResource[];
@@ -54,12 +56,14 @@ const copiesOnDisk = 6;
 
 /** Decides whether there's room for new work. Only the leader asks, and `apply` never does. */
 export class BackPressure {
+  readonly taskQuota: TaskQuota;
   readonly #state: State;
   readonly #limits: BacklogLimits;
   readonly #groupRateBytes: () => number;
   readonly #inFlight = noGrowth();
 
   constructor(state: State, limits: BacklogLimits = noBacklogLimits, groupRateBytes = (): number => 0) {
+    this.taskQuota = new TaskQuota(state);
     this.#state = state;
     this.#limits = limits;
     this.#groupRateBytes = groupRateBytes;
@@ -67,10 +71,11 @@ export class BackPressure {
 
   /**
    * Reserves room for records that are about to be proposed. Pass the result to `release` once they settle. Throws
-   * `KRON_QUEUE_FULL`.
+   * `KRON_QUEUE_FULL` or `KRON_TASKS_FULL`.
    */
   reserve(records: readonly LogRecord[]): Growth {
     const growth = noGrowth();
+    growth.names = this.taskQuota.reserve(records);
     for (const record of records) this.#measure(record, growth);
 
     const hasPayload = growth.payloadBytes + growth.runPayloadBytes > 0;
@@ -88,6 +93,17 @@ export class BackPressure {
 
   release(growth: Growth): void {
     this.#addInFlight(growth, -1);
+    if (growth.names !== undefined) this.taskQuota.release(growth.names);
+  }
+
+  /** Holds a reservation for `record` while `submit` writes it. Rejects like `reserve`. */
+  async withRoomFor<Result>(record: LogRecord, submit: () => Promise<Result>): Promise<Result> {
+    const growth = this.reserve([record]);
+    try {
+      return await submit();
+    } finally {
+      this.release(growth);
+    }
   }
 
   /** Returns how much of each resource is in use. */
@@ -195,7 +211,7 @@ export function exceedsMaxBacklog({ code, details }: KronError): boolean {
 }
 
 function noGrowth(): Growth {
-  return { timerCount: 0, payloadBytes: 0, runCount: 0, runPayloadBytes: 0, dependencyBytes: 0 };
+  return { timerCount: 0, payloadBytes: 0, runCount: 0, runPayloadBytes: 0, dependencyBytes: 0, names: undefined };
 }
 
 function queueFullError(usage: BacklogUsage, requestedBytes: number): KronError {

@@ -216,6 +216,7 @@ const stateErrorCodes: readonly KronErrorCode[] = [
   "KRON_QUEUE_FULL",
   "KRON_QUEUE_NOT_FOUND",
   "KRON_RUN_NOT_FOUND",
+  "KRON_TASKS_FULL",
   "KRON_TIMER_NOT_FOUND",
   "KRON_TIMER_STATE",
   "KRON_TIMERS_FULL",

@@ -60,7 +60,7 @@ const maxPollIntervalMs = 1_000;
 const reportIntervalMs = 10_000;
 /** How long a call or a shutdown waits for an unresponsive database. */
 export const databaseTimeoutMs = 2_000;
-/** Errors caused by the job itself, so a retry would fail too. */
+/** Errors caused by the job itself or its tenant, which mustn't hold up the rows behind it. */
 const permanentErrorCodes: ReadonlySet<KronErrorCode> = new Set([
   "KRON_DEPENDENCY_INVALID",
   "KRON_FORBIDDEN",
@@ -68,6 +68,7 @@ const permanentErrorCodes: ReadonlySet<KronErrorCode> = new Set([
   "KRON_ID_TAKEN",
   "KRON_OPTION_INVALID",
   "KRON_PAYLOAD_INVALID",
+  "KRON_TASKS_FULL",
   "KRON_CRON_INVALID",
   "KRON_ZONE_INVALID",
 ]);

@@ -1,0 +1,176 @@
+/**
+ * Limits how many names a tenant can make up for tasks and queues. Each becomes a queue, with metrics and health issues,
+ * whose tables all tenants share.
+ *
+ * A name is in use while the tenant has a timer, an unfinished or failed job, a live worker, a pause, or an override
+ * with it. Listing those takes a pass over the workers and pauses, so we remember the names that we've admitted, and
+ * only look again once they reach the limit.
+ */
+
+import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
+import { Kind, type LogRecord, timerOf } from "../../core/model/record.ts";
+import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import { maxTenantNames, type QueueDeclaration, queueKey } from "../../core/policy/queue.ts";
+import type { State } from "../../core/state/state.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
+import { quote } from "../../primitives/describe.ts";
+import { KronError } from "../../primitives/errors.ts";
+
+/** The names in a change, by tenant. */
+export type TenantNames = ReadonlyMap<string, ReadonlySet<string>>;
+
+/** A task with dead or missed jobs that are only in the history. */
+interface EvictedTask {
+  readonly tenant: Tenant;
+  readonly task: string | undefined;
+}
+
+/** The part of `BackPressure` that counts names. */
+export class TaskQuota {
+  readonly #state: State;
+  /** For each tenant, the names in each change that's being written. */
+  readonly #inFlight = new ChurnMap<string, Set<ReadonlySet<string>>>();
+  /** For each tenant, the names in use, and some that no longer are. */
+  readonly #admitted = new Map<string, Set<string>>();
+  #evicted = new Map<Tenant, string[]>();
+
+  constructor(state: State) {
+    this.#state = state;
+  }
+
+  /** Reserves the records' names, if they have any, until `release`. Throws `KRON_TASKS_FULL`. */
+  reserve(records: readonly LogRecord[]): TenantNames | undefined {
+    let byTenant: Map<string, Set<string>> | undefined;
+    for (const record of records) {
+      const tenant = this.#tenantOf(record);
+      if (tenant === null) continue;
+
+      byTenant ??= new Map();
+      const names = byTenant.get(tenant) ?? new Set();
+      for (const name of this.#namesOf(record)) names.add(name);
+      byTenant.set(tenant, names);
+    }
+    if (byTenant === undefined) return undefined;
+
+    for (const [tenant, names] of byTenant) this.#admit(tenant, names);
+    for (const [tenant, names] of byTenant)
+      this.#inFlight.set(tenant, (this.#inFlight.get(tenant) ?? new Set()).add(names));
+    return byTenant;
+  }
+
+  release(byTenant: TenantNames): void {
+    for (const [tenant, names] of byTenant) {
+      const changes = this.#inFlight.get(tenant);
+      changes?.delete(names);
+      if (changes?.size === 0) this.#inFlight.delete(tenant);
+    }
+  }
+
+  /** Call on becoming the leader, because another one may have admitted other names. */
+  reset(): void {
+    this.#admitted.clear();
+  }
+
+  /** A tombstone doesn't know its task, so the health checks report these when they've read the history. */
+  setEvicted(tasks: readonly EvictedTask[]): void {
+    this.#evicted = new Map();
+    for (const { tenant, task } of tasks) {
+      if (!this.#evicted.has(tenant)) this.#evicted.set(tenant, []);
+      if (task !== undefined) this.#evicted.get(tenant)?.push(task);
+    }
+    this.reset();
+  }
+
+  #admit(tenant: string, names: ReadonlySet<string>): void {
+    const admitted = this.#admitted.get(tenant);
+    if (admitted !== undefined && tryAdd(admitted, names)) return;
+
+    const inUse = new Set(this.#namesInUse(tenant));
+    this.#admitted.set(tenant, inUse);
+    if (tryAdd(inUse, names)) return;
+
+    const message = `Tenant ${quote(tenant)} would have too many task and queue names (limit: ${maxTenantNames})`;
+    throw new KronError("KRON_TASKS_FULL", message, {
+      hint: "Put what varies in the payload or the group, or cancel or dismiss the jobs of tasks that you no longer use",
+      details: { tenant, limit: maxTenantNames },
+    });
+  }
+
+  *#namesInUse(tenant: string): Generator<string> {
+    const { tenantTasks, workers, queues } = this.#state;
+    yield* tenantTasks.namesOf(tenant);
+    yield* this.#evicted.get(tenant) ?? [];
+    for (const names of this.#inFlight.get(tenant) ?? []) yield* names;
+
+    const prefix = queueKey(tenant, "");
+    for (const worker of workers.values())
+      if (!worker.isLost && worker.id.startsWith(prefix)) yield* declaredNames(worker.tasks, worker.queues);
+    for (const keys of [queues.pauses.keys(), queues.overrides.keys(), queues.groupPauses.byQueue.keys()])
+      for (const key of keys) if (key.startsWith(prefix)) yield key.slice(prefix.length);
+  }
+
+  /** Returns null if the record has no tenant, or can't put a name to use. */
+  #tenantOf(record: LogRecord): Tenant {
+    const { timers } = this.#state;
+    switch (record[0]) {
+      case Kind.TIMER_CREATED:
+      case Kind.WORKER_REGISTERED:
+      case Kind.QUEUE_PAUSED:
+      case Kind.QUEUE_UPDATED: {
+        const [, id] = record;
+        return tenantOf(id);
+      }
+      case Kind.TIMER_UPDATED:
+      case Kind.RUN_TRIGGERED:
+      case Kind.RUN_REOPENED: {
+        const timerIndex = timers.resolve(timerOf(record));
+        return timerIndex === undefined ? null : timers.tenantOf(timerIndex);
+      }
+      default:
+        return null;
+    }
+  }
+
+  #namesOf(record: LogRecord): readonly string[] {
+    const state = this.#state;
+    switch (record[0]) {
+      case Kind.TIMER_CREATED:
+      case Kind.TIMER_UPDATED: {
+        const { 2: definition } = record;
+        return tasksOf(state.definitions.read(definition));
+      }
+      case Kind.RUN_TRIGGERED:
+      case Kind.RUN_REOPENED:
+        return tasksOf(state.definitionOf(state.timers.resolve(timerOf(record)) as number));
+      case Kind.WORKER_REGISTERED: {
+        const { 2: tasks, 4: queues } = record;
+        return declaredNames(tasks, queues);
+      }
+      case Kind.QUEUE_PAUSED:
+      case Kind.QUEUE_UPDATED: {
+        const [, key] = record;
+        return [splitScopedId(key).name];
+      }
+      default:
+        return [];
+    }
+  }
+}
+
+/** Adds all of `names`, or returns false if the new ones don't fit. */
+function tryAdd(set: Set<string>, names: ReadonlySet<string>): boolean {
+  const added = [...names].filter((name) => !set.has(name));
+  if (added.length > 0 && set.size + added.length > maxTenantNames) return false;
+
+  for (const name of added) set.add(name);
+  return true;
+}
+
+function tasksOf(definition: TimerDefinition | undefined): string[] {
+  const names = definition?.target.kind === "task" ? [definition.target.task] : [];
+  return definition?.onDead === undefined ? names : [...names, definition.onDead];
+}
+
+function declaredNames(tasks: readonly string[], queues: readonly QueueDeclaration[] = []): string[] {
+  return [...tasks, ...queues.flatMap(([name, queueTasks]) => [name, ...queueTasks])];
+}
