@@ -22,12 +22,15 @@ function optionsFor(mode = "single") {
   return { cluster: { peers, secret: CLUSTER_SECRET, listen: `${HOST}:7380` } };
 }
 
-const kron = new Kron(optionsFor(process.argv[2]));
+const options = optionsFor(process.argv[2]);
+const kron = new Kron(options);
 
 const sendReceipt = kron.task("send-receipt", ({ payload }) => {
   console.log(`Sent the receipt for order ${payload.order} from ${hostname()}`);
 });
-await kron.schedule("daily-report", { cron: "0 6 * * *" }, () => console.log("Sent the daily report"));
+if (options.role !== "producer") {
+  await kron.schedule("daily-report", { cron: "0 6 * * *" }, () => console.log("Sent the daily report"));
+}
 
 // A scheduler that has failed stays down, so let the platform restart the container.
 kron.on("error", (error) => {

@@ -310,8 +310,8 @@ export const ERROR_CODES = {
   /**
    * - **When**: Before `start()`, you call a method that needs a running scheduler, such as `trigger()`, `enqueue()`,
    *   `finished()`, `retry()`, `retryRun()`, `cancelRun()`, `checkpoint()`, or `metrics()`.
-   * - **What to do**: Call `await kron.start()` first. Methods that schedule, change, or read timers work before that.
-   *   See the [API](docs/guide/api.md#lifecycle).
+   * - **What to do**: Call `await kron.start()` first. Methods that schedule, change, or read timers work before that,
+   *   except in a producer. See the [API](docs/guide/api.md#lifecycle).
    */
   KRON_NOT_STARTED: "Kron hasn't been started",
   /**

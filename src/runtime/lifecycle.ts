@@ -194,6 +194,12 @@ export class Lifecycle {
     return this.#state === "new" || this.#hasEarlyCalls;
   }
 
+  /** Where changes wait for `start()`. A producer may never start, so it throws `KRON_NOT_STARTED` instead. */
+  get #queueBeforeStart(): BeforeStart {
+    if (this.#isProducer) throw notStartedError();
+    return this.beforeStart;
+  }
+
   /**
    * Makes a change in its turn: after `validation`, `#catchUp`, and this instance's earlier changes that conflict with
    * `scope`. Call it before any `await`. A shutdown waits for the change.
@@ -363,7 +369,7 @@ export class Lifecycle {
 
   /** Like `changeStarted`, but before `start()` it queues the change. */
   change<Result>(request: (runtime: TimerCalls) => Promise<Result>, scope: ChangeScope): Promise<Result> {
-    return this.#isBeforeStart ? this.beforeStart.change(request, scope) : this.call(request);
+    return this.#isBeforeStart ? this.#queueBeforeStart.change(request, scope) : this.call(request);
   }
 
   /** Parses the jobs, and sends them to the engine in their turn. Throws synchronously if they're malformed. */
@@ -398,9 +404,8 @@ export class Lifecycle {
     validation: Promise<unknown> | undefined,
   ): Promise<ScheduleResult> {
     if (this.#isProducer && callback !== undefined) {
-      // Workers that share this startup code declare the timer themselves.
-      if (this.#state === "new") return Promise.resolve({ timerId: registration.id, action: "unchanged" });
-      throw optionError("role", "A producer can't run a timer's handler", "Schedule a task instead");
+      const hint = "Schedule a task instead, or only schedule this timer in your workers";
+      throw optionError("role", "A producer can't run a timer's handler", hint);
     }
 
     // An app may declare 100,000 timers, and queuing one takes effect at once.
@@ -414,7 +419,7 @@ export class Lifecycle {
   #schedule(registration: Registration, callback: Callback | undefined): Promise<ScheduleResult> {
     const { id } = registration;
     if (!this.#isBeforeStart) return this.requireRuntime().schedule(registration, callback);
-    this.beforeStart.schedule(registration, callback);
+    this.#queueBeforeStart.schedule(registration, callback);
     return Promise.resolve({ timerId: id, action: "queued" });
   }
 
@@ -610,8 +615,6 @@ export class Lifecycle {
     if (outbox !== undefined) await outbox.open();
     if (metrics !== undefined && cluster === undefined) await this.#serveMetrics(metrics);
 
-    if (this.producer?.hasPendingRows && this.beforeStart.timerCount > 0)
-      await this.producer.whenDelivered(this.#startAbort.signal);
     await this.beforeStart.applyTo(this.#runtime);
 
     if (!this.#isReadyDeferred && !this.#isStopping) await this.#runtime.ready();

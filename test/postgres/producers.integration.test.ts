@@ -45,6 +45,7 @@ test("a script enqueues into an empty database without start(), and the jobs run
   is((await script.tenant("acme").enqueue("note", 0, { id: "later", after: "1h" })).id, "later");
   is(await codeOf(() => note.enqueue(0, { after: "soon" as never })), "KRON_DURATION_INVALID");
   is(await codeOf(() => script.queues()), "KRON_NOT_STARTED");
+  is(await codeOf(() => script.schedule("nightly", { task: "note", cron: "0 2 * * *" })), "KRON_NOT_STARTED");
   for (const number of numbers) void note.enqueue(number);
   await script.shutdown();
 

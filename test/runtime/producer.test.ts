@@ -11,7 +11,7 @@ test("a producer that shares its workers' code leaves the directory, timers, and
   const start = async (role: "producer" | "worker", options: object = {}) => {
     const kron = createKron({ role, ipc: true, ...options });
     const whoRan = kron.task("who", () => role);
-    await kron.schedule("tick", { every: "1h" }, () => role);
+    if (role === "worker") await kron.schedule("tick", { every: "1h" }, () => role);
     await kron.start();
     return { kron, whoRan };
   };
@@ -29,6 +29,40 @@ test("a producer that shares its workers' code leaves the directory, timers, and
     [["who", 1]],
   );
   is(await codeOf(() => producer.schedule("other", { after: "1h" }, () => undefined)), "KRON_OPTION_INVALID");
+  await producer.shutdown();
+  await worker.shutdown();
+});
+
+test("a producer rejects every change that it can't store yet, and start() doesn't apply it", async () => {
+  const worker = createKron({ ipc: true });
+  await worker.start();
+  const producer = createKron({ role: "producer", dataDir: (await worker.runtime()).dataDir });
+  const report = producer.task("report", () => undefined);
+
+  for (const kron of [producer, producer.tenant("acme")]) {
+    const changes = [
+      () => kron.schedule("nightly", { task: "report", cron: "0 2 * * *" }),
+      () => kron.schedule("once", { command: ["true"], after: "1h", declare: true }),
+      () => kron.enqueue("report"),
+      () => kron.update("nightly", { cron: "0 3 * * *" }),
+      () => kron.cancel("nightly"),
+      () => kron.trigger("nightly"),
+      () => kron.pauseAll(),
+      () => kron.queue("report").pause(),
+      () => kron.jobs.cancel({ task: "report" }),
+      () => report.enqueue(),
+    ];
+    for (const change of changes) is(await codeOf(change), "KRON_NOT_STARTED", String(change));
+    is(await codeOf(() => kron.schedule("tick", { every: "1h" }, () => undefined)), "KRON_OPTION_INVALID");
+  }
+
+  // A call waits for a start that's in progress.
+  await Promise.all([producer.start(), producer.schedule("stored", { task: "report", every: "1h" })]);
+  equal(
+    (await worker.list()).map(({ id }) => id),
+    ["stored"],
+  );
+  equal(await worker.pauses(), []);
   await producer.shutdown();
   await worker.shutdown();
 });
