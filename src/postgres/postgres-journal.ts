@@ -4,6 +4,7 @@
  */
 
 import { maxLostRecordNumbers } from "../core/model/record.ts";
+import type { State } from "../core/state/state.ts";
 import type { JournalStartContext, RuntimeJournal } from "../history/runtime-journal.ts";
 import { prepareDirectory } from "../journal/fs/directory.ts";
 import { removeIfExists } from "../journal/fs/files.ts";
@@ -31,7 +32,8 @@ import {
 /**
  * A new leader takes 0.2 s to replay its first 512 KiB of entries, before the JIT warms up, and then replays about 10
  * MiB per second. A snapshot is therefore due after 512 KiB. Snapshots are uploaded in full, so for a large state the
- * threshold is a fraction of its size instead.
+ * threshold is a fraction of its size instead. Its waiting payloads count in full, because they're about as quick to
+ * replay as to load.
  */
 const minBytesBetweenSnapshots = 512 << 10;
 const snapshotSizeFraction = 1 / 16;
@@ -81,6 +83,7 @@ export class PostgresJournal implements RuntimeJournal {
   #uploadCount = 0;
   /** Its `kind` can change as the state grows. */
   #backend: SnapshotBackend | undefined;
+  #state: State | undefined;
   /** `writtenBytes` as of the latest snapshot. Starts negative, to account for entries written by earlier leaders. */
   #bytesAtSnapshot: number;
   /** Whether there has been a quiet period since a snapshot became due. */
@@ -217,7 +220,9 @@ export class PostgresJournal implements RuntimeJournal {
 
   /** How many bytes overdue a snapshot is. Negative if none is due yet. */
   get #excessBytes(): number {
-    return this.sealedBytes - Math.max(minBytesBetweenSnapshots, snapshotSizeFraction * (this.#backend?.bytes ?? 0));
+    const snapshotBytes = this.#backend?.bytes ?? 0;
+    const payloadBytes = Math.min(snapshotBytes, this.#state?.timers.payloads.largeBytes ?? 0);
+    return this.sealedBytes - Math.max(minBytesBetweenSnapshots, snapshotSizeFraction * snapshotBytes, payloadBytes);
   }
 
   #watchLoad(): void {
@@ -241,6 +246,7 @@ export class PostgresJournal implements RuntimeJournal {
   async startEngine({ engine, runtimeId, lead, snapshot, snapshots }: JournalStartContext): Promise<void> {
     const { table, options, leaderTerm } = this.#opened;
     this.#backend = snapshot.backend;
+    this.#state = engine.state;
     this.#snapshots = snapshots;
     this.lease.onLost(() => engine.step("yield"));
 

@@ -245,6 +245,32 @@ test("takes a snapshot within a megabyte of entries, so a successor has little t
   await kron.shutdown();
 });
 
+test("waiting payloads aren't uploaded again until as much has been written", async () => {
+  const kron = stores.createFactory()();
+  const { schema } = stores;
+  await kron.start();
+  for (let number = 0; number < 10; number += 1) await kron.enqueue("mail", `${number}`.padEnd(200_000));
+  await kron.checkpoint();
+  const readLatest = () => stores.server.sql(`select max(number) from ${schema}.snapshot`);
+  const latest = await readLatest();
+  await fill(kron, 0.8);
+
+  // By the time that two more stores have been filled and pruned, this one has had its lull.
+  for (let round = 0; round < 2; round += 1) {
+    const control = stores.createFactory()();
+    await control.start();
+    await fill(control, 0.8);
+    await until(() => isPruned(stores.schema), "the store without a backlog is pruned");
+    await control.shutdown();
+  }
+  const afterLull = await readLatest();
+
+  await fill(kron, 2);
+  await until(async () => (await readLatest()) !== afterLull, "the log has outgrown the payloads");
+  await kron.shutdown();
+  is(afterLull, latest);
+});
+
 for (const { situation, window, isLive } of [
   { situation: "has events waiting to be sent", window: 1, isLive: true },
   { situation: "hasn't read the events that it was sent", window: 256, isLive: true },
