@@ -230,8 +230,8 @@ export interface PgPool {
   query(text: string, values?: unknown[]): Promise<PgResult>;
   connect(): Promise<{
     query(text: string, values?: unknown[]): Promise<PgResult>;
-    on?(event: "error", listener: (error: Error) => void): unknown;
-    off?(event: "error", listener: (error: Error) => void): unknown;
+    on?(event: "error" | "notice", listener: (error: Error) => void): unknown;
+    off?(event: "error" | "notice", listener: (error: Error) => void): unknown;
     release(error?: Error | boolean): void;
   }>;
 }

@@ -5,6 +5,9 @@
  * A connection can break during any statement, and the next connection may reach a different server. We close a
  * connection after a failure, unless it's in a transaction that we can roll back. We always close it if the server is
  * read-only, because after a failover the database's host name may keep pointing at the old primary for a while.
+ *
+ * A visible row isn't a replicated row: if a commit's wait for a synchronous standby is cut short, it takes effect on the
+ * primary all the same. Only a later successful commit with `durableCommitSql` proves that a standby has it.
  */
 
 import { createHash } from "node:crypto";
@@ -52,7 +55,6 @@ export interface ThreadConnection {
 export interface DriverPool extends PgPool {
   readonly options: DriverOptions;
   readonly Client: unknown;
-  query(statement: string | (Prepared & { readonly values: unknown[] }), values?: unknown[]): Promise<PgResult>;
   on(event: "error" | "connect", listener: (client: Client) => void): unknown;
   listeners(event: "connect"): readonly ((client: Client) => void)[];
   end(): Promise<void>;
@@ -94,6 +96,15 @@ const parsers: Readonly<Record<number, (text: string) => unknown>> = {
   23: Number,
 };
 const types = { getTypeParser: (oid: number) => parsers[oid] ?? String };
+
+/**
+ * A SQL condition that's always true. A write that evaluates it only succeeds once it's on disk and on the synchronous
+ * standbys, along with everything that it could see. It overrides settings that would skip that wait or hide its
+ * cancellation, since they can change at any time.
+ */
+export const durableCommitSql = `(set_config('client_min_messages', 'warning', true) is not null
+  and case when current_setting('synchronous_commit') = 'off'
+    then set_config('synchronous_commit', 'on', true) is not null else true end)`;
 
 /** The address of the server that each error came from. */
 const addresses = new WeakMap<object, string>();
@@ -190,12 +201,33 @@ export class Database {
 
   async #send(text: string, values: readonly unknown[]): Promise<PgResult> {
     try {
-      return await this.#withTimeout(this.#pool.query(text, [...values]));
+      return await this.#sendOnce(text, values);
     } catch (error) {
       if (this.#ownPool === undefined || !isMissingTable(error)) throw error;
 
       // A standby may not have received the table yet, so ask again in a transaction that only works on a primary.
       return this.transaction((query) => query("select txid_current()").then(() => query(text, values)));
+    }
+  }
+
+  /** Only a connection reports a cancelled wait, so a durable commit can't go through the pool's own `query`. */
+  async #sendOnce(statement: string | Prepared, values: readonly unknown[]): Promise<PgResult> {
+    const isText = typeof statement === "string";
+    // Only our own pool gets prepared statements. The driver modifies that argument.
+    const send = (target: Pick<PgPool, "query">): Promise<PgResult> =>
+      this.#withTimeout(target.query((isText ? statement : { ...statement }) as string, [...values]));
+    if (!(isText ? statement : statement.text).includes(durableCommitSql)) return send(this.#pool);
+
+    const client = await this.#connect();
+    client.on?.("error", ignore);
+    let hasFailed = true;
+    try {
+      const result = await rejectIfUnreplicated(client, () => send(client));
+      hasFailed = false;
+      return result;
+    } finally {
+      client.release(hasFailed);
+      client.off?.("error", ignore);
     }
   }
 
@@ -247,11 +279,12 @@ export class Database {
   }
 
   /** Like `query`, but uses a prepared statement. For hot paths. */
-  async execute({ name, text }: Prepared, values: readonly unknown[]): Promise<PgResult> {
+  async execute(statement: Prepared, values: readonly unknown[]): Promise<PgResult> {
+    const { text } = statement;
     if (this.#ownPool === undefined || !this.#canPrepare) return this.query(text, values);
 
     try {
-      return await this.#ownPool.query({ name, text, values: [...values] });
+      return await this.#sendOnce(statement, values);
     } catch (error) {
       if (!preparedStatementErrorCodes.has(codeOf(error))) throw error;
       this.#canPrepare = false;
@@ -269,7 +302,7 @@ export class Database {
     let failure: Error | undefined;
     try {
       const result = await work(query);
-      await query("commit");
+      await rejectIfUnreplicated(client, () => query("commit"));
       return result;
     } catch (error) {
       failure = error instanceof Error ? error : new Error(String(error));
@@ -378,6 +411,22 @@ export class Database {
  */
 export function requirePrimarySql(table: string): string {
   return `not exists (select from ${table} where id < 0 for update)`;
+}
+
+/**
+ * Calls `commit`. If its wait for a synchronous standby is cancelled, the server reports success with a warning. We
+ * reject with a transient error instead, as if the response had been lost.
+ */
+async function rejectIfUnreplicated(client: Client, commit: () => Promise<PgResult>): Promise<PgResult> {
+  let isCancelled = false;
+  const onNotice = (notice: unknown): void => {
+    isCancelled ||= Object(notice).routine === "SyncRepWaitForLSN";
+  };
+
+  client.on?.("notice", onNotice);
+  const result = await commit().finally(() => client.off?.("notice", onNotice));
+  if (isCancelled) throw new Error("The wait for a synchronous standby was cancelled");
+  return result;
 }
 
 /** Parses a `bytea` in either `bytea_output` format. */

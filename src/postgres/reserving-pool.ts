@@ -47,7 +47,12 @@ export class ReservingPool implements PgPool {
       if (error) client.release(error);
       else this.#offer(client);
     };
-    return { query: (text, values) => client.query(text, values), release };
+    return {
+      query: (text, values) => client.query(text, values),
+      on: (event, listener) => client.on?.(event, listener),
+      off: (event, listener) => client.off?.(event, listener),
+      release,
+    };
   }
 
   /** Releases the reserved connection, so that the application can end its pool. */

@@ -5,13 +5,12 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { type OpenSnapshot, PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import type { Kron, KronError, RunContext } from "../../src/index.ts";
 import type { PgPool } from "../../src/ports.ts";
-import { Database } from "../../src/postgres/database.ts";
 import { LogTable } from "../../src/postgres/tables/log-table.ts";
 import { kron as command } from "../bin/command-line.ts";
 import { listAll } from "../support/list-all.ts";
 import { codeOf, createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { freshLogTable } from "./log-tables.ts";
+import { databaseOver, freshLogTable } from "./log-tables.ts";
 
 const test = suite("postgres backups");
 let server: PostgresServer;
@@ -152,11 +151,7 @@ test("the leader's statements don't read more pages as changes pile up behind a 
     await measured.catch((error) => is(error.message, "rollback"));
     return database.query(sql, values);
   };
-  const table = new LogTable(
-    Database.open({ query, connect: () => Promise.reject(new Error("unused")) }),
-    direct.schema,
-    60_000,
-  );
+  const table = new LogTable(databaseOver(query), direct.schema, 60_000);
   const snapshot = await server.openSnapshot();
   let epoch = (await direct.acquire())?.epoch ?? 0;
   let seq = 0;

@@ -35,6 +35,10 @@ export function faultyLogTable(table: LogTable, chooseFault: (sql: string) => Fa
     if (fault === "lost") throw reset();
     return result;
   };
-  const pool: PgPool = { query, connect: () => Promise.reject(reset()) };
-  return new LogTable(Database.open(pool), table.schema, table.leaseMs);
+  return new LogTable(databaseOver(query), table.schema, table.leaseMs);
+}
+
+/** Returns a database whose statements all go to `query`. */
+export function databaseOver(query: PgPool["query"]): Database {
+  return Database.open({ query, connect: async () => ({ query, release: () => undefined }) });
 }

@@ -22,7 +22,7 @@ import { VirtualClock } from "../../src/testing.ts";
 import { entryOf, TestSink } from "../journal/harness.ts";
 import { codeOf } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { type Fault, faultyLogTable, freshLogTable } from "./log-tables.ts";
+import { databaseOver, type Fault, faultyLogTable, freshLogTable } from "./log-tables.ts";
 
 const test = suite("postgres log");
 const clock = systemClock();
@@ -57,7 +57,7 @@ async function readEntries(table: LogTable): Promise<Entry[]> {
 
 /** Creates a leader with no database server. `query` handles every statement, and the clock is virtual. */
 function createOfflineLeader(query: PgPool["query"]) {
-  const database = Database.open({ query, connect: () => Promise.reject(new Error("unused")) });
+  const database = databaseOver(query);
   const table = new LogTable(database, "kron", 3_600_000);
   const time = new VirtualClock();
   const lease = new LeaderLease(table, time, 1, time.monotonicMs());
@@ -133,11 +133,7 @@ test("doesn't lose the lease when the process was too busy to read the database'
   const responders: (() => void)[] = [];
   const query = () =>
     new Promise<PgResult>((resolve) => void responders.push(() => resolve({ rows: [], rowCount: 1 })));
-  const table = new LogTable(
-    Database.open({ query, connect: () => Promise.reject(new Error("unused")) }),
-    "kron",
-    1_000,
-  );
+  const table = new LogTable(databaseOver(query), "kron", 1_000);
   let nowMs = 0;
   let check = (): void => undefined;
   const wakeAfter: Clock["wakeAfter"] = (_ms, wake) => {
@@ -257,7 +253,7 @@ test("an append that started before a failover writes nothing", async () => {
   const first = await acquireFrom(table, 0);
   const waiting = "select from pg_locks where not granted";
   const { appended } = await table.database.transaction(async (query) => {
-    const txDatabase = Database.open({ query, connect: () => Promise.reject(new Error("unused")) });
+    const txDatabase = databaseOver(query);
     await acquireFrom(new LogTable(txDatabase, table.schema, 60_000), first);
     const appended = table.append(0, 1, first, new Uint8Array(8));
     await until(async () => (await query(waiting)).rows.length > 0, "the append has read the end of the log");

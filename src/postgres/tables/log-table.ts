@@ -13,7 +13,7 @@
 
 import { formatInstant } from "../../core/time/instant.ts";
 import { codeOf, KronError } from "../../primitives/errors.ts";
-import { type Database, type Prepared, prepare, type Query, throwStoreError } from "../database.ts";
+import { type Database, durableCommitSql, type Prepared, prepare, type Query, throwStoreError } from "../database.ts";
 
 /**
  * A plan cached for a nearly empty table keeps doing a full scan after the table has grown, so the first appends aren't
@@ -88,9 +88,7 @@ export class LogTable {
     this.#leaseSequence = `"${schema}".lease`;
     this.#isWitnessIntactSql = `exists (select from "${schema}".witness where xmin::text::bigint = xact % 4294967296)`;
 
-    // The server's setting can change at any time.
-    const synced = `case when $5 and current_setting('synchronous_commit') = 'off'
-      then set_config('synchronous_commit', 'on', true) = 'on' else true end`;
+    const synced = `case when $5 then ${durableCommitSql} else true end`;
     this.#append = prepare(`insert into "${schema}".log (position, last, epoch, frames)
       select position + 1, $2, epoch, $4 from ${this.#tailSql} where last = $1 and epoch = $3 and ${synced}
       on conflict (position) do nothing`);
@@ -139,7 +137,8 @@ export class LogTable {
 
   /**
    * Makes this process the leader and publishes `address`. Resolves to undefined if another leader holds the lease,
-   * unless its epoch is `exitedEpoch`. Rejects like `lastSeq`.
+   * unless its epoch is `exitedEpoch`. Rejects like `lastSeq`. The commit also makes earlier leaders' entries durable,
+   * before this one answers a resent call from them.
    */
   async acquire(exitedEpoch = 0, address: string | null = null): Promise<LeaderTerm | undefined> {
     const { schema } = this;
@@ -149,7 +148,7 @@ export class LogTable {
         where tail.epoch = head.epoch and last >= seq and (head.epoch = $1 or not ${this.#hasLeaderSql})
       ), mark as (
         insert into "${schema}".log (position, last, epoch)
-        select position + 1, last, greatest(epoch + 1, ${nowUsSql}) from before
+        select position + 1, last, greatest(epoch + 1, ${nowUsSql}) from before where ${durableCommitSql}
         on conflict (position) do nothing returning last, epoch
       ), witnessed as (${this.#writeWitnessSql("mark")})
       update "${schema}".head set epoch = mark.epoch, seq = mark.last, address = $2 from mark, before
@@ -180,9 +179,7 @@ export class LogTable {
    * Resolves to the new epoch, or to undefined if the log has entries or a leader. Rejects with the driver's error.
    */
   async startAfter(seq: number, term: number, query: Query): Promise<number | undefined> {
-    await query(
-      "select set_config('synchronous_commit', 'on', true) where current_setting('synchronous_commit') = 'off'",
-    );
+    await query(`select ${durableCommitSql}`);
 
     // Terms never decrease, even if the entry came from a database whose clock was ahead of this one's.
     const text = `with mark as (
@@ -242,13 +239,15 @@ export class LogTable {
   }
 
   /**
-   * Finds where a leader's term ends. This is always possible, because marker rows are never deleted. Rejects with the
-   * driver's error.
+   * Finds where a leader's term ends. This is always possible, because marker rows are never deleted. The entries up to
+   * there are durable, even if their own commits were interrupted. Rejects with the driver's error.
    */
   async findTermEnd(epoch: number): Promise<TermEnd> {
     const { schema } = this;
     const markerRows = `from "${schema}".log where frames is null`;
-    const text = `select coalesce(next.last, tail.last) as last, tail.epoch = $1 as is_leader, exists (select ${markerRows} and epoch = $1) as known,
+    // Locking a row is the smallest write whose commit waits for a standby.
+    const text = `select (select ${durableCommitSql} from "${schema}".store for key share) as is_durable,
+        coalesce(next.last, tail.last) as last, tail.epoch = $1 as is_leader, exists (select ${markerRows} and epoch = $1) as known,
         (select ${unixMsSql("created_at")} from "${schema}".log where position = coalesce(next.position - 1, tail.position)) as created_at
       from ${this.#tailSql} left join (select position, last ${markerRows} and epoch > $1 order by epoch limit 1) next on true`;
 

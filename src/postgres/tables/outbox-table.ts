@@ -12,7 +12,7 @@ import type { OutboxFacts } from "../../core/health/outbox-rule.ts";
 import type { Clock } from "../../ports.ts";
 import { codeOf, KronError, messageOf, outcomeUnknown } from "../../primitives/errors.ts";
 import { sleep } from "../../system/waiting.ts";
-import { type Database, type Query, requirePrimarySql, throwStoreError } from "../database.ts";
+import { type Database, durableCommitSql, type Query, requirePrimarySql, throwStoreError } from "../database.ts";
 
 /** A job in the outbox. */
 export interface OutboxJob {
@@ -78,7 +78,7 @@ export async function commitToOutbox(database: Database, schema: string, jobs: r
   try {
     // Unlike a lone insert, `begin` can be retried on a connection that died while a serverless function was frozen.
     return await database.transaction(async (query) => {
-      const { rows } = await query(`${insertIntoOutbox(schema, jobs)} returning id`);
+      const { rows } = await query(`${insertIntoOutbox(schema, jobs)} returning id, ${durableCommitSql}`);
       isCommitting = true;
       return String(rows.at(-1)?.id);
     });
