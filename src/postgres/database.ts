@@ -6,6 +6,9 @@
  * connection after a failure, unless it's in a transaction that we can roll back. We always close it if the server is
  * read-only, because after a failover the database's host name may keep pointing at the old primary for a while.
  *
+ * Other roles may be able to create overloads in a schema on the search path, which we can't set through a pooler. So
+ * every statement qualifies its functions with `pg_catalog`, and gives each operator the exact types of a built-in one.
+ *
  * A visible row isn't a replicated row: if a commit's wait for a synchronous standby is cut short, it takes effect on the
  * primary all the same. Only a later successful commit with `durableCommitSql` proves that a standby has it.
  */
@@ -102,9 +105,9 @@ const types = { getTypeParser: (oid: number) => parsers[oid] ?? String };
  * standbys, along with everything that it could see. It overrides settings that would skip that wait or hide its
  * cancellation, since they can change at any time.
  */
-export const durableCommitSql = `(set_config('client_min_messages', 'warning', true) is not null
-  and case when current_setting('synchronous_commit') = 'off'
-    then set_config('synchronous_commit', 'on', true) is not null else true end)`;
+export const durableCommitSql = `(pg_catalog.set_config('client_min_messages', 'warning', true) is not null
+  and case when pg_catalog.current_setting('synchronous_commit') = 'off'
+    then pg_catalog.set_config('synchronous_commit', 'on', true) is not null else true end)`;
 
 /** The address of the server that each error came from. */
 const addresses = new WeakMap<object, string>();
@@ -206,7 +209,7 @@ export class Database {
       if (this.#ownPool === undefined || !isMissingTable(error)) throw error;
 
       // A standby may not have received the table yet, so ask again in a transaction that only works on a primary.
-      return this.transaction((query) => query("select txid_current()").then(() => query(text, values)));
+      return this.transaction((query) => query("select pg_catalog.txid_current()").then(() => query(text, values)));
     }
   }
 

@@ -59,7 +59,7 @@ export function formatLeader({ host, pid }: LeaderPresence): string {
 export function maintainPresence(table: LogTable, epoch: number, clock: Clock): () => void {
   const { database, schema } = table;
   const text = `update "${schema}".head set address = (address::jsonb || latest)::text
-    from jsonb_build_object('database', ${identitySql(table)}, 'backend', $2::int) latest
+    from pg_catalog.jsonb_build_object('database', ${identitySql(table)}, 'backend', $2::int) latest
     where epoch = $1 and not address::jsonb @> latest`;
   let isStopped = false;
 
@@ -88,7 +88,7 @@ export function hasExited(leader: LeaderPresence): boolean {
  */
 export async function checkPresence(table: LogTable, { database, backend }: LeaderPresence): Promise<PresenceState> {
   const text = `select case when $1 <> ${identitySql(table)} then 'moved'
-    when $2::int is not null and not exists (select from pg_stat_get_activity($2)) then 'disconnected'
+    when $2::int is not null and not exists (select from pg_catalog.pg_stat_get_activity($2)) then 'disconnected'
     else 'current' end as state where ${requirePrimarySql(`"${table.schema}".head`)}`;
   const { rows } = await table.database.query(text, [database ?? null, backend ?? null]).catch(throwStoreError);
   return rows[0]?.state as PresenceState;
@@ -99,6 +99,7 @@ export async function checkPresence(table: LogTable, { database, backend }: Lead
  * start time.
  */
 function identitySql({ schema }: LogTable): string {
-  return `(select concat_ws(' ', extract(epoch from pg_postmaster_start_time()), oid, '"${schema}".head'::regclass::oid)
-    from pg_database where datname = current_database())`;
+  return `(select pg_catalog.concat_ws(' ', extract(epoch from pg_catalog.pg_postmaster_start_time()),
+      oid, '"${schema}".head'::regclass::oid)
+    from pg_catalog.pg_database where datname = pg_catalog.current_database())`;
 }

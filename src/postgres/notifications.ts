@@ -104,7 +104,7 @@ export class Notifications {
       for (const { channel, wake } of this.#subscribers) if (channel === message.channel) wake();
     });
 
-    const { rows } = await client.query("select pg_backend_pid() as pid");
+    const { rows } = await client.query("select pg_catalog.pg_backend_pid() as pid");
     return rows[0]?.pid === client.processID ? client : undefined;
   }
 

@@ -55,8 +55,8 @@ export class StoreClock implements Clock {
     this.#scheduleMeasurement(measureIntervalMs);
 
     const sentMs = this.#localClock.monotonicMs();
-    const text = "select extract(epoch from clock_timestamp()) * 1000 as ms";
-    const databaseMs = Number((await this.#database.query(text).catch(throwStoreError)).rows[0]?.ms);
+    const text = "select extract(epoch from pg_catalog.clock_timestamp()) as seconds";
+    const databaseMs = Number((await this.#database.query(text).catch(throwStoreError)).rows[0]?.seconds) * 1_000;
     // The database read its clock at some point during the call. Clamping to that range keeps a slow response from
     // shifting the estimate.
     this.#baseMs = Math.min(Math.max(this.#baseMs, databaseMs - this.#localClock.monotonicMs()), databaseMs - sentMs);

@@ -32,8 +32,8 @@ const minVersion = 12;
 
 /** Summarizes the store. Rejects with `KRON_STORE_FAILED` or `KRON_JOURNAL_CORRUPT`. */
 export async function readStoreSummary(database: Database, schema: string): Promise<StoreSummary> {
-  const text = `select sum(pg_total_relation_size(c.oid))::text as bytes from pg_class c
-    join pg_namespace n on n.oid = c.relnamespace where n.nspname = $1 and c.relkind = 'r'`;
+  const text = `select pg_catalog.sum(pg_catalog.pg_total_relation_size(c.oid))::text as bytes from pg_catalog.pg_class c
+    join pg_catalog.pg_namespace n on n.oid = c.relnamespace where n.nspname = $1 and c.relkind = 'r'`;
   const { rows } = await database.query(text, [schema]).catch(throwStoreError);
 
   const table = new LogTable(database, schema, 0);
@@ -57,10 +57,10 @@ export async function readStoreSummary(database: Database, schema: string): Prom
 export async function findProblems(database: Database): Promise<StoreProblem[]> {
   const { rows } = await database
     .query(
-      `select current_setting('server_version_num')::int / 10000 as version,
-        current_setting('synchronous_commit') as commit, current_setting('fsync') as fsync,
-        current_setting('full_page_writes') as pages, current_setting('synchronous_standby_names') as names,
-        (select count(*)::int from pg_stat_replication) as standbys`,
+      `select pg_catalog.current_setting('server_version_num')::int / 10000 as version,
+        pg_catalog.current_setting('synchronous_commit') as commit, pg_catalog.current_setting('fsync') as fsync,
+        pg_catalog.current_setting('full_page_writes') as pages, pg_catalog.current_setting('synchronous_standby_names') as names,
+        (select pg_catalog.count(*)::int from pg_catalog.pg_stat_replication) as standbys`,
     )
     .catch(throwStoreError);
   const { version, commit, fsync, pages, names, standbys } = rows[0] ?? {};

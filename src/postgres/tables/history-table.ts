@@ -85,12 +85,15 @@ export class HistoryTable implements Archive {
   }
 
   async segments(): Promise<readonly Summary[]> {
-    const text = `select series, sum(rows) as rows, bit_or(outcomes) as outcomes, min(first_seq) as "firstSeq", max(last_seq) as "lastSeq",
-        min(min_ms) as "minMs", max(max_ms) as "maxMs", min(min_run) as "minRun", max(max_run) as "maxRun", max(age_ms) as "ageMs",
-        sum(bytes) as bytes
-      from (select series, rows, first_seq, last_seq, min_ms, max_ms, min_run, max_run, age_ms, length(block) as bytes,
-        outcomes | case when first_seq <= lag(last_seq) over ordered then ${overlapBit} else 0 end as outcomes,
-        ntile(${pruneGroupCount}) over ordered as part ${this.#fromSql} window ordered as (partition by series order by last_seq)) blocks
+    const text = `select series, pg_catalog.sum(rows) as rows, pg_catalog.bit_or(outcomes) as outcomes,
+        pg_catalog.min(first_seq) as "firstSeq", pg_catalog.max(last_seq) as "lastSeq",
+        pg_catalog.min(min_ms) as "minMs", pg_catalog.max(max_ms) as "maxMs",
+        pg_catalog.min(min_run) as "minRun", pg_catalog.max(max_run) as "maxRun",
+        pg_catalog.max(age_ms) as "ageMs", pg_catalog.sum(bytes) as bytes
+      from (select series, rows, first_seq, last_seq, min_ms, max_ms, min_run, max_run, age_ms, pg_catalog.length(block) as bytes,
+        outcomes | case when first_seq <= pg_catalog.lag(last_seq) over ordered then ${overlapBit} else 0 end as outcomes,
+        pg_catalog.ntile(${pruneGroupCount}) over ordered as part
+        ${this.#fromSql} window ordered as (partition by series order by last_seq)) blocks
       group by series, part order by series, part`;
 
     return (await this.#query(text)).rows.map(({ series, ...numbers }) => {
@@ -141,7 +144,7 @@ export class HistoryTable implements Archive {
 /** Returns the sequence number of the last stored row in each series. Rejects with the driver's error. */
 export async function readLastSeqs(table: LogTable): Promise<ReadonlyMap<Series, number>> {
   const subqueries = seriesNames.map(
-    (series) => `(select max(last_seq) ${fromClause(table)} where series = '${series}') as ${series}`,
+    (series) => `(select pg_catalog.max(last_seq) ${fromClause(table)} where series = '${series}') as ${series}`,
   );
   const [row] = (await table.database.query(`select ${subqueries.join()}`)).rows;
   return new Map(seriesNames.map((series) => [series, Number(row?.[series] ?? 0)]));
@@ -159,7 +162,9 @@ function bloomFilterOf(terms: Int32Array): Buffer {
 }
 
 function mayHaveTermSql(term: number): string {
-  return probes.map((probe) => `and get_bit(terms, ${hashOf(term, probe)} % (8 * length(terms))) = 1`).join(" ");
+  return probes
+    .map((probe) => `and pg_catalog.get_bit(terms, ${hashOf(term, probe)} % (8 * pg_catalog.length(terms))) = 1`)
+    .join(" ");
 }
 
 /** Returns a 31-bit hash. */

@@ -21,7 +21,7 @@ import { type Database, durableCommitSql, type Prepared, prepare, type Query, th
  */
 const unpreparedAppends = 100;
 const epochsPerTerm = 1_000_000;
-const nowUsSql = "(extract(epoch from clock_timestamp()) * 1000000)::bigint";
+const nowUsSql = "(extract(epoch from pg_catalog.clock_timestamp())::numeric * 1000000.0)::bigint";
 
 /** The `head` row, which identifies the log and its leader. */
 export interface Head {
@@ -96,7 +96,7 @@ export class LogTable {
 
   /** The SQL expression that extends the lease. A sequence is updated in place, so it leaves no dead rows. */
   get #extendLeaseSql(): string {
-    return `setval('${this.#leaseSequence}', ${nowUsSql} / 1000 + ${Math.ceil(this.leaseMs)})`;
+    return `pg_catalog.setval('${this.#leaseSequence}', ${nowUsSql} / 1000 + ${Math.ceil(this.leaseMs)})`;
   }
 
   get #hasLeaderSql(): string {
@@ -209,7 +209,7 @@ export class LogTable {
   /** Expires the lease, so that another node can become the leader immediately. */
   async release(epoch: number): Promise<void> {
     const text = `update "${this.schema}".head set address = null, seq = greatest(seq, last) from ${this.#tailSql}
-      where head.epoch = $1 returning setval('${this.#leaseSequence}', 0)`;
+      where head.epoch = $1 returning pg_catalog.setval('${this.#leaseSequence}', 0)`;
     await this.database.query(text, [epoch]);
   }
 
@@ -297,7 +297,7 @@ export function missingDataError(expected: string, found: unknown): KronError {
 }
 
 function unixMsSql(time: string): string {
-  return `(extract(epoch from ${time}) * 1000)::bigint`;
+  return `(extract(epoch from ${time})::numeric * 1000.0)::bigint`;
 }
 
 const lossHint =

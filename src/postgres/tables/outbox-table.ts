@@ -51,7 +51,7 @@ export function outboxChannel(schema: string): string {
 export function outboxTriggerStatements(schema: string): readonly string[] {
   const notify = `"${schema}".notify_kron()`;
   return [
-    `create or replace function ${notify} returns trigger language plpgsql as
+    `create or replace function ${notify} returns trigger language plpgsql set search_path = pg_catalog, pg_temp as
        $$ begin perform pg_catalog.pg_notify(('kron_outbox_' || tg_table_schema)::name, ''); return null; end $$`,
     `create trigger notify_kron after insert on "${schema}".outbox for each statement execute function ${notify}`,
   ];
@@ -64,7 +64,7 @@ export function outboxTriggerStatements(schema: string): readonly string[] {
 export function insertIntoOutbox(schema: string, jobs: readonly string[]): string {
   const rows = jobs.map((job) => {
     const text = Buffer.from(job, "utf8").toString("base64");
-    return `(convert_from(decode('${text}', 'base64'), 'UTF8')::json)`;
+    return `(pg_catalog.convert_from(pg_catalog.decode('${text}', 'base64'), 'UTF8')::pg_catalog.json)`;
   });
   return `insert into "${schema}".outbox (job) values ${rows.join(", ")}`;
 }
@@ -128,19 +128,20 @@ async function drainBatches(
 
       const { rows } = await query(
         `with locked as (
-           select id, job, created_at, octet_length(job::text) as bytes from ${table}
+           select id, job, created_at, pg_catalog.octet_length(job::text) as bytes from ${table}
            where error is null order by id limit ${limit} for update ${takesTurns ? "" : "skip locked"}
          )
          select id, case when bytes <= ${maxJobBytes} then job::text end as text, locked_count,
-           extract(epoch from created_at) * 1000 as created_at, extract(epoch from clock_timestamp()) * 1000 as now
-         from (select *, sum(bytes) over (order by id) - bytes as before, count(*) over () as locked_count from locked) sized
+           extract(epoch from created_at) as created_at, extract(epoch from pg_catalog.clock_timestamp()) as now
+         from (select *, pg_catalog.sum(bytes) over (order by id) - bytes as before,
+           pg_catalog.count(*) over () as locked_count from locked) sized
          where before < ${maxBatchBytes} order by id`,
       );
 
       const jobs = rows.map(({ id, text, created_at: createdAt, now }) => ({
-        key: `${Math.round(Number(createdAt))}-${String(id)}`,
+        key: `${Math.round(Number(createdAt) * 1_000)}-${String(id)}`,
         text: text === null ? undefined : String(text),
-        ageMs: Math.max(0, Math.floor(Number(now) - Number(createdAt))),
+        ageMs: Math.max(0, Math.floor((Number(now) - Number(createdAt)) * 1_000)),
         isInOrder: takesTurns,
       }));
 
@@ -170,7 +171,7 @@ async function rejectUnreadable(database: Database, table: string): Promise<void
   const query: Query = (text, values) => database.query(text, values);
   const { rows } = await query(`select id from ${table} where error is null order by id limit ${batchSize}`);
   for (const { id } of rows) {
-    const text = `select job::text from ${table} where id = $1 and octet_length(job::text) <= ${maxJobBytes}`;
+    const text = `select job::text from ${table} where id = $1 and pg_catalog.octet_length(job::text) <= ${maxJobBytes}`;
     await query(text, [id]).catch((error: unknown) => {
       if (!isDataError(error)) throw error;
       return rejectRow(query, table, id, messageOf(error));
@@ -198,9 +199,11 @@ export function escapeNonAscii(text: string): string {
 export async function readOutboxFacts(database: Database, schema: string): Promise<OutboxFacts> {
   const table = `"${schema}".outbox`;
   const { rows } = await database.query(
-    `select count(*) - count(error) as waiting, count(error) as rejected,
-       extract(epoch from clock_timestamp() - min(created_at) filter (where error is null and isfinite(created_at))) as age,
-       (select left(error, ${maxReportedErrorLength}) from ${table} where error is not null order by id desc limit 1) as error
+    `select pg_catalog.count(*) - pg_catalog.count(error) as waiting, pg_catalog.count(error) as rejected,
+       extract(epoch from pg_catalog.clock_timestamp() - pg_catalog.min(created_at)
+         filter (where error is null and pg_catalog.isfinite(created_at))) as age,
+       (select pg_catalog.left(error, ${maxReportedErrorLength}) from ${table}
+         where error is not null order by id desc limit 1) as error
      from ${table}`,
   );
 
@@ -217,7 +220,7 @@ export async function readOutboxFacts(database: Database, schema: string): Promi
  * Returns the ID of the newest waiting row, up to `maxId`, or undefined if there's none. Rejects with database errors.
  */
 export async function findLastWaiting(database: Database, schema: string, maxId: string): Promise<string | undefined> {
-  const text = `select max(id)::text as last from "${schema}".outbox where error is null and id <= $1`;
+  const text = `select pg_catalog.max(id)::text as last from "${schema}".outbox where error is null and id <= $1`;
   const { rows } = await database.query(text, [maxId]);
   return (rows[0]?.last as string | null) ?? undefined;
 }

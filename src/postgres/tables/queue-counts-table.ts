@@ -40,8 +40,8 @@ export async function replaceQueueRows(
   const isLeader = `(select epoch = $2 from "${schema}".head)`;
   await database.query(
     `with latest as (
-       select name, waiting, scheduled, running, retrying, dead, "isPaused", to_timestamp("oldestDueMs" / 1000)
-       from json_to_recordset($1) as given (name text, waiting int, scheduled int, running int, retrying int, dead int,
+       select name, waiting, scheduled, running, retrying, dead, "isPaused", pg_catalog.to_timestamp("oldestDueMs" / 1000::float8)
+       from pg_catalog.json_to_recordset($1) as given (name text, waiting int, scheduled int, running int, retrying int, dead int,
          "isPaused" boolean, "oldestDueMs" float8)
      ), removed as (delete from ${table} where ${isLeader} and name not in (select name from latest))
      insert into ${table} select * from latest where ${isLeader} except select * from ${table}

@@ -61,7 +61,8 @@ export async function readLog(table: LogTable, onEntry: OnEntry, options: ReadLo
 
   // Each page starts by re-reading the previous row, in case the database has been replaced by one with different rows.
   const text = `select position, epoch, last, frames from (
-      select *, coalesce(sum(length(frames)) over (order by position rows between unbounded preceding and 1 preceding), 0) as before
+      select *, coalesce(pg_catalog.sum(pg_catalog.length(frames))
+        over (order by position rows between unbounded preceding and 1 preceding), 0) as before
       from (select position, epoch, last, case when position > $1 then frames end as frames from "${table.schema}".log
         where position >= $1 order by position limit ${maxPageRows}) b
     ) c where before < ${maxPageBytes} order by position`;

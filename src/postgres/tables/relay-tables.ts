@@ -51,7 +51,9 @@ export class RelayTables {
     this.epoch = epoch;
     this.#connections = `"${schema}".relay_connection`;
     this.#chunks = `"${schema}".relay_chunk`;
-    this.#exchange = prepare(`select * from "${schema}".relay_exchange($1, $2, $3, $4, $5)`);
+    this.#exchange = prepare(
+      `select * from "${schema}".relay_exchange($1::bigint, $2::boolean, $3::jsonb, $4::jsonb, $5::bytea)`,
+    );
   }
 
   /**
@@ -64,7 +66,8 @@ export class RelayTables {
 
   /** Asks the leader to accept a connection. */
   async open(connection: string): Promise<void> {
-    const text = `insert into ${this.#connections} (epoch, id) values ($1, $2) returning pg_notify('kron_' || epoch, '')`;
+    const text = `insert into ${this.#connections} (epoch, id) values ($1, $2)
+      returning pg_catalog.pg_notify('kron_' || epoch::text, '')`;
     await this.database.query(text, [this.epoch, connection]);
   }
 
@@ -102,6 +105,7 @@ export class RelayTables {
     const chunks = this.#chunks;
     // A single request, so that the lock never waits for this process.
     await this.database.query(`set transaction isolation level read committed; set local lock_timeout = 50;
+      set local search_path = pg_catalog, pg_temp;
       do $$ declare unread ${chunks}[]; begin
         if pg_total_relation_size('${chunks}') <= ${maxBytes} or not has_table_privilege('${chunks}', 'truncate') then return; end if;
         if exists (select from pg_stat_replication where backend_xmin is not null)
@@ -131,6 +135,7 @@ export function relayStatements(schema: string): readonly string[] {
     // no live rows. It runs with the caller's privileges.
     `create or replace function "${schema}".relay_exchange(leader_epoch bigint, is_leader boolean, cursors jsonb, headers jsonb, data bytea)
       returns table (kind text, connection text, number bigint, consumed bigint, bytes bytea) language plpgsql
+      set search_path = pg_catalog, pg_temp
       set enable_seqscan = off set enable_bitmapscan = off set jit = off set plan_cache_mode = force_generic_plan as $$
     declare
       item record;

@@ -72,8 +72,8 @@ export async function migrate(
     // With less memory, querying `pg_settings` spills to a temp file, which may be forbidden.
     await query("set local work_mem = '4MB'");
     const { rows } = await query(
-      `select to_regclass($1) is null as missing, to_regclass($2) is null as outdated,
-        exists (select from pg_settings where name = 'default_toast_compression' and 'lz4' = any(enumvals)) as lz4`,
+      `select pg_catalog.to_regclass($1) is null as missing, pg_catalog.to_regclass($2) is null as outdated,
+        exists (select from pg_catalog.pg_settings where name = 'default_toast_compression' and 'lz4' = any(enumvals)) as lz4`,
       [`"${schema}".store`, `"${schema}".relay_chunk`],
     );
     const { missing, outdated, lz4 } = rows[0] ?? {};
@@ -103,7 +103,7 @@ export async function migrate(
 export async function createOutbox(database: Database, options: SchemaOptions, clock: Clock): Promise<void> {
   const { schema } = options;
   const find = async (): Promise<true | undefined> => {
-    const text = "select attname from pg_attribute where attrelid = to_regclass($1)";
+    const text = "select attname from pg_catalog.pg_attribute where attrelid = pg_catalog.to_regclass($1)::oid";
     const { rows } = await database.query(text, [`"${schema}".outbox`]).catch(throwStoreError);
     if (rows.length === 0) return undefined;
     if (outboxColumns.every((name) => rows.some(({ attname }) => attname === name))) return true;
@@ -113,7 +113,7 @@ export async function createOutbox(database: Database, options: SchemaOptions, c
   const create = async (query: Query): Promise<void> => {
     await createSchema(query, options);
     await query(`create table "${schema}".outbox (
-      id bigint generated always as identity primary key, created_at timestamptz not null default clock_timestamp(),
+      id bigint generated always as identity primary key, created_at timestamptz not null default pg_catalog.clock_timestamp(),
       job json not null, error text)`);
   };
 
@@ -126,8 +126,9 @@ export async function createOutbox(database: Database, options: SchemaOptions, c
 /** Adds the trigger if it's missing and this role owns the table. Without it, rows wait for the next poll. */
 async function addOutboxTrigger(database: Database, schema: string): Promise<void> {
   const { rowCount } = await database.query(
-    `select from pg_class where oid = to_regclass($1) and pg_has_role(relowner, 'usage')
-       and not exists (select from pg_trigger where tgrelid = pg_class.oid and tgname = 'notify_kron')`,
+    `select from pg_catalog.pg_class where oid = pg_catalog.to_regclass($1)::oid
+       and pg_catalog.pg_has_role(relowner, 'usage')
+       and not exists (select from pg_catalog.pg_trigger where tgrelid = pg_class.oid and tgname = 'notify_kron')`,
     [`"${schema}".outbox`],
   );
   if (rowCount === 0) return;
@@ -145,8 +146,9 @@ async function addOutboxTrigger(database: Database, schema: string): Promise<voi
  */
 async function createSchema(query: Query, { schema, mayShareSchema }: SchemaOptions): Promise<void> {
   const { rows } = await query(
-    `select (select min(relname::text) from pg_class where relnamespace = s.oid and relkind in ('r', 'p') and relname !~ $2) as other
-       from pg_namespace s where nspname = $1`,
+    `select (select pg_catalog.min(relname::text) from pg_catalog.pg_class
+         where relnamespace = s.oid and relkind in ('r', 'p') and relname::text !~ $2) as other
+       from pg_catalog.pg_namespace s where nspname = $1`,
     [schema, kronTablesPattern],
   );
   const [row] = rows;
@@ -216,7 +218,7 @@ function storeStatements(schema: string, hasLz4: boolean): readonly string[] {
     `create table "${schema}".head (${singleRow}, uuid bytea not null, epoch bigint not null default 0,
       seq bigint not null default 0, address text, standby text, dropped text)`,
     `create table "${schema}".log (position bigint not null, last bigint not null, epoch bigint not null,
-      created_at timestamptz not null default clock_timestamp(), frames bytea, primary key (position)) ${noTruncate}`,
+      created_at timestamptz not null default pg_catalog.clock_timestamp(), frames bytea, primary key (position)) ${noTruncate}`,
     `create index on "${schema}".log (epoch) where frames is null`,
     `create table "${schema}".snapshot (epoch bigint not null, number int not null, part int not null,
       bytes bytea not null, primary key (epoch, number, part)) ${noTruncate}`,
@@ -229,6 +231,6 @@ function storeStatements(schema: string, hasLz4: boolean): readonly string[] {
     `alter table "${schema}".snapshot alter column bytes set storage external`,
     `alter table "${schema}".history alter column block set storage external, alter column terms set storage main`,
     `create sequence "${schema}".lease minvalue 0`,
-    `create unlogged table "${schema}".witness (${singleRow}, xact bigint not null default txid_current())`,
+    `create unlogged table "${schema}".witness (${singleRow}, xact bigint not null default pg_catalog.txid_current())`,
   ];
 }

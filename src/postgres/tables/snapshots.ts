@@ -124,7 +124,7 @@ export async function uploadSnapshot(
     const manifest = { ...snapshot, position, parts };
     // The database may have failed over since the first part was written.
     const isComplete = `and exists (select ${log} where position = ${position} and last = ${seq})
-      and ${parts} = (select count(*) from "${schema}".snapshot where epoch = $1 and number = $2)`;
+      and ${parts} = (select pg_catalog.count(*) from "${schema}".snapshot where epoch = $1 and number = $2)`;
     await insert(manifestPart, Buffer.from(JSON.stringify(manifest)), `${isComplete} for share`);
     return manifest;
   } finally {
