@@ -37,7 +37,7 @@ import { withCallerStack, withCallerStacks } from "./system/caller-stack.ts";
 import { maxWaitMs, systemClock, yieldToEventLoop } from "./system/system.ts";
 
 /** The options for `createTestKron`: those of `Kron`, except for where the data lives. */
-export interface TestKronOptions extends Omit<KronOptions, "dataDir" | "store" | "cluster" | "clock"> {
+export interface TestKronOptions extends Omit<KronOptions, "dataDir" | "store" | "allow" | "cluster" | "clock"> {
   /** Defaults to a new clock that's set to 2026-01-01T00:00Z. */
   readonly clock?: VirtualClock | undefined;
 }

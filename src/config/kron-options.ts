@@ -22,6 +22,7 @@ import {
   validateOptions,
 } from "../core/options/option-parser.ts";
 import { parseRetention } from "../core/options/policy-options.ts";
+import { builtInTargets } from "../core/options/target-options.ts";
 import type { HistoryOptions, ScheduleOptions } from "../core/options/timer-options.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { DeclaredRules } from "../engine/maintenance/alert-scheduler.ts";
@@ -53,6 +54,12 @@ export interface KronOptions {
    * [PostgreSQL](docs/operations/postgres.md).
    */
   readonly store?: string | StoreOptions | undefined;
+  /**
+   * With a `store`, the kinds of target that this process runs even though it didn't declare the timer. Anyone who can
+   * write to the store can then run them, with this process's privileges. Default: none. See
+   * [Commands, modules, and HTTP requests](docs/operations/postgres.md#commands-modules-and-http-requests).
+   */
+  readonly allow?: readonly ("command" | "module" | "http")[] | undefined;
   /**
    * Replicates the data directory across several machines with Raft, with no server or database. Handlers run on every
    * node, and `start()` waits for a majority of the nodes. See [Clusters](docs/operations/cluster.md).
@@ -195,6 +202,7 @@ export interface OutputOptions {
 export interface KronSettings {
   readonly dataDir: string | undefined;
   readonly store: StoreSettings | undefined;
+  readonly allow: readonly string[];
   readonly cluster: EmbeddedNodeSettings | undefined;
   /** Defaults to the `store` database. */
   readonly outbox: OutboxSettings | undefined;
@@ -236,6 +244,7 @@ export interface KronSettings {
 export const kronOptionNames: ReadonlySet<string> = new Set([
   "dataDir",
   "store",
+  "allow",
   "cluster",
   "outbox",
   "role",
@@ -285,6 +294,7 @@ export function parseKronOptions(options: KronOptions, labelFor = identityLabel)
   return {
     dataDir: raw.dataDir === undefined ? undefined : parseDataDir(raw.dataDir, labelFor("dataDir")),
     store,
+    allow: raw.allow === undefined ? [] : parseAllow(raw.allow, store),
     cluster: "cluster" in raw ? parseExclusiveCluster(raw) : undefined,
     outbox: raw.outbox === undefined ? store : parseOutbox(raw.outbox),
     isOutboxInStore: store !== undefined && raw.outbox === undefined,
@@ -341,6 +351,14 @@ function parseExclusiveStore({ store, dataDir }: RawOptions): StoreSettings {
   if (dataDir === undefined) return settings;
   const hint = "Use new Kron(url ? { store: url } : { dataDir })";
   throw optionError("store", "Pass either dataDir or store, not both", hint);
+}
+
+/** Without a store, the option would seem to restrict targets, and do nothing. */
+function parseAllow(value: unknown, store: StoreSettings | undefined): readonly string[] {
+  if (store === undefined)
+    throw optionError("allow", "The allow option requires a store", "With a data directory, every target is allowed");
+  if (!Array.isArray(value)) throw optionError("allow", `Expected allow to be an array, got ${describe(value)}`);
+  return value.map((kind) => parseChoice(kind, "allow", builtInTargets));
 }
 
 /**

@@ -168,10 +168,12 @@ export const ERROR_CODES = {
    *   takes `--allow` and, on a server, an admin token that has no tenant. The dashboard uses this code when it denies
    *   a request. You also get it if `within(tx).schedule` would change a timer that isn't a one-time job for the same
    *   task. Use `kron.schedule` for that. A tenant gets it for trying to change a shared queue's limits.
+   *   With a `store`, a call or an attempt fails with it if the process neither declared nor allows the target.
    * - **What to do**: Use a task that a worker executes, or grant the permission. See
-   *   [tokens.md](docs/operations/tokens.md).
+   *   [tokens.md](docs/operations/tokens.md), or for a store,
+   *   [postgres.md](docs/operations/postgres.md#commands-modules-and-http-requests).
    */
-  KRON_FORBIDDEN: "the token is valid but doesn't allow this request, or this change isn't allowed in a transaction",
+  KRON_FORBIDDEN: "the token is valid but doesn't allow this request, or this change or target isn't allowed",
   /**
    * - **When**: A cluster node receives a malformed message. Other bad frames are usually reported as
    *   `KRON_JOURNAL_CORRUPT` or `KRON_IPC_PROTOCOL`.

@@ -20,6 +20,7 @@ import type {
 } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";
 import { isKronError } from "../primitives/errors.ts";
+import { inMicrotask } from "../primitives/microtask.ts";
 import { lazily } from "../system/process/package-files.ts";
 import type { Reaper } from "../system/process/reaper.ts";
 import { systemClock } from "../system/system.ts";
@@ -27,6 +28,7 @@ import type { OutputSink } from "./callback-context.ts";
 import type { Heartbeats } from "./hooks.ts";
 import type { ModuleHosts } from "./module/module-hosts.ts";
 import type { RunnerDeps } from "./module/module-runner.ts";
+import type { TargetGuard } from "./target-guard.ts";
 import { WaitingAttempt } from "./waiting-attempt.ts";
 
 const importCommand = lazily(() => import("./command.ts"));
@@ -277,18 +279,21 @@ export class RunnerSet implements Runner {
   readonly #targets: TargetRunners;
   readonly #targetOf: (timerIndex: number) => TargetSpec;
   readonly #closeResources: () => Promise<void>;
+  readonly #guard: TargetGuard | undefined;
   #isRetired = false;
 
   /**
    * `functions` runs callbacks and tasks. `closeResources` releases the target runners' shared resources after they've
-   * closed.
+   * closed. Without a `guard`, the state is trusted.
    */
   constructor(
     functions: Runner,
     targets: TargetRunners,
     targetOf: (timerIndex: number) => TargetSpec,
     closeResources: () => Promise<void> = () => Promise.resolve(),
+    guard?: TargetGuard,
   ) {
+    this.#guard = guard;
     this.#functions = functions;
     this.#targets = targets;
     this.#targetOf = targetOf;
@@ -313,6 +318,12 @@ export class RunnerSet implements Runner {
   start(spec: AttemptSpec, done: (result: AttemptResult) => void): AttemptHandle {
     const { target } = spec;
     if (isHandlerTarget(target)) return this.#functions.start(spec, done);
+
+    const error = this.#guard?.checkAttempt(spec);
+    if (error !== undefined) {
+      inMicrotask(() => done({ kind: "failed", error }));
+      return { abort: () => undefined };
+    }
 
     const kind = target.kind === "http" && spec.notification !== undefined ? "hook" : target.kind;
     return this.#targets[kind].start(spec, done);

@@ -12,7 +12,7 @@ import type { Runtime } from "./runtime.ts";
 /** What they need beyond the public API. */
 export interface KronInternals
   extends Pick<Runtime, "execute">,
-    Pick<Lifecycle, "configureAsService" | "deferSupervisedReady" | "disableHotReload" | "ready"> {
+    Pick<Lifecycle, "configureAsService" | "deferSupervisedReady" | "disableHotReload" | "guard" | "ready"> {
   /** Describes where the data is stored. */
   readonly source: string | undefined;
   readonly logger: Logger;
@@ -30,6 +30,7 @@ export function registerInternals(kron: object, lifecycle: Lifecycle): void {
     deferSupervisedReady: () => lifecycle.deferSupervisedReady(),
     configureAsService: (drainMs) => lifecycle.configureAsService(drainMs),
     disableHotReload: () => lifecycle.disableHotReload(),
+    guard: lifecycle.guard,
     source: lifecycle.settings.store === undefined ? lifecycle.dataDir : "PostgreSQL",
     logger: lifecycle.settings.logger,
     clock: lifecycle.settings.clock,

@@ -27,6 +27,7 @@ import { AdmissionQueue, type Scope } from "../primitives/admission-queue.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { inMicrotask } from "../primitives/microtask.ts";
 import type { Callback } from "../runners/callback-context.ts";
+import { TargetGuard } from "../runners/target-guard.ts";
 import { joinSupervision } from "../supervisor/supervision.ts";
 import { trackHttpActivity } from "../system/net/http-activity.ts";
 import { shutDownOnSignals } from "../system/process/stop-signals.ts";
@@ -97,6 +98,8 @@ export class Lifecycle {
   });
   /** Set for a producer that has an outbox. */
   readonly producer: Producer | undefined;
+  /** Set with a store. */
+  readonly guard: TargetGuard | undefined;
   readonly #deps: LifecycleDeps;
   readonly #admission = new AdmissionQueue();
   readonly #stopLoggingFailures: () => void;
@@ -138,6 +141,7 @@ export class Lifecycle {
     this.#deps = deps;
     this.#stopLoggingFailures = new FailureLog(settings.logger).follow(deps.events);
     this.producer = this.#isProducer && deps.outbox !== undefined ? new Producer(deps.outbox, this) : undefined;
+    this.guard = settings.store && new TargetGuard(settings.allow, settings.notify.rules);
   }
 
   get settings(): KronSettings {
@@ -408,6 +412,11 @@ export class Lifecycle {
       throw optionError("role", "A producer can't run a timer's handler", hint);
     }
 
+    if (registration.isDeclared) this.guard?.declare(registration);
+    // Don't accept a timer whose every run would be refused.
+    const refusal = this.guard?.checkTimer(registration);
+    if (refusal !== undefined) throw refusal;
+
     // An app may declare 100,000 timers, and queuing one takes effect at once.
     if (this.#state === "new" && this.#admission.isIdle && validation === undefined)
       return this.#schedule(registration, callback);
@@ -634,6 +643,7 @@ export class Lifecycle {
       recurrences: this.#deps.recurrences,
       events: this.#deps.events,
       isService: this.#isService,
+      guard: this.guard,
       phase: () => this.publicState,
       drainMs: () => this.#drainMs(),
       shutdown: (drainMs) => this.#onShutdownRequested(drainMs),

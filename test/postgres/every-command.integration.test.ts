@@ -38,7 +38,9 @@ function createStore(schema: string): string {
 }
 
 async function startLeader(store: string, config = writeConfig("empty", {})): Promise<KronProcess> {
-  const leader = new KronProcess(["runtime", "start", "--config", config, "--store", store], { env });
+  const leader = new KronProcess(["runtime", "start", "--config", config, "--store", store, "--allow", "command"], {
+    env,
+  });
   await leader.waitForStderr(/Kron is ready/);
   return leader;
 }

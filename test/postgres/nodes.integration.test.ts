@@ -180,7 +180,7 @@ test("a timer's module keeps saving its cursor after its engine is replaced", as
 
   const stopPath = freshDirectory();
   const savedPage = async () => Number((await follower.runs())[0]?.cursor);
-  await leader.schedule("scan", { after: 0, module, export: "saveUntil", payload: stopPath });
+  await leader.schedule("scan", { after: 0, module, export: "saveUntil", payload: stopPath, declare: true });
   await until(async () => (await savedPage()) > 0, "the first save");
 
   relay.target = await freePort();

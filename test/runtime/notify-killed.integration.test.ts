@@ -75,13 +75,16 @@ test.skipRest(postgresMissing);
 
 test("a store's new leader resends an in-flight notification with the same idempotency key", async () => {
   const hook = await HookServer.start();
-  const next = stores.createFactory()();
+  const next = stores.createFactory({ allow: ["command", "http"] })();
   const cwd = scratchDirectory();
   writeFileSync(
     join(cwd, "kron.config.json"),
     JSON.stringify({ notify: [{ on: ["dead", "recovered"], http: hook.url, batchWindow: 0 }] }),
   );
-  const first = new KronProcess(["runtime", "start", "--store", `${stores.url}?schema=${stores.schema}`], { cwd });
+  const first = new KronProcess(
+    ["runtime", "start", "--store", `${stores.url}?schema=${stores.schema}`, "--allow", "command"],
+    { cwd },
+  );
   await first.waitForStderr(/ready/);
   await next.start();
   hook.respond = () => undefined;
@@ -102,10 +105,13 @@ test("a store's new leader resends an in-flight notification with the same idemp
 
 test("a store's new leader doesn't repeat the alert about an open issue", async () => {
   const hook = await HookServer.start();
-  const next = stores.createFactory()();
+  const next = stores.createFactory({ allow: ["command", "http"] })();
   const cwd = scratchDirectory();
   writeFileSync(join(cwd, "kron.config.json"), JSON.stringify({ notify: [{ http: hook.url, batchWindow: 0 }] }));
-  const first = new KronProcess(["runtime", "start", "--store", `${stores.url}?schema=${stores.schema}`], { cwd });
+  const first = new KronProcess(
+    ["runtime", "start", "--store", `${stores.url}?schema=${stores.schema}`, "--allow", "command"],
+    { cwd },
+  );
   await first.waitForStderr(/ready/);
   await next.start();
 

@@ -62,7 +62,8 @@ export async function deploy(mode: Mode, options: KronOptions = {}): Promise<Dep
     const server = await PostgresServer.start("fsync=off");
     const pooler = await startRequestedPooler(server);
     const { url } = pooler ?? server;
-    const open = (): Kron => new Kron({ store: url, logger: quiet, snapshot: "file", ...options });
+    const open = (): Kron =>
+      new Kron({ store: url, allow: ["command", "module"], logger: quiet, snapshot: "file", ...options });
     const kron = open();
     const instances = mode === "postgres leader" ? [kron] : [open(), kron];
     for (const instance of instances) await instance.start();

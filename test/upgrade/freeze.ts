@@ -37,7 +37,7 @@ for (const snapshot of ["file", "lmdb"] as const) {
 
 const server = await PostgresServer.start();
 try {
-  const kron = new Kron({ ...frozenOptions, store: server.url });
+  const kron = new Kron({ ...frozenOptions, store: server.url, allow: ["command", "http"] });
   await kron.start();
   await writeFrozenData(kron);
   // Older versions of psql don't have `\restrict`.

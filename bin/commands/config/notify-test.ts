@@ -2,6 +2,8 @@
 
 import { sendTestNotifications, waitForDeliveries } from "../../../src/admin/test-notifications.ts";
 import { callOperation } from "../../../src/api/contract/call-operation.ts";
+import type { State } from "../../../src/core/state/state.ts";
+import { KronError } from "../../../src/primitives/errors.ts";
 import { loadCommandConfig } from "../../connect/command-config.ts";
 import { tryRuntime, withStorage } from "../../connect/connect.ts";
 import { withConfiguredDirectory } from "../../connect/installed-services.ts";
@@ -21,9 +23,21 @@ export async function notifyTest(context: CommandContext, options: Options<"conf
     const waitFor = (id: string) => callOperation(client, "run.wait", { id }, { deadlineMs: 0 });
     return await waitForDeliveries(await client.call("notify.test", {}), waitFor);
   });
-  const channels =
-    runtimeResult ??
-    (await sendTestNotifications(config, () => withStorage(configuredContext, (storage) => storage.readState())));
+
+  const readState = async (): Promise<State> => {
+    const state = await withStorage(configuredContext, (storage) => storage.readState());
+    if (context.store === undefined || state.alerts.rules.length === 0) return state;
+
+    // Anyone who can write to the store could have added a command, which would run on this machine.
+    throw new KronError(
+      "KRON_FORBIDDEN",
+      "A store's notification rules can only be tested by the app that declared them",
+      {
+        hint: "Start your app first, or put the rules in a config file",
+      },
+    );
+  };
+  const channels = runtimeResult ?? (await sendTestNotifications(config, readState));
 
   if (channels.length === 0) {
     const hint = "Set the `notify` option in new Kron() or kron.config.*, then restart Kron";

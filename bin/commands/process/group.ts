@@ -46,6 +46,11 @@ export function addRuntimeCommands(program: KronCommand): void {
   const runtime = program.command("runtime").description("Start, inspect, or shut down the scheduler");
   addConfigOptions(runtime.command("start"))
     .description("Start a standalone scheduler for command, HTTP, and module timers")
+    .repeatableOption(
+      "--allow <kind>",
+      "With --store, target kinds to run even if the config doesn't declare them (repeatable)",
+      ["http", "command", "module"],
+    )
     .note(
       "SIGTERM or SIGINT starts a graceful shutdown (see --drain), and a SIGINT after that exits immediately. SIGHUP reloads the configuration, or shuts down if Kron is running in a terminal.",
     )

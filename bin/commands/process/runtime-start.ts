@@ -2,8 +2,10 @@
 
 import { timerStore, toStoredTimer } from "../../../src/admin/timer-store.ts";
 import type { ConfigProblem } from "../../../src/config/config-timers.ts";
+import type { KronOptions } from "../../../src/config/kron-options.ts";
 import { type Config, readConfig } from "../../../src/config/read-config.ts";
 import { type SyncResult, syncTimers, type TimerStore } from "../../../src/config/sync.ts";
+import { encodePayload } from "../../../src/core/model/payload.ts";
 import { Kron } from "../../../src/kron.ts";
 import type { Clock, Logger } from "../../../src/ports.ts";
 import { assert } from "../../../src/primitives/assert.ts";
@@ -20,12 +22,19 @@ import { systemClock } from "../../../src/system/system.ts";
 import { pluralize } from "../../../src/text/format.ts";
 import { type ConfigOptions, configRequest, loadCommandConfig } from "../../connect/command-config.ts";
 import type { CommandContext } from "../../context.ts";
-import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
+import { CommandError, ExitCode, type ExitCodeValue } from "../../exit-codes.ts";
 import { createServiceLogger, listenToCommandSignals, logEvents, logShutdown } from "../../format/terminal.ts";
 import { displayZone } from "../../format/times.ts";
 
 /** Runs the runtime in the foreground until it's stopped. */
-export async function runtimeStart(context: CommandContext, options: ConfigOptions): Promise<ExitCodeValue> {
+export async function runtimeStart(
+  context: CommandContext,
+  options: ConfigOptions & Pick<KronOptions, "allow">,
+): Promise<ExitCodeValue> {
+  const { allow } = options;
+  if (allow !== undefined && context.store === undefined)
+    throw new CommandError(ExitCode.USAGE, "--allow requires --store");
+
   const clock = systemClock();
   const config = await loadCommandConfig(context, options);
   const zone = displayZone(context);
@@ -36,6 +45,7 @@ export async function runtimeStart(context: CommandContext, options: ConfigOptio
     logger,
     notifier,
     context,
+    allow,
     readConfig: () => readConfig(configRequest(options)),
   });
 
@@ -62,6 +72,7 @@ interface ServiceDeps {
   readonly logger: Logger;
   readonly notifier: ServiceNotifier;
   readonly context: CommandContext;
+  readonly allow: KronOptions["allow"];
   /** Rereads the configuration. Rejects with `KRON_CONFIG_INVALID`. */
   readonly readConfig: () => Promise<Config>;
 }
@@ -103,7 +114,7 @@ class RuntimeService {
     // As for every other command, --store overrides KRON_HOME and the configuration.
     const { dataDir: _, ...options } = runtime;
     const { store } = deps.context;
-    const location = store === undefined ? { dataDir } : { store };
+    const location = store === undefined ? { dataDir } : { store, allow: deps.allow };
     // Run modules in a separate process, so that they can't crash the runtime.
     this.#kron = new Kron({ ...options, ...location, isolate: "process", baseDir, logger: deps.logger });
 
@@ -213,6 +224,12 @@ class RuntimeService {
   async #sync({ source, timers }: Config): Promise<SyncResult> {
     const { logger } = this.#deps;
     assert(this.#store !== undefined, "reloads wait until the runtime has started");
+
+    // The sync doesn't schedule the timers that are already stored.
+    const { guard } = internalsOf(this.#kron);
+    for (const { id, definition, options } of timers)
+      guard?.declare({ id, definition, payload: encodePayload(options.payload) });
+
     const request = { source, timers, prune: false, adopt: false, isDryRun: false, onRejected: "skip" } as const;
     const result = await syncTimers(request, this.#store);
 

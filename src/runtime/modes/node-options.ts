@@ -17,6 +17,7 @@ import {
   parseWorkerLease,
   toNumberIfNumeric,
 } from "../../core/options/option-parser.ts";
+import { builtInTargets } from "../../core/options/target-options.ts";
 import { readPrivateFile, writePrivateFile } from "../../ipc/endpoint.ts";
 import type { Random } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -83,7 +84,6 @@ export interface NodeSettings {
   readonly maxAuditBytes: number;
 }
 
-const allowableTargets = ["http", "command", "module"] as const;
 const wildcardPattern = /^(0\.0\.0\.0|\[::\]):/;
 const minTokenLength = 16;
 const raftHint = "For example: 10.0.0.1:7380, node-1.internal:7380 or [fd00::1]:7380";
@@ -126,7 +126,7 @@ export function parseNodeFlags(
     credentialFiles: parseTlsFiles(flags),
     isInsecure: flags.insecure === true,
     hostNames: (flags.hostName ?? []).map((name) => parseNonEmptyString(name, "--host-name").toLowerCase()),
-    targets: ["task", ...(flags.allow ?? []).map((name) => parseChoice(name, "--allow", allowableTargets))],
+    targets: ["task", ...(flags.allow ?? []).map((name) => parseChoice(name, "--allow", builtInTargets))],
     leaseMs: parseWorkerLease(lease, leaseName),
     maxConnectionsPerAddress: parseInteger(connections, "--connections-per-address", 1, httpLimits.maxConnections),
     maxAuditBytes: parseSize(flags.auditSize ?? "1GB", "--audit-size"),

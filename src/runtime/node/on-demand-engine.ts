@@ -6,6 +6,7 @@
 
 import type { StoreSettings } from "../../config/store-options.ts";
 import type { StoreNode } from "../../postgres/store-node.ts";
+import { assert } from "../../primitives/assert.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import { stoppedError } from "../call-arguments.ts";
 import type { LocalRuntimeDeps } from "../local/local-runtime.ts";
@@ -48,7 +49,7 @@ export class OnDemandEngine {
   async acquire(): Promise<EngineHandle> {
     if (this.#isClosed) throw stoppedError();
     this.#acquireCount += 1;
-    this.#engine ??= this.#start();
+    this.#engine ??= this.#start().then((engine) => this.#shareDeclarations(engine));
     return await this.#engine;
   }
 
@@ -90,6 +91,17 @@ export class OnDemandEngine {
     return new StoreEngine(node, { settings, drainMs: drainMs(), isService, shutdown, warn });
   }
 
+  /** A declaration is posted before its timer is sent, so the engine has it by the time that a run has committed. */
+  #shareDeclarations(engine: EngineHandle): EngineHandle {
+    const { guard } = this.#deps;
+    assert(guard !== undefined, "a process with a store has a guard");
+
+    // This only rejects once the engine has stopped.
+    guard.onDeclared = (digests) => void engine.declare(digests).catch(ignore);
+    guard.onDeclared(guard.digests);
+    return engine;
+  }
+
   /** Returns undefined if the settings can't be copied to a thread. */
   #createSpec(): StoreEngineSpec | undefined {
     const { node, settings } = this.#deps;
@@ -108,6 +120,7 @@ export class OnDemandEngine {
     thread.unref();
 
     const engine: EngineHandle = {
+      declare: thread.method("declare"),
       lead: thread.method("lead"),
       takeEarlyEvents: thread.method("takeEarlyEvents"),
       resume: thread.method("resume"),

@@ -16,6 +16,7 @@ import { StoreNode } from "../../postgres/store-node.ts";
 import { candidateMethod, Succession } from "../../postgres/succession.ts";
 import { openThreadPool } from "../../postgres/thread-pool.ts";
 import type { KronError } from "../../primitives/errors.ts";
+import { TargetGuard } from "../../runners/target-guard.ts";
 import { linkedDirectory } from "../../supervisor/linked-directory.ts";
 import { preloadPackageFiles } from "../../system/process/package-files.ts";
 import { systemClock } from "../../system/system.ts";
@@ -68,6 +69,7 @@ export class StoreEngine {
   readonly #clock = systemClock();
   /** The commands, modules and HTTP requests that were running when a term ended. */
   readonly #attempts: AppAttempts;
+  readonly #guard: TargetGuard;
   #phase: RuntimePhase = "starting";
   #isClosing = false;
   #term: Term | undefined;
@@ -84,6 +86,7 @@ export class StoreEngine {
     this.#context = context;
     this.#disconnect = disconnect;
     this.#attempts = new AppAttempts(context.settings);
+    this.#guard = new TargetGuard(context.settings.allow);
   }
 
   /** Creates an engine with its own connections to the database, for a thread. Rejects like `StoreNode.open`. */
@@ -119,6 +122,11 @@ export class StoreEngine {
       await server.relisten();
       return earlyEvents.replayedIndex;
     });
+  }
+
+  /** Trusts what this process's app has declared. See `TargetGuard.digests`. */
+  async declare(digests: readonly string[]): Promise<void> {
+    this.#guard.add(digests);
   }
 
   /** See `EarlyEvents.take`. */
@@ -243,6 +251,7 @@ export class StoreEngine {
       startsPaused: isPaused,
       allowsRemoteApps: true,
       attemptAdopter: this.#attempts,
+      guard: this.#guard,
     });
     this.#standby = undefined;
     this.#attempts.connectLocally(host.engine.apps, host.output);

@@ -97,7 +97,7 @@ else {
     const messages: string[] = [];
     const logger = { ...quiet, warn: (_fields: object, message: string) => void messages.push(message) };
     const instances = [0, 1].map(() =>
-      createKron({ dataDir: undefined, store: { url: server.url, lease: "2s" }, logger }),
+      createKron({ dataDir: undefined, store: { url: server.url, lease: "2s" }, allow: ["command", "module"], logger }),
     );
     const finishers = new Map<unknown, () => void>();
     const signals: AbortSignal[] = [];
