@@ -23,6 +23,9 @@ export const maxValueDepth = 28;
  */
 export const maxValueObjects = 2 ** 18;
 
+/** The limit on a value's properties. If its objects all have different keys, V8 creates a hidden class for each one. */
+export const maxValueProperties = 2 ** 19;
+
 const minBigint = -(2n ** 63n);
 const maxBigint = 2n ** 64n - 1n;
 
@@ -44,6 +47,7 @@ class Conversion {
   /** A lower bound on the encoded size so far. */
   #bytes = 0;
   #objectCount = 0;
+  #propertyCount = 0;
   /** The objects that enclose the current value, outermost first, and the key within each that leads to it. */
   readonly #ancestors: object[] = [];
   readonly #path: (string | number)[] = [];
@@ -123,7 +127,11 @@ class Conversion {
 
   /** Converts a shallow copy of an object in place. */
   #convertProperties(properties: Record<string, unknown>): Properties {
-    for (const key of Object.keys(properties)) {
+    const keys = Object.keys(properties);
+    this.#propertyCount += keys.length;
+    if (this.#propertyCount > maxValueProperties) throw this.#tooManyError("properties", maxValueProperties);
+
+    for (const key of keys) {
       this.#path[this.#path.length - 1] = key;
       if (key === "__proto__") throw this.#error("to have a different name", "JavaScript treats __proto__ specially");
 
@@ -148,11 +156,13 @@ class Conversion {
 
   #addObject(): void {
     this.#objectCount += 1;
-    if (this.#objectCount <= maxValueObjects) return;
+    if (this.#objectCount > maxValueObjects) throw this.#tooManyError("objects and arrays", maxValueObjects);
+  }
 
-    const message = `The ${this.#label} has too many objects and arrays (limit: ${maxValueObjects})`;
+  #tooManyError(things: string, limit: number): KronError {
+    const message = `The ${this.#label} has too many ${things} (limit: ${limit})`;
     const details = { path: this.#label };
-    throw this.#findCycle() ?? new KronError("KRON_PAYLOAD_INVALID", message, { hint: tooLargeHint, details });
+    return this.#findCycle() ?? new KronError("KRON_PAYLOAD_INVALID", message, { hint: tooLargeHint, details });
   }
 
   #tooDeepError(): KronError {

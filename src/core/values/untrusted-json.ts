@@ -2,8 +2,8 @@
  * The parser for JSON from anyone who doesn't control Kron: HTTP and dashboard requests, outbox rows, and the responses
  * to timers' requests.
  *
- * A size limit isn't enough. An array or object takes about 56 bytes of memory but as little as 2 bytes of text, and
- * `JSON.parse` can't be interrupted, so we count them first.
+ * A size limit isn't enough. An array or object takes about 56 bytes of memory but as little as 2 bytes of text, and a
+ * property can take twice that. `JSON.parse` can't be interrupted, so we count them first.
  */
 
 import { KronError, messageOf } from "../../primitives/errors.ts";
@@ -14,6 +14,8 @@ import { maxJsonDepth } from "./json.ts";
 
 /** Room for the `maxValueObjects` of one payload, and the request around it. */
 const maxContainers = 300_000;
+/** Likewise for `maxValueProperties`. It leaves out each object's first one, which in tagged JSON may be the tag. */
+const maxProperties = 550_000;
 
 /** Tagged JSON may wrap each of a payload's objects in another, so these are counted separately. */
 const wrapperStart = '{"$object":';
@@ -40,12 +42,17 @@ function checkStructure(text: string): void {
   let depth = 0;
   let containerCount = 0;
   let wrapperCount = 0;
+  let propertyCount = 0;
 
   for (let at = 0; at < text.length; at += 1) {
     const character = text[at];
     if (character === '"') {
       if (isProtoKey(text, at)) throw invalidError("has a __proto__ key, which JavaScript treats specially");
       at = findStringEnd(text, at);
+    } else if (character === ":") {
+      propertyCount += 1;
+      if (propertyCount - containerCount - wrapperCount > maxProperties)
+        throw invalidError(`has more than ${formatCount(maxProperties)} properties`, "Send smaller batches");
     } else if (character === "]" || character === "}") {
       depth -= 1;
     } else if (character === "[" || character === "{") {
