@@ -303,6 +303,8 @@ function scheduleTimer(
     return {
       ...registration,
       isDeclared: isDeclared || registration.isDeclared,
+      // Only the directory's owner can set the `isDeclared` input, as a service does for its config file.
+      isFromClient: !isDeclared || imported !== undefined,
       imported,
       dependsOn,
       traceparent: parseTraceparent(input.traceparent),

@@ -303,9 +303,8 @@ export class Commands {
     }
 
     const rejection = this.#checkSchedule(registration, plan, { timerIndex, isNew, tries });
-    // Rejecting a declaration could keep the app from starting, and so from draining its backlog. That doesn't apply to
-    // an import.
-    const isExempt = registration.isDeclared === true && registration.imported === undefined;
+    // Rejecting an app's declaration could keep it from starting, and so from draining its backlog.
+    const isExempt = registration.isDeclared === true && registration.isFromClient !== true;
     const growth = rejection ?? this.#tryReserve(isExempt ? [] : [plan.change]);
     if (isKronError(growth)) {
       reject(growth);

@@ -26,6 +26,8 @@ import type { Recurrences } from "../scheduling/recurrences.ts";
 export interface Registration extends TimerRequest {
   /** Whether this came from an outbox row, which may only change jobs. See `checkOutboxRowChange`. */
   readonly isOutboxRow?: boolean | undefined;
+  /** Whether this came from a client or an import, rather than from an app's code or config. */
+  readonly isFromClient?: boolean | undefined;
   /**
    * Whether an `enqueue` left out `misfire`. The definition only records that for the options that a task can provide.
    */

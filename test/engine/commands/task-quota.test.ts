@@ -2,6 +2,7 @@
 
 import * as assert from "uvu/assert";
 import { openApi } from "../../../src/api/handlers/engine-api.ts";
+import { scopedId } from "../../../src/core/model/ids.ts";
 import { noLimits } from "../../../src/core/policy/queue.ts";
 import type { Kron } from "../../../src/kron.ts";
 import { createTestKron } from "../../../src/testing.ts";
@@ -45,6 +46,18 @@ test("every change that would add a name is rejected, but only for that tenant",
   await kron.tenant("other").enqueue("new");
   await kron.enqueueMany(jobsOf(namesOf(limit + 1)));
   await kron.shutdown();
+});
+
+test("a client can't get around it by declaring its timers", async () => {
+  const { runtime, rig } = new ServiceRig();
+  const api = openApi(runtime);
+  const declare = (task: string) => {
+    const input = { id: scopedId("acme", task), options: { task, every: "1d", declare: true } };
+    return rig.settle(codeOf(() => api.call("timer.schedule", input, "acme")));
+  };
+
+  for (const task of namesOf(limit)) assert.is(await declare(task), "none");
+  assert.is(await declare("new"), full);
 });
 
 test("concurrent calls can't exceed it together", async () => {
