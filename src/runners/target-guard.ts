@@ -8,8 +8,9 @@ import { createHash } from "node:crypto";
 import { isHandlerTarget, type TargetSpec, targetKey } from "../core/model/definition.ts";
 import { decodeDefinition } from "../core/model/definition-codec.ts";
 import type { NotifyRule } from "../core/model/record.ts";
+import { isPlainObject } from "../core/options/option-parser.ts";
 import type { TimerRequest } from "../core/plan/schedule-plan.ts";
-import type { EncodedValue } from "../core/values/encoded-value.ts";
+import { decodeValue, type EncodedValue, encodeTrusted } from "../core/values/encoded-value.ts";
 import type { AttemptSpec, Heartbeat } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
 
@@ -76,9 +77,25 @@ export class TargetGuard {
 
 const declareAdvice = "Schedule the timer before start() in every worker";
 
-/** The ID and the payload count too, because the target receives them. */
+/**
+ * The ID and the payload count too, because the target receives them. The order of the payload's keys doesn't, since
+ * `schedule` keeps the stored payload if that's the only difference.
+ */
 function timerDigest(id: string, target: TargetSpec, payload: EncodedValue | undefined): string {
-  return digestOf(["timer", id, targetKey(target)], payload);
+  return digestOf(
+    ["timer", id, targetKey(target)],
+    payload?.length ? encodeTrusted(sortKeys(decodeValue(payload))) : undefined,
+  );
+}
+
+function sortKeys(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(sortKeys);
+  if (!isPlainObject(value)) return value;
+  return Object.fromEntries(
+    Object.keys(value)
+      .sort()
+      .map((key) => [key, sortKeys(value[key])]),
+  );
 }
 
 function heartbeatDigest(id: string, url: string): string {

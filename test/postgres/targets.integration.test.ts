@@ -93,6 +93,20 @@ for (const [where, options] of Object.entries({ "its own thread": {}, "the app's
   });
 }
 
+test("a declared timer still runs after a release reorders its payload's keys", async () => {
+  const create = stores.createFactory();
+  for (const payload of [
+    { a: 1, b: [{ c: new Date(0), d: 2 }] },
+    { b: [{ d: 2, c: new Date(0) }], a: 1 },
+  ]) {
+    const app = create();
+    await app.schedule("report", { ...yearly, command: ["cat"], payload });
+    await app.start();
+    is(await outcomeOf(app, "report"), "SUCCEEDED");
+    await app.shutdown();
+  }
+});
+
 test("a timer that wouldn't run after a restart is rejected at once, unless its kind is allowed", async () => {
   const { targets, hook } = await createTargets();
   const create = stores.createFactory({ allow: ["command"] });
