@@ -106,7 +106,7 @@ const types = { getTypeParser: (oid: number) => parsers[oid] ?? String };
  * cancellation, since they can change at any time.
  */
 export const durableCommitSql = `(pg_catalog.set_config('client_min_messages', 'warning', true) is not null
-  and case when pg_catalog.current_setting('synchronous_commit') = 'off'
+  and case when pg_catalog.current_setting('synchronous_commit') in ('off', 'local')
     then pg_catalog.set_config('synchronous_commit', 'on', true) is not null else true end)`;
 
 /** The address of the server that each error came from. */

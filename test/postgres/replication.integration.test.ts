@@ -124,22 +124,24 @@ test("a process doesn't lead, and so can't answer a resent call, until a standby
   is(code, "KRON_STORE_FAILED");
 });
 
-test("a producer that never starts commits synchronously, even if synchronous_commit is off", async () => {
-  stores.createFactory();
-  const store = { url: `${stores.url}?options=-c%20synchronous_commit%3Doff`, schema: stores.schema };
-  const producer = createKron({ dataDir: undefined, store, role: "producer" });
-  await producer.enqueue("note");
+for (const level of ["off", "local"]) {
+  test(`a producer that never starts commits synchronously, even if synchronous_commit is ${level}`, async () => {
+    stores.createFactory();
+    const store = { url: `${stores.url}?options=-c%20synchronous_commit%3D${level}`, schema: stores.schema };
+    const producer = createKron({ dataDir: undefined, store, role: "producer" });
+    await producer.enqueue("note");
 
-  const wasAcknowledged = await withoutStandby(async () => {
-    let isAcknowledged = false;
-    void producer.enqueue("note").then(() => {
-      isAcknowledged = true;
+    const wasAcknowledged = await withoutStandby(async () => {
+      let isAcknowledged = false;
+      void producer.enqueue("note").then(() => {
+        isAcknowledged = true;
+      });
+      await until(async () => isAcknowledged || (await listWaiting("^commit")).length > 0, "the insert is committing");
+      return isAcknowledged;
     });
-    await until(async () => isAcknowledged || (await listWaiting("^commit")).length > 0, "the insert is committing");
-    return isAcknowledged;
+    await producer.shutdown();
+    is(wasAcknowledged, false);
   });
-  await producer.shutdown();
-  is(wasAcknowledged, false);
-});
+}
 
 test.run();
