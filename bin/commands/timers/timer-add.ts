@@ -4,6 +4,7 @@ import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Caller } from "../../../src/api/contract/operations.ts";
 import type { CronSpec } from "../../../src/core/model/definition.ts";
+import { isHandlerTarget } from "../../../src/core/model/definition.ts";
 import type { RawOptions } from "../../../src/core/options/option-parser.ts";
 import { parseScheduleOptions, scheduleChoices } from "../../../src/core/options/options.ts";
 import { targetChoices } from "../../../src/core/options/target-options.ts";
@@ -57,6 +58,11 @@ export async function timerAdd(
 
   if (output.options.isJson) return;
   if (options.cron !== undefined) warnIfUtc(context, options.cron);
+  if (context.store !== undefined && !isHandlerTarget(definition.target))
+    output.message(
+      `note: the timer's runs will fail unless your app's \`allow\` option lists "${definition.target.kind}"`,
+    );
+
   const { findMissingDependency } = await import("../../../src/runners/preflight.ts");
   const missing = findMissingDependency(definition.target, { baseDir: ".", searchPath: process.env.PATH });
   if (missing !== undefined) output.message(`note: ${printable(missing)}; the timer will fail until that's fixed`);
