@@ -39,12 +39,13 @@ jobs:
       - run: test "$GITHUB_REF_NAME" = "v$(node --print 'require("./package.json").version')"
       - run: npm ci --ignore-scripts
       - run: npm pack
-      - run: node scripts/pack-smoke.mjs ./kron-scheduler-*.tgz
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: tarball
           path: kron-scheduler-*.tgz
           if-no-files-found: error
+      # This runs unlocked dependencies, so it comes after the upload.
+      - run: node scripts/pack-smoke.mjs ./kron-scheduler-*.tgz
 
   # Waits for the environment's reviewers. npm trusts this job's identity, so there's no token.
   publish:
