@@ -186,7 +186,11 @@ async function loadRange(
   // The aggregate is rebuilt once per span, which drops the buckets that have slid out of the window.
   const key = ["activity", range, tenant === undefined, floorToMultiple(fromMs, activityRanges[range].spanMs)];
   const incremental = cached(engine, tenant ?? null, key, () => {
-    return new IncrementalAggregate(new TaskLedgers(tenant, stepMs, fromMs), { tenant, sinceMs: fromMs });
+    return new IncrementalAggregate(new TaskLedgers(tenant, stepMs, fromMs), {
+      tenant,
+      sinceMs: fromMs,
+      includesExpired: true,
+    });
   });
   // Runs that finished after the scan began are already in it, and would be counted twice.
   const isComplete = await incremental.catchUp(context, deadline, unfinished.historyCount);

@@ -276,7 +276,7 @@ class HealthMonitor {
 
     for (const [position, { workload, entry }] of wanted.entries()) {
       if (position === 0 || !deadline.isExpired) {
-        const refresh = entry.sample.refresh(history).then(() => {
+        const refresh = entry.sample.refresh(history, nowMs).then(() => {
           entry.refreshedAtMs = nowMs;
         });
         await deadline.race(refresh, sampleGraceMs);

@@ -24,18 +24,18 @@ export class RunSample {
   #refreshing: Promise<void> | undefined;
 
   constructor(filter: HistoryFilter) {
-    this.#filter = { ...filter, outcomes: ["SUCCEEDED", "DEAD"] };
+    this.#filter = { ...filter, outcomes: ["SUCCEEDED", "DEAD"], includesExpired: true };
   }
 
   /** Reads the new rows, or joins the read that's in progress. Rejects on a disk or database error. */
-  refresh(history: HistorySource): Promise<void> {
-    this.#refreshing ??= this.#read(history).finally(() => {
+  refresh(history: HistorySource, nowMs: number): Promise<void> {
+    this.#refreshing ??= this.#read(history, nowMs).finally(() => {
       this.#refreshing = undefined;
     });
     return this.#refreshing;
   }
 
-  async #read(history: HistorySource): Promise<void> {
+  async #read(history: HistorySource, nowMs: number): Promise<void> {
     const rowCount = history.count;
     if (this.recent !== undefined && rowCount === this.rowCount) return;
 
@@ -43,10 +43,14 @@ export class RunSample {
     let longestMs = this.recent?.longestMs;
     const deaths: AttemptRecord[] = [];
 
+    // A death outlasts the successes around it, and would skew the rates once they're pruned. A job that died because of
+    // a dependency says nothing about its own task.
+    const prunedUntilMs = (history.prunedAtMs || nowMs) - history.retention.ageMs;
+    const isRepresentative = ({ outcome, attempts, finishedAtMs }: FinishedRun): boolean =>
+      attempts > 0 && (outcome === "SUCCEEDED" || finishedAtMs >= prunedUntilMs);
+
     for await (const { rows } of history.read({ ...this.#filter, above: this.rowCount, below: rowCount + 1 })) {
-      // A job that died because of a dependency says nothing about its own task.
-      const attempted = rows.filter(({ attempts }) => attempts > 0);
-      for (const row of attempted.slice(0, thresholds.maxSample - runs.length)) {
+      for (const row of rows.filter(isRepresentative).slice(0, thresholds.maxSample - runs.length)) {
         runs.push(toRecentRun(row));
         if (row.outcome === "SUCCEEDED") longestMs = Math.max(longestMs ?? 0, Math.ceil(row.durationUs / 1_000));
         const failure = row.outcome === "DEAD" && deaths.length < maxDeaths ? row.detail?.failures?.at(-1) : undefined;
