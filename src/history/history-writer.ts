@@ -16,6 +16,7 @@ import {
   chooseSegmentsToDrop,
   createExpiryLookup,
   type DropReason,
+  findLastExpiredSuccess,
   findNeededSegments,
   withDropped,
 } from "./pruning.ts";
@@ -105,7 +106,9 @@ export class HistoryWriter implements CheckpointedHistory {
 
     const prunedThrough = (series: Series): number =>
       history.pruneRecord.ranges.find((range) => range.series === series && range.firstSeq === 1)?.lastSeq ?? 0;
-    history.droppedThrough = { jobs: prunedThrough("jobs"), dead: prunedThrough("dead") };
+    const jobs = prunedThrough("jobs");
+    const completed = Math.max(jobs, findLastExpiredSuccess(segments, history.recent.state, history.retention, nowMs));
+    history.droppedThrough = { jobs, dead: prunedThrough("dead"), completed };
     history.prunedAtMs = nowMs;
 
     const recheckAtMs = needed.size > 0 ? nowMs + hourMs : Number.POSITIVE_INFINITY;

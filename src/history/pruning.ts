@@ -112,6 +112,21 @@ export function createExpiryLookup(
   };
 }
 
+/** Returns the row through which every successful job has expired, or 0. Within a series, `segments` is oldest first. */
+export function findLastExpiredSuccess(
+  segments: readonly Summary[],
+  { clockCorrections }: State,
+  retention: Retention,
+  nowMs: number,
+): number {
+  let row = 0;
+  for (const { maxMs, ageMs, lastSeq } of segments.filter(({ series }) => series === "jobs")) {
+    if (correctedMs(clockCorrections, maxMs) + Math.max(ageMs, retention.ageMs) >= nowMs) break;
+    row = lastSeq;
+  }
+  return row;
+}
+
 /** Returns the segments that may hold the results of these dependencies. */
 function findSegmentsOf(segments: readonly Summary[], lists: readonly (readonly Dependency[])[]): ReadonlySet<Summary> {
   const needed = new Set<Summary>();

@@ -315,11 +315,11 @@ test("hides and prunes expired rows, unless they're dead or their timer has a lo
     dropped.map(({ series, reason, rows }) => `${series} ${reason} ${rows}`),
     ["jobs age 1"],
   );
-  assert.equal([retained.length, missingRows, lab.history.droppedThrough], [2, 0, { jobs: 2, dead: 0 }]);
+  assert.equal([retained.length, missingRows, lab.history.droppedThrough], [2, 0, { jobs: 2, dead: 0, completed: 2 }]);
 
   lab.atMs += 13 * dayMs;
   await lab.checkpoint();
-  assert.equal([await currentIds(), lab.history.droppedThrough], [[], { jobs: 4, dead: 1 }]);
+  assert.equal([await currentIds(), lab.history.droppedThrough], [[], { jobs: 4, dead: 1, completed: 4 }]);
 });
 
 test.slow(

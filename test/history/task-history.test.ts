@@ -1,4 +1,7 @@
 import assert from "node:assert/strict";
+import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
+import { readDirectory } from "../../src/runtime/storage/read-directory.ts";
+import { systemClock } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { createKron, freshDirectory } from "../support/runtimes.ts";
 import type { Kron } from "../support/shipped.ts";
@@ -91,6 +94,23 @@ for (const owner of owners) {
     await kron.shutdown();
   });
 
+  test(`on a ${owner}, it doesn't make a few deaths look like an outage`, async () => {
+    const [clock, dataDir] = [new VirtualClock(), freshDirectory()];
+    let kron = await start(clock, "1s", owner, dataDir);
+    for (let round = 0; round < 20; round++) {
+      const ids = Array.from({ length: 20 }, (_, at) => `${at === 0 ? "dead" : "fine"}-${round}-${at}`);
+      await kron.enqueueMany(ids.map((id) => ({ task: "reset", id })));
+      await clock.advance("20s");
+    }
+    assert.equal((await kron.health()).status, "warning");
+
+    await kron.shutdown();
+    kron = await start(clock, "1s", owner, dataDir);
+    await clock.advance("1m");
+    assert.equal((await kron.health()).status, "warning");
+    await kron.shutdown();
+  });
+
   test.slow(`on a ${owner}, a job that was evicted from memory keeps its ID until it expires`, async () => {
     const clock = new VirtualClock();
     const kron = await start(clock, "1m", owner);
@@ -122,6 +142,22 @@ for (const owner of owners) {
     await kron.shutdown();
   });
 }
+
+test.slow("a cancelled job's file doesn't keep later successes' IDs in memory", async () => {
+  const [clock, dataDir] = [new VirtualClock(), freshDirectory()];
+  const kron = await start(clock, "1m", "scheduler", dataDir);
+  await kron.cancel((await kron.enqueue("reset", null, { after: "1h" })).id);
+  for (const id of "abcd") {
+    await kron.enqueue("reset", Buffer.alloc(3 << 20), { id });
+    await clock.settle();
+  }
+  await prune(kron, clock, "2m");
+  await kron.shutdown();
+
+  const { state, snapshot } = await readDirectory(dataDir, nodeDisk, systemClock());
+  await snapshot.file?.backend.close();
+  assert.equal(state.tombstones.counts.completed, 0);
+});
 
 test("existing jobs and timers pick up the option without changing, and jobs expire while Kron is down", async () => {
   const [clock, dataDir] = [new VirtualClock(), freshDirectory()];

@@ -273,8 +273,8 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       return removeTimer(state, id, applied) ?? accepted;
     }
     case Kind.IDS_DROPPED: {
-      const [, jobsThrough, deadThrough] = record;
-      state.tombstones.countDroppedDead(state.tombstones.drop(jobsThrough, deadThrough), atMs);
+      const [, jobsThrough, deadThrough, completedThrough] = record;
+      state.tombstones.countDroppedDead(state.tombstones.drop(jobsThrough, deadThrough, completedThrough), atMs);
       return accepted;
     }
     case Kind.RUNTIME_STARTED: {

@@ -107,7 +107,7 @@ export interface HistoryFilter {
   /** An exclusive lower bound on the sequence number. */
   readonly above?: number | undefined;
   /**
-   * Also matches rows that are past their `history.age` but still stored, such as the results that a dependent needs.
+   * Also matches rows that are past their `history.age` but still stored, for statistics and dependents' results.
    */
   readonly includesExpired?: boolean | undefined;
   /**
@@ -155,9 +155,9 @@ export interface HistorySource {
   readonly retention: Retention;
   /**
    * The sequence numbers through which all non-dead job rows, and all dead rows, have been pruned. Both are 0 until the
-   * first checkpoint.
+   * first checkpoint. Through `completed`, every successful job has expired, though its file may be kept for other rows.
    */
-  readonly droppedThrough: { readonly jobs: number; readonly dead: number };
+  readonly droppedThrough: { readonly jobs: number; readonly dead: number; readonly completed: number };
   /** The trusted time as of which retention was last enforced, or 0 if it hasn't been yet. */
   readonly prunedAtMs: number;
   /** Whether rows are known to be damaged or missing. Missing files only show up here once `gaps` has resolved. */

@@ -265,6 +265,7 @@ const format2Specs: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> } 
   CLOCK_CORRECTED: ["sinceMs: time", "fromMs: time", "toMs: time"],
   TIMER_BLOCKED: ["id: text", "acceptsFailures: flag", "dependencies: texts"],
   TIMER_RESTORED: [...format1Specs.TIMER_RESTORED, "dependencies?: dependent", "reopenCursor?: value"],
+  IDS_DROPPED: [...format1Specs.IDS_DROPPED, "completedThrough?: count"],
   RUN_DEPENDENCY_FAILED: ["timer: count"],
   ISSUE_OPENED: issue,
   ISSUE_ESCALATED: issue,

@@ -348,9 +348,14 @@ export type TimerRestored = readonly [
 ];
 /**
  * The history has pruned job rows through `jobsThrough` and dead rows through `deadThrough`, so their IDs can be
- * reused.
+ * reused. So can those of the jobs that completed through `completedThrough`, which have expired.
  */
-export type IdsDropped = readonly [kind: typeof Kind.IDS_DROPPED, jobsThrough: number, deadThrough: number];
+export type IdsDropped = readonly [
+  kind: typeof Kind.IDS_DROPPED,
+  jobsThrough: number,
+  deadThrough: number,
+  completedThrough?: number,
+];
 /** Whether the first attempt starts as soon as the run is created. See `RunDue`. */
 export const RunStart = {
   /** The run waits for another record to start it. */

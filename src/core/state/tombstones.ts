@@ -54,6 +54,7 @@ export type TombstonesHeader = readonly [
   droppedDeadCount: number,
   droppedDeadAtMs: number,
   usedThroughMs?: number,
+  completedThrough?: number,
 ];
 
 /** Counts the dead jobs that the history limits have dropped before anyone retried, dismissed, or removed them. */
@@ -129,6 +130,8 @@ export class Tombstones {
   readonly #hash = new Uint32Array(2);
   #jobsThrough = 0;
   #deadThrough = 0;
+  /** At least `#jobsThrough`. */
+  #completedThrough = 0;
   #size = 0;
 
   get size(): number {
@@ -146,6 +149,7 @@ export class Tombstones {
       count,
       lastAtMs,
     ] as const;
+    if (this.#completedThrough > this.#jobsThrough) return [...head, this.usedThroughMs, this.#completedThrough];
     return this.usedThroughMs === 0 ? head : [...head, this.usedThroughMs];
   }
 
@@ -226,20 +230,23 @@ export class Tombstones {
   }
 
   /** Whether calling `drop` with these values would advance either watermark. */
-  isBehind(jobsThrough: number, deadThrough: number): boolean {
-    return jobsThrough > this.#jobsThrough || deadThrough > this.#deadThrough;
+  isBehind(jobsThrough: number, deadThrough: number, completedThrough = 0): boolean {
+    return (
+      jobsThrough > this.#jobsThrough || deadThrough > this.#deadThrough || completedThrough > this.#completedThrough
+    );
   }
 
   /**
-   * Removes the tombstones whose last row is at or below `jobsThrough`, or `deadThrough` if it's a dead run. Scans the
-   * whole table. Returns how many of them were dead jobs.
+   * Removes the tombstones whose last row is at or below `jobsThrough`, or `deadThrough` if it's a dead run, or
+   * `completedThrough` if it's a success. Scans the whole table. Returns how many of them were dead jobs.
    */
-  drop(jobsThrough: number, deadThrough: number): number {
+  drop(jobsThrough: number, deadThrough: number, completedThrough = 0): number {
     const deadCount = this.counts.dead;
     this.#jobsThrough = Math.max(this.#jobsThrough, jobsThrough);
     this.#deadThrough = Math.max(this.#deadThrough, deadThrough);
+    this.#completedThrough = Math.max(this.#completedThrough, completedThrough, jobsThrough);
 
-    const through = Math.max(this.#jobsThrough, this.#deadThrough);
+    const through = Math.max(this.#completedThrough, this.#deadThrough);
     const isDropped = (part: Entries, at: number): boolean =>
       part.lastRowAt(at) <= through && this.#isDropped(part.read(at));
 
@@ -288,12 +295,13 @@ export class Tombstones {
    * not from `head`.
    */
   restore(head: TombstonesHeader, visitGroups: (take: (...group: NumberedBytes) => void) => void): void {
-    const [key0, key1, jobsThrough, deadThrough, size, count, lastAtMs, usedThroughMs = 0] = head;
+    const [key0, key1, jobsThrough, deadThrough, size, count, lastAtMs, usedThroughMs = 0, completedThrough] = head;
     this.usedThroughMs = usedThroughMs;
     this.droppedDead = { count, lastAtMs };
     this.#key.set([key0, key1]);
     this.#jobsThrough = jobsThrough;
     this.#deadThrough = deadThrough;
+    this.#completedThrough = completedThrough ?? jobsThrough;
 
     if (size > 0) this.#parts = Array.from({ length: partCount });
     // Preallocate two standard deviations above the mean, which is enough for nearly every part.
@@ -343,9 +351,11 @@ export class Tombstones {
   }
 
   #isDropped(tombstone: Tombstone): boolean {
-    if (tombstone.lastRow > this.#jobsThrough && tombstone.lastRow > this.#deadThrough) return false;
-    const isDead = tombstone.lastOutcome === deadCode || stateOfTombstone(tombstone) === "dead";
-    return tombstone.lastRow <= (isDead ? this.#deadThrough : this.#jobsThrough);
+    if (tombstone.lastRow > this.#completedThrough && tombstone.lastRow > this.#deadThrough) return false;
+
+    const state = stateOfTombstone(tombstone);
+    if (tombstone.lastOutcome === deadCode || state === "dead") return tombstone.lastRow <= this.#deadThrough;
+    return tombstone.lastRow <= (state === "completed" ? this.#completedThrough : this.#jobsThrough);
   }
 
   #count(tombstone: Tombstone, delta: 1 | -1): void {

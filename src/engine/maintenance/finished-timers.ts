@@ -153,7 +153,7 @@ export class FinishedTimers {
     if (!this.#logWriter.isWritable) return;
 
     const { prunedAtMs, retention, droppedThrough } = this.#deps.history();
-    const { jobs, dead } = droppedThrough;
+    const { jobs, dead, completed } = droppedThrough;
     if (prunedAtMs !== this.#expiredAtMs && this.#evicting === undefined && !this.#deps.isStarting()) {
       const expired = this.#findExpired(prunedAtMs, retention.ageMs, Math.min(jobs, dead));
       if (expired.length < maxExpiredPerEntry) this.#expiredAtMs = prunedAtMs;
@@ -161,10 +161,10 @@ export class FinishedTimers {
     }
 
     const { tombstones } = this.#state;
-    if (tombstones.size === 0 || this.#dropping !== undefined || !tombstones.isBehind(jobs, dead)) return;
+    if (tombstones.size === 0 || this.#dropping !== undefined || !tombstones.isBehind(jobs, dead, completed)) return;
 
     this.#dropping = new Promise((resolve) => {
-      this.#logWriter.propose([Kind.IDS_DROPPED, jobs, dead], () => {
+      this.#logWriter.propose([Kind.IDS_DROPPED, jobs, dead, completed], () => {
         this.#dropping = undefined;
         resolve();
       });

@@ -249,7 +249,7 @@ function decodeTombstonesHeader(bytes: Uint8Array): TombstonesHeader {
   const reader = new ByteReader(bytes, "the tombstone header");
   const head = reader.unpack(0, bytes.length);
   const isValid =
-    Array.isArray(head) && [7, 8].includes(head.length) && head.every(Number.isSafeInteger) && head[4] >= 0;
+    Array.isArray(head) && [7, 8, 9].includes(head.length) && head.every(Number.isSafeInteger) && head[4] >= 0;
   if (!isValid) throw reader.corrupt("is malformed");
   return head as unknown as TombstonesHeader;
 }

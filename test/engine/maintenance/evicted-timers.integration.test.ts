@@ -111,7 +111,7 @@ test("a job that's edited after it died isn't evicted, so retry() uses the edit"
   shop.isBankDown = false;
   await shop.call("timer.retry", { id: "edited" });
   equal(shop.refunded, ["right"]);
-  shop.rig.runHistory.droppedThrough = { jobs: 2, dead: 2 };
+  shop.rig.runHistory.droppedThrough = { jobs: 2, dead: 2, completed: 0 };
   await shop.rig.clock.advance("1s");
   await shop.expireJobs();
   not(shop.isInState("forgotten"), "it expires once its row is pruned");
@@ -152,7 +152,7 @@ test("a declared job doesn't expire, and an operator's move survives later decla
   await shop.expireJobs();
   ok(shop.isInState("plain"));
   await shop.forceEviction();
-  rig.runHistory.droppedThrough = { jobs: rig.runHistory.count, dead: rig.runHistory.count };
+  rig.runHistory.droppedThrough = { jobs: rig.runHistory.count, dead: rig.runHistory.count, completed: 0 };
   await shop.expireJobs();
   for (const id of ["plain", "moved", "moved before a restart"]) {
     await declare(id);
@@ -328,10 +328,10 @@ test("pruning history frees IDs, with a separate cutoff for dead jobs, and follo
   await shop.enqueue("refund", "dead");
   await shop.forceEviction();
   const enqueueAgain = async () => [await shop.enqueue("mail", "sent"), await shop.enqueue("refund", "dead")];
-  rig.runHistory.droppedThrough = { jobs: 500, dead: 1 };
+  rig.runHistory.droppedThrough = { jobs: 500, dead: 1, completed: 0 };
   await rig.clock.advance("1m");
   equal(await enqueueAgain(), ["created", "unchanged"]);
-  rig.runHistory.droppedThrough = { jobs: 500, dead: 2 };
+  rig.runHistory.droppedThrough = { jobs: 500, dead: 2, completed: 0 };
   await rig.clock.advance("1m");
   equal(await enqueueAgain(), ["unchanged", "created"]);
   const follower = new EngineRig({ limits: { maxEvictable: 5 }, isFollower: true });

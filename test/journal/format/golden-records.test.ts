@@ -332,6 +332,7 @@ const entries: Entry[] = [
     [Kind.TIMER_BLOCKED, "dependent", 0, ["ended"]],
   ],
   [9_992, [Kind.RUN_DEPENDENCY_FAILED, 23]],
+  [9_993, [Kind.IDS_DROPPED, 10, 1, 11]],
 ];
 
 async function write(): Promise<SimDisk> {
