@@ -172,7 +172,6 @@ export class KronCommand extends Command {
       if (zoneName !== undefined) (await import("./format/times.ts")).checkZone(zoneName, zoneOption);
       if (!output.options.isJson) for (const note of this.#durationUnitNotes()) output.message(note);
 
-      if (store === undefined) await (await import("../src/admin/presence.ts")).waitForRecreation(context.dataDir);
       if (this.#detectsService && usesDefaultDirectory(options)) {
         // Stay quiet during completion, since any note would land in the middle of the user's command line.
         context = (await import("./connect/installed-services.ts")).withServiceDirectory(context, {

@@ -3,17 +3,16 @@
  * could stop a scheduler from starting.
  */
 
-import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
-import { basename, dirname, join } from "node:path";
+import { existsSync, readdirSync, statSync } from "node:fs";
+import { join } from "node:path";
 import type { State } from "../core/state/state.ts";
-import { portFileName, socketFileName, temporarySocketPath } from "../ipc/endpoint.ts";
+import { portFileName, socketFileName } from "../ipc/endpoint.ts";
 import { lockName } from "../journal/fs/files.ts";
 import { isAlive, readHolder } from "../journal/fs/lock.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
 import { KronError } from "../primitives/errors.ts";
 import { hostPath } from "../system/process/host-path.ts";
-import { systemClock } from "../system/system.ts";
 
 /** The status of the last process to write the log. `crashed` means it exited without a clean shutdown. */
 export interface RuntimePresence {
@@ -32,33 +31,6 @@ export function findRuntime(directory: string, state: State): RuntimePresence {
 export function presenceOf(state: State, isHeld: boolean): RuntimePresence {
   if (state.isRunning) return { state: isHeld ? "running" : "crashed", pid: undefined };
   return { state: state.runtimeId === "" ? "never" : "stopped", pid: undefined };
-}
-
-/** A running scheduler takes a moment to notice that its directory was deleted and recreate it. */
-const recreateTimeoutMs = 5_000;
-
-/**
- * Waits while a running scheduler recreates its deleted directory. Otherwise a command would find nothing there, or
- * create an empty directory in its place.
- */
-export async function waitForRecreation(directory: string): Promise<void> {
-  if (!hasLostSocket(directory)) return;
-  const { pollUntil } = await import("../system/waiting.ts");
-  await pollUntil(systemClock(), () => !hasLostSocket(directory), recreateTimeoutMs);
-}
-
-/**
- * Whether a process is still listening on a deleted socket in `directory`. Works only on Linux, which lists sockets by
- * their original path.
- */
-function hasLostSocket(directory: string): boolean {
-  if (existsSync(join(directory, socketFileName))) return false;
-  try {
-    const path = temporarySocketPath(join(realpathSync(dirname(directory)), basename(directory), socketFileName));
-    return readFileSync(hostPath("/proc/net/unix"), "utf8").includes(` ${path}\n`);
-  } catch {
-    return false;
-  }
 }
 
 /** Returns the PID in the lock file, if that process is alive and holds the lock. */

@@ -759,6 +759,9 @@ export class Engine implements LogWriterListener {
   }
 
   failed(error: KronError): void {
+    // One cause can break both the log and the files beside it.
+    if (this.phase === "failed") return;
+
     this.step("fail");
     this.#options.events.emit("error", error);
   }

@@ -44,6 +44,11 @@ export interface RuntimeJournal extends CheckpointedJournal {
    * Transfers leadership before this runtime drains, so that another node can start new runs. Absent without a cluster.
    */
   retire?(): Promise<void>;
+  /**
+   * Stops leading because the local directory is lost. Only a log that's stored elsewhere has this, since its next
+   * leader starts from an empty directory anyway.
+   */
+  stepDown?(reason: Error): void;
   /** Waits for pending proposals before `close`. Don't propose anything after calling it. */
   drain(): Promise<void>;
   close(): Promise<void>;

@@ -206,6 +206,6 @@ export function ensureToken(directory: string, random: Random): Uint8Array {
 }
 
 /** Writes an existing token, which other processes already know, to `directory`. */
-export function writeToken(directory: string, token: Uint8Array): void {
+function writeToken(directory: string, token: Uint8Array): void {
   writePrivateFile(join(directory, tokenFileName), token);
 }

@@ -24,7 +24,6 @@ import {
   socketPath,
   temporarySocketPath,
   writePrivateFile,
-  writeToken,
 } from "./endpoint.ts";
 import { FrameWriter } from "./frames.ts";
 import type { IpcMethod } from "./methods.ts";
@@ -48,18 +47,14 @@ export interface IpcServerOptions {
 
 /** The socket server for one data directory. */
 export class IpcServer {
-  readonly #directory: string;
   readonly #options: IpcServerOptions;
-  readonly #access: Access & { readonly token: Uint8Array };
+  readonly #access: Access;
   readonly #connections: ServerConnections;
-  #listening: Listening;
-  /** Serializes calls to `relisten`. */
-  #relistenQueue = Promise.resolve();
+  readonly #listening: Listening;
   #closing: Promise<void> | undefined;
 
-  private constructor(directory: string, listening: Listening, token: Uint8Array, options: IpcServerOptions) {
+  private constructor(listening: Listening, token: Uint8Array, options: IpcServerOptions) {
     const { methods, keepAlive = true } = options;
-    this.#directory = directory;
     this.#options = options;
     this.#listening = listening;
     this.#connections = new ServerConnections({
@@ -81,37 +76,11 @@ export class IpcServer {
     }
 
     const token = ensureToken(directory, options.random);
-    return new IpcServer(directory, await listenIn(directory, options.clock), token, options);
+    return new IpcServer(await listenIn(directory, options.clock), token, options);
   }
 
   get endpoint(): IpcEndpoint {
     return this.#listening.endpoint;
-  }
-
-  /**
-   * Recreates the token file and the socket after the directory has been recreated. Existing connections stay open.
-   * Failures are logged.
-   */
-  relisten(): Promise<void> {
-    const { clock, logger } = this.#options;
-    const renew = async (): Promise<void> => {
-      if (this.#closing !== undefined) return;
-
-      writeToken(this.#directory, this.#access.token);
-      const old = this.#listening;
-      old.removeFile();
-      this.#listening = await listenIn(this.#directory, clock);
-      this.#accept(this.#listening);
-      // Close the old listener last, so that the CLI never concludes that nothing is running.
-      old.server.close();
-    };
-
-    this.#relistenQueue = this.#relistenQueue
-      .then(renew)
-      .catch((err: unknown) =>
-        logger.warn({ err }, "Failed to recreate the control socket; CLI commands can't connect to this process"),
-      );
-    return this.#relistenQueue;
   }
 
   #accept({ server, endpoint }: Listening): void {
@@ -147,15 +116,9 @@ export class IpcServer {
   }
 
   async #close(): Promise<void> {
-    const stop = (): void => {
-      this.#listening.server.close();
-      this.#listening.removeFile();
-    };
-
-    const stopped = this.#listening;
-    stop();
-    await Promise.all([this.#connections.close(), this.#relistenQueue]);
-    if (this.#listening !== stopped) stop();
+    this.#listening.server.close();
+    this.#listening.removeFile();
+    await this.#connections.close();
   }
 }
 

@@ -178,7 +178,7 @@ export function truncateTail(
 }
 
 /** Copies `bytes` bytes starting at `offset` to a new file, and syncs it. */
-export function copyToFile(disk: Disk, from: FileWindow, offset: number, bytes: number, path: string): void {
+function copyToFile(disk: Disk, from: FileWindow, offset: number, bytes: number, path: string): void {
   const file = disk.openWrite(path, { create: true, exclusive: true });
   try {
     let done = 0;

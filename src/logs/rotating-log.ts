@@ -8,7 +8,6 @@
 
 import { closeSync, fstatSync, lstatSync, renameSync, rmSync, writeSync } from "node:fs";
 import type { CancelWait, Clock } from "../ports.ts";
-import { codeOf } from "../primitives/errors.ts";
 import { appendFiles } from "./run-log-writer.ts";
 
 interface RotatingLogOptions {
@@ -51,9 +50,7 @@ export class RotatingLog {
       if (this.#buffered === undefined) this.#append(bytes);
       else this.#buffer(this.#buffered, bytes);
     } catch (error) {
-      // The data directory is gone, but may be recreated.
-      if (codeOf(error) === "ENOENT") this.#buffer(this.#startBuffering(), bytes);
-      else this.#reportError(error);
+      this.#reportError(error);
     }
   }
 
@@ -69,11 +66,10 @@ export class RotatingLog {
     return this.#file !== undefined && lstatSync(this.#options.path, { throwIfNoEntry: false })?.ino !== this.#inode;
   }
 
-  #startBuffering(): Uint8Array[] {
+  #startBuffering(): void {
     this.#closeFile();
     this.#cancelFlush = this.#options.clock.wakeAfter(reopenDelayMs, () => this.#flush(), false);
     this.#buffered = [];
-    return this.#buffered;
   }
 
   #buffer(buffered: Uint8Array[], bytes: Uint8Array): void {

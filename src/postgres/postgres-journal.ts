@@ -271,6 +271,12 @@ export class PostgresJournal implements RuntimeJournal {
     if (this.lease.lost === undefined) lead();
   }
 
+  stepDown(reason: Error): void {
+    this.lease.lose(reason.message);
+    // If this fails, the next leader waits for the lease to expire.
+    this.#opened.table.release(this.lease.epoch).catch(() => undefined);
+  }
+
   /** Every applied entry is already in the database. */
   synced(): Promise<void> {
     return Promise.resolve();

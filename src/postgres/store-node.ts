@@ -165,7 +165,7 @@ export class StoreNode {
     if ((await this.findVacancy()) === undefined) throw storeLockedError();
 
     prepareDirectory(this.directory, options.disk);
-    // While the directory is locked, its files are restored if a temp cleaner deletes them.
+    // If a temp cleaner deletes the lock, we step down, and the next term starts over with new files.
     const directoryLock = options.acquireLock?.(this.directory);
 
     let stopHeartbeat: (() => void) | undefined;

@@ -122,11 +122,9 @@ export const ERROR_CODES = {
    */
   KRON_DIR_LOCKED: "the data directory is locked by another process",
   /**
-   * - **When**: Kron can't [re-create its directory](docs/operations/production.md#deployments). If a different
-   *   directory is now at that path, Kron fails without writing to it, and `details.savedIn` points to a copy of the
-   *   deleted files. Otherwise it rejects changes until the directory is writable, and saves such a copy if it exits
-   *   first. An attached process also emits this as a `warning` if it can't find its journal during a failover, or
-   *   connects to a leader that has a different one.
+   * - **When**: The data directory is [deleted, moved, or replaced](docs/operations/production.md#deployments) while
+   *   Kron is running. Kron stops, and doesn't touch whatever is at that path now. An attached process also emits this
+   *   as a `warning` if it can't find its journal during a failover, or connects to a leader that has a different one.
    * - **What to do**: Follow the hint. In the future, stop the process before you delete, move, or restore its
    *   directory.
    */

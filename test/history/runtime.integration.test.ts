@@ -60,20 +60,12 @@ test("a clock that jumps years ahead doesn't prune rows until it's trusted", asy
   assert.match(stdout.replaceAll(/\s+/g, " "), /pruned 1 row for recurring timers, up to .*: older than history\.age/);
 });
 
-test("restores the history when the data directory is deleted while Kron is running", async () => {
+test("kron doctor reports a deleted history", async () => {
   const dataDir = join(scratchDirectory(), "data");
-  const first = await start(dataDir);
-  await run(first, "all", 1);
-  await first.shutdown();
-  const second = await start(dataDir);
-  rmSync(dataDir, { recursive: true });
-  assert.equal(await resultsOf(second, "all"), [1]);
-  await until(() => existsSync(join(dataDir, "history")), "the history directory is recreated");
-  await run(second, "all", 2);
-  await second.shutdown();
-  const third = await start(dataDir);
-  assert.equal(await resultsOf(third, "all"), [2, 1]);
-  await third.shutdown();
+  const kron = await start(dataDir);
+  await run(kron, "all", 1);
+  await kron.shutdown();
+
   rmSync(join(dataDir, "history"), { recursive: true });
   const { problems } = kronJson(["doctor", "--data-dir", dataDir], 6) as { problems: { code: string }[] };
   assert.equal(

@@ -73,18 +73,15 @@ test("creates a new file after the current one is moved or deleted", () => {
   assert.equal([read(), read(".moved")], ["three\n", "one\n"]);
 });
 
-test("buffers lines while the data directory is missing instead of recreating it", () => {
+test("doesn't recreate a deleted data directory", () => {
   const dataDir = join(directory, "deleted");
   mkdirSync(dataDir);
-  const { log, read, errors } = createLog({ path: join(dataDir, "logs", "app.log") });
+  const { log, errors } = createLog({ path: join(dataDir, "logs", "app.log") });
   log.write("one\n");
   rmSync(dataDir, { recursive: true });
   for (const line of ["two\n", "three\n", "too much\n"]) log.write(line);
   clock.advance(1_000);
   assert.equal([existsSync(dataDir), errors.length], [false, 1]);
-  mkdirSync(dataDir);
-  clock.advance(250);
-  assert.is(read(), "two\nthree\n");
   log.close();
 });
 

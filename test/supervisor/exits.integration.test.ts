@@ -100,27 +100,10 @@ test("a shutdown that interrupts a run names it and exits with code 7", async ()
   supervised.assertHealthy();
 });
 
-test("the app and its timers survive a deploy that deletes the data directory", async () => {
-  const supervised = await Supervised.ready();
-  const dataDirArgs = ["--data-dir", supervised.dataDir];
-  rmSync(supervised.dataDir, { recursive: true });
-  assert.is(kron(["reload", ...dataDirArgs]).exitCode, 0);
-  assert.is(kron(["timer", "trigger", "job", "--wait", ...dataDirArgs]).exitCode, 0);
-  await supervised.line(/recreated/);
-  await supervised.stop();
-  supervised.assertHealthy();
-  assert.match(kron(["logs", ...dataDirArgs]).stdout, "attempt 1");
-});
-
 test("the app keeps running after the scheduler fails, and gets SIGTERM when the supervisor stops", async () => {
   const supervised = await Supervised.ready("drain");
   const attached = await supervised.kron();
-  // Replace the directory before the supervisor can notice.
-  supervised.signal("SIGSTOP");
   rmSync(supervised.dataDir, { recursive: true });
-  mkdirSync(supervised.dataDir, { mode: 0o700 });
-  writeFileSync(join(supervised.dataDir, "kron.lock"), "");
-  supervised.signal("SIGCONT");
   assert.is(await attached.pause("job").catch(({ code }) => code), "KRON_DIR_LOST");
   await supervised.line(/the app keeps running/);
   await supervised.stop(1);

@@ -127,7 +127,6 @@ export async function compact({ dataDir, disk, snapshots }: ServedRuntime): Prom
 
 /** Measures the disk usage of a data directory's journal and snapshots. */
 export function directorySizes(directory: string, disk: Disk): DirectorySizes {
-  // A deleted directory is only rebuilt by the next write.
   const names = disk.exists(directory) ? disk.list(directory) : [];
   const bytesOf = (path: string): number => disk.stat(path)?.bytes ?? 0;
   const segments = [...findSealed(names).map(({ name }) => name), ...names.filter((name) => name === activeName)];

@@ -128,7 +128,6 @@ export class ServerNode {
     const { host } = engineNode;
     reserveDirectory(dataDir, "kron server start");
     const node: ServerNode = new ServerNode(deps, host);
-    host.onRecreated(() => events.emit("error", filesLostError(dataDir)));
 
     try {
       await node.#serve(engineNode, ip);
@@ -333,14 +332,6 @@ export class ServerNode {
       this.#phase = "stopped";
     }
   }
-}
-
-/**
- * A server must not run without its audit log, so if its directory is deleted, it restores the timers and then exits.
- */
-function filesLostError(dataDir: string): KronError {
-  const message = `The data directory ${dataDir} was deleted. Its timers and tokens have been restored, but its audit log is gone`;
-  return new KronError("KRON_DIR_LOST", message, { hint: "Restart the server" });
 }
 
 function createEventHub(emitter: EventEmitter<KronEvents>, wantsRoutineRuns: boolean): EventHub {

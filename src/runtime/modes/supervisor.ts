@@ -208,7 +208,6 @@ export class Supervisor {
         started.#stopMetrics = await serveRuntimeMetrics(runtime.metrics, service, log);
       }
       started.#server = await serveRuntime(service, logger, random, started.#methods());
-      host.onRecreated(() => void started.#server?.relisten());
       host.beforeClosing(() => started.#closeApps());
 
       void started.#startApp(previousPid);

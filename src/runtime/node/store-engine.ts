@@ -8,8 +8,6 @@ import type { RuntimePhase } from "../../api/handlers/served-runtime.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
 import { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import type { IpcServer } from "../../ipc/server.ts";
-import { prepareDirectory } from "../../journal/fs/directory.ts";
-import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import { Standby } from "../../postgres/standby.ts";
 import { StoreClock } from "../../postgres/store-clock.ts";
 import { StoreNode } from "../../postgres/store-node.ts";
@@ -114,12 +112,7 @@ export class StoreEngine {
   lead(options: LeadOptions): Promise<number> {
     return this.#inTurn(async () => {
       if (this.#isClosing) throw stoppedError();
-      if (this.#term === undefined) return (await this.#open(options)).earlyEvents.replayedIndex;
-
-      // A temp cleaner may have deleted the socket.
-      const { server, earlyEvents } = this.#term;
-      prepareDirectory(this.#node.directory, nodeDisk);
-      await server.relisten();
+      const { earlyEvents } = this.#term ?? (await this.#open(options));
       return earlyEvents.replayedIndex;
     });
   }
@@ -287,7 +280,6 @@ export class StoreEngine {
       [candidateMethod, succession.method],
     ]);
     node.serve(server);
-    host.onRecreated(() => void server.relisten());
     const stopPublishing = publishQueueCounts(service, (rows) => node.writeQueueCounts(rows));
     if (settings.isOutboxInStore) this.#outbox = createEngineOutbox(host, service, node.table, settings);
     host.beforeClosing(async () => {

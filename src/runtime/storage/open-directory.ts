@@ -18,21 +18,17 @@ import { type CheckpointedJournal, Checkpointer } from "../../snapshot/checkpoin
 import type { SnapshotNotice } from "../../snapshot/errors.ts";
 import { type OpenedSnapshot, openSnapshot, type SnapshotContext } from "../../snapshot/open-snapshot.ts";
 import { systemClock } from "../../system/system.ts";
-import { type DirectoryEvent, GuardedDirectory } from "./guarded-directory.ts";
+import { GuardedDirectory, type GuardOptions } from "./guarded-directory.ts";
 
 /** Options for opening a data directory. */
 export interface DirectorySettings
   extends Pick<
     KronSettings,
     "clock" | "random" | "durability" | "profile" | "segmentBytes" | "disk" | "snapshot" | "retention" | "checkpoint"
-  > {
+  >, GuardOptions {
   /** Called for problems that were handled. Must not throw. */
   readonly reportJournal: (notice: JournalNotice) => void;
   readonly reportSnapshot: (notice: SnapshotNotice) => void;
-  /** If set, a deleted directory is recreated, and this is notified. */
-  readonly reportDirectory?: ((event: DirectoryEvent) => void) | undefined;
-  /** See `RecreateOptions`. */
-  readonly isTemporary?: boolean | undefined;
   /** Receives debug logs about segments and checkpoints. */
   readonly logger?: Logger | undefined;
   /** Receives progress while loading, and later for checkpoints. */
@@ -69,15 +65,10 @@ export class DirectoryOpener<Journal> {
       throw new KronError("KRON_DIR_UNUSABLE", message, { hint });
     }
 
-    const { reportDirectory: report, isTemporary } = settings;
     this.#directory = directory;
     this.#settings = settings;
     this.#clock = diskClock(settings.clock);
-    this.#guarded = new GuardedDirectory(
-      directory,
-      settings.disk ?? nodeDisk,
-      report && { clock: this.#clock, report, isTemporary },
-    );
+    this.#guarded = new GuardedDirectory(directory, settings.disk ?? nodeDisk, settings);
     this.#disk = withReadProgress(this.#guarded.disk, settings.progress);
   }
 

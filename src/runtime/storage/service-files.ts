@@ -15,8 +15,7 @@ export const clusterTokenName = "kron.cluster-token";
 // A service reserves its data directory with a file, because the lock is free while it restarts. An app that acquired
 // the lock in that window would keep it, and the service could never start again. CLI commands ignore the reservation.
 
-/** The reservation file's name. */
-export const reservationName = "kron.service";
+const reservationName = "kron.service";
 
 /**
  * Reserves `directory` for the service `command`, or clears the reservation if it's undefined. The caller must hold the
