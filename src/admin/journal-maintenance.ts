@@ -117,10 +117,7 @@ export function recordJson(record: LogRecord): object {
   return { kind: kindName(kind), ...Object.fromEntries(namedFields) };
 }
 
-/**
- * Decodes a payload or result. A dump can start anywhere, so it doesn't know whether the field is an inline value from
- * format 1.
- */
+/** Decodes a payload or result, unless it's malformed. */
 function valueJson(field: unknown): unknown {
   const isEncoded = field instanceof Uint8Array && scanMsgpack(field, 0, field.length) === undefined;
   return isEncoded ? decodeValue(field as EncodedValue) : field;

@@ -9,7 +9,7 @@
 
 import type { Applied, Outcome } from "../core/apply/applied.ts";
 import { apply } from "../core/apply/apply.ts";
-import { minWritableFormat } from "../core/model/format.ts";
+import { minFormat, noFormat } from "../core/model/format.ts";
 import {
   atomicBatch,
   type CallRecorded,
@@ -338,9 +338,8 @@ export class LogWriter implements LogSink {
    * An empty log has nothing to roll back to, so it starts at the newest format. Later upgrades are up to the engine.
    */
   #formatToWrite(): number {
-    const { format, recordCount } = this.state;
-    const initialFormat = recordCount === 0 ? this.#listener?.readableFormat() : undefined;
-    return Math.max(format, minWritableFormat, initialFormat ?? 0);
+    const { format } = this.state;
+    return format === noFormat ? Math.max(minFormat, this.#listener?.readableFormat() ?? 0) : format;
   }
 
   /** Returns an error if the log is unavailable. Throws if the log can't encode the entry. */

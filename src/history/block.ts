@@ -26,8 +26,7 @@ import type { TimerDefinition } from "../core/model/timer-definition.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
 import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
 import type { State } from "../core/state/state.ts";
-import { decodeValue, type EncodedValue } from "../core/values/encoded-value.ts";
-import { fromFormat1 } from "../core/values/format-1.ts";
+import type { EncodedValue } from "../core/values/encoded-value.ts";
 import { packValue, unpackValue } from "../journal/format/codec.ts";
 import { crc32 } from "../journal/format/frame.ts";
 import { isAscii, readUtf8, sameBytes, viewOf, writeUtf8 } from "../primitives/bytes.ts";
@@ -204,7 +203,6 @@ export interface BlockRows {
   readonly values: () => BytePool;
 }
 
-const float64Type = 0xcb;
 const [separator0, separator1, separator2] = Buffer.from(tenantSeparator);
 let headWriter: ByteWriter | undefined;
 
@@ -668,17 +666,13 @@ class Row implements FinishedRun {
   }
 
   get payload(): EncodedValue | undefined {
-    if (this.#payload === 0) return undefined;
-
-    const payload = this.#rows.values().copy(this.#payload) as EncodedValue;
-    // Format 1 stored the same bytes, except for null, which it wrote as a number.
-    return payload[0] === float64Type ? (fromFormat1(decodeValue(payload)) ?? undefined) : payload;
+    return this.#payload === 0 ? undefined : (this.#rows.values().copy(this.#payload) as EncodedValue);
   }
 
   get detail(): HistoryDetail | undefined {
     if (this.#detail === 0) return undefined;
 
-    this.#decodedDetail ??= withEncodedResult(this.#value(this.#detail) as HistoryDetail);
+    this.#decodedDetail ??= this.#value(this.#detail) as HistoryDetail;
     return this.#decodedDetail;
   }
 
@@ -689,10 +683,4 @@ class Row implements FinishedRun {
   #value(number: number): unknown {
     return this.#rows.values().value(number);
   }
-}
-
-/** Format 1 stored the result inline. */
-function withEncodedResult(detail: HistoryDetail & { readonly result?: unknown }): HistoryDetail {
-  const encodedResult = fromFormat1(detail.result);
-  return encodedResult === null ? detail : { ...detail, encodedResult };
 }

@@ -5,7 +5,6 @@
  */
 
 import { createHash } from "node:crypto";
-import { truncateWithEllipsis } from "../core/apply/error-pattern.ts";
 import type { NotificationFormat } from "../core/model/definition.ts";
 import type { Notification } from "../core/model/notification.ts";
 import { encodeResult } from "../core/model/payload.ts";
@@ -15,6 +14,7 @@ import { assert, unreachable } from "../primitives/assert.ts";
 import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { readResponse } from "../system/net/http-connections.ts";
 import { resolvesWithin } from "../system/waiting.ts";
+import { truncateWithEllipsis } from "../text/prose.ts";
 import { resolveReferences } from "./environment.ts";
 import { OutboundHttp, type OutboundRequest } from "./outbound-http.ts";
 import { parseRetryAfter } from "./retry-after.ts";

@@ -94,7 +94,7 @@ export async function writeCheckpoint(context: CheckpointContext, serial: number
       const pages = new PageWriter(state, batch, new RunBacklogs(context.maxInlineRuns));
       frozen = freeze(context, serial, pages);
 
-      writeAuxiliaryState(batch, frozen.auxiliary);
+      batch.put(auxiliaryStateKey, encodeAuxiliaryState(frozen.auxiliary));
       await writeDefinitions(batch, frozen.definitions, slice);
       await writePages(context, frozen.changes, pages, slice);
       await pages.backlogs.write(batch, slice);
@@ -157,12 +157,6 @@ function unfreeze(state: State, { changes, definitions, tombstones }: FrozenStat
   state.changes.thaw(changes, false);
   state.definitions.returnChanges(definitions);
   state.tombstones.returnChanges(tombstones);
-}
-
-function writeAuxiliaryState(batch: SnapshotBatch, auxiliary: FrozenAuxiliaryState): void {
-  const bytes = encodeAuxiliaryState(auxiliary);
-  if (bytes === undefined) batch.remove(auxiliaryStateKey);
-  else batch.put(auxiliaryStateKey, bytes);
 }
 
 async function writeDefinitions(
@@ -265,8 +259,6 @@ const runBytes = 256;
 
 /** One timer's live runs, to be spliced into its encoded page at offset `at`. */
 interface Backlog {
-  /** The state's format when the page was encoded. */
-  readonly format: number;
   readonly at: number;
   /** Sorted by ID. */
   readonly runs: readonly Run[];
@@ -295,8 +287,8 @@ class RunBacklogs implements BacklogSink {
   }
 
   /** Defers a timer's runs, which belong at offset `at` in the page being encoded. */
-  add(timerIndex: number, runs: readonly Run[], at: number, format: number): void {
-    const backlog = { format, at, runs, captured: new Map<Run, Uint8Array>(), next: 0 };
+  add(timerIndex: number, runs: readonly Run[], at: number): void {
+    const backlog = { at, runs, captured: new Map<Run, Uint8Array>(), next: 0 };
     this.#currentBacklogs.push(backlog);
     this.#byTimerIndex.set(timerIndex, backlog);
   }
@@ -317,7 +309,7 @@ class RunBacklogs implements BacklogSink {
 
     const { runs, next } = backlog;
     const isUnwritten = next < runs.length && run.id >= (runs[next] as Run).id && run.id <= (runs.at(-1) as Run).id;
-    if (isUnwritten) backlog.captured.set(run, Uint8Array.from(packRun(run, backlog.format)));
+    if (isUnwritten) backlog.captured.set(run, Uint8Array.from(packRun(run)));
   }
 
   /** Splices in the deferred runs and writes the pages. */
@@ -329,7 +321,7 @@ class RunBacklogs implements BacklogSink {
         writer.raw(bytes, from, backlog.at);
         from = backlog.at;
         for (const run of backlog.runs) {
-          writer.block(backlog.captured.get(run) ?? packRun(run, backlog.format));
+          writer.block(backlog.captured.get(run) ?? packRun(run));
           backlog.next += 1;
           if (slice.spend(runBytes)) await slice.next();
         }

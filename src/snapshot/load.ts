@@ -4,6 +4,7 @@ import { decodeDefinition } from "../core/model/definition-codec.ts";
 import type { Run } from "../core/model/run.ts";
 import { timersPerPage } from "../core/state/changes.ts";
 import type { State } from "../core/state/state.ts";
+import type { EncodedValue } from "../core/values/encoded-value.ts";
 import { unpackValue } from "../journal/format/codec.ts";
 import type { SnapshotBackend } from "../ports.ts";
 import { systemClock } from "../system/system.ts";
@@ -20,7 +21,7 @@ import {
   numberOfKey,
 } from "./codec/keys.ts";
 import { decodeMeta, type SnapshotMeta } from "./codec/meta.ts";
-import { PageDecoder, restorePayload } from "./codec/page-codec.ts";
+import { PageDecoder } from "./codec/page-codec.ts";
 import { incompleteSnapshotError } from "./errors.ts";
 
 /** Reads a snapshot's metadata, or returns undefined if it's empty. Throws the same errors as `decodeMeta`. */
@@ -35,7 +36,6 @@ export function readMeta(backend: SnapshotBackend): SnapshotMeta | undefined {
  */
 export async function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta, state: State): Promise<void> {
   const slice = new TimeSlice(systemClock());
-  // The format determines how the rest is decoded.
   state.format = meta.format;
 
   const evictable: [timerIndex: number, evictableSince: number][] = [];
@@ -67,7 +67,10 @@ export async function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta,
   for (const [timerIndex, evictableSince] of evictable.sort(([, a], [, b]) => a - b))
     state.evictable.add(timerIndex, evictableSince);
 
-  restoreAuxiliaryState(state, meta, backend.get(auxiliaryStateKey));
+  const auxiliary = backend.get(auxiliaryStateKey);
+  if (auxiliary === undefined) throw incompleteSnapshotError("the auxiliary state");
+  restoreAuxiliaryState(state, meta, auxiliary);
+
   for (const run of runs.sort((a, b) => a.id - b.id)) addRun(state, run);
   restoreReferenceCounts(state);
   loadTombstones(backend, state.tombstones);
@@ -99,7 +102,7 @@ async function loadPayloads(
     const timerIndex = numberOfKey(key);
     if (timerIndex !== timerIndexes[count]) return;
 
-    restorePayload(state, timerIndex, value, true);
+    state.timers.payloads.set(timerIndex, value as EncodedValue);
     count += 1;
   });
 

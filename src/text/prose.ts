@@ -62,3 +62,8 @@ export function shortId(id: string): string {
     characters.length <= 64 ? id : `${characters.slice(0, 32).join("")}…${characters.slice(-16).join("")}`,
   );
 }
+
+/** Truncates `text` to `maxLength` UTF-16 code units, including an ellipsis, without splitting a surrogate pair. */
+export function truncateWithEllipsis(text: string, maxLength: number): string {
+  return text.length <= maxLength ? text : `${text.slice(0, maxLength - 1).replace(/[\ud800-\udbff]$/, "")}…`;
+}

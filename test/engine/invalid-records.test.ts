@@ -9,7 +9,7 @@ import { suite } from "../support/suite.ts";
 
 const test = suite("invalid records");
 
-const unencodable = new Map([[1, 2]]);
+const unencodable = new Map([[1, 2]]) as never;
 const pause = (tenant: string, untilMs = 0): LogRecord => [Kind.ALL_PAUSED, tenant, untilMs, ""];
 
 test("the codec treats toJSON and constructor as data, and replaces lone surrogates in strings of any length", () => {

@@ -7,7 +7,7 @@ import { Kind, type LogRecord } from "../../src/core/model/record.ts";
 import type { Run } from "../../src/core/model/run.ts";
 import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
 import { State } from "../../src/core/state/state.ts";
-import { boom, definitionOf, onceOf } from "../support/state-lab.ts";
+import { boom, definitionOf, onceOf, storedValue } from "../support/state-lab.ts";
 
 /** Options for a generated job. */
 export interface JobOptions {
@@ -42,7 +42,7 @@ export class HistoryLab {
       encodeDefinition(onceOf({ target, ...definition })),
       this.atMs,
       this.atMs,
-      payload,
+      storedValue(payload),
       tags,
     ]);
     const timer = this.#run(id, 0, { isDead, tags, ...(task !== undefined && { task }) });
@@ -54,7 +54,7 @@ export class HistoryLab {
     const { timers } = this.state;
     if (timers.indexOf(id) === undefined) {
       const definition = encodeDefinition(definitionOf({ schedule: { kind: "every", everyMs } }));
-      this.#apply([Kind.TIMER_CREATED, id, definition, this.atMs, this.atMs, options.payload ?? null]);
+      this.#apply([Kind.TIMER_CREATED, id, definition, this.atMs, this.atMs, storedValue(options.payload)]);
     }
     this.#run(id, everyMs, options);
   }

@@ -1,7 +1,6 @@
 import { existsSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { until } from "../../scripts/harness/deadline.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { Kron, type KronOptions } from "../../src/index.ts";
 import { VirtualClock } from "../../src/testing.ts";

@@ -345,7 +345,7 @@ test.slow(
 
 test("a busy timer displaces only its own rows", async () => {
   const lab = new FilesLab({ ...unlimitedRetention, bytes: 16 << 10 });
-  for (let i = 0; i < 1_200; i++) lab.job(`mail-${i}`);
+  for (let i = 0; i < 800; i++) lab.job(`mail-${i}`);
   lab.tick("nightly", dayMs);
   for (let round = 0; round < 60; round++) {
     for (let i = 0; i < 20; i++) lab.tick("busy", 1_000);

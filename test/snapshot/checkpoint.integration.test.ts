@@ -11,6 +11,7 @@ import { type Entry, Kind, type LogRecord } from "../../src/core/model/record.ts
 import { checkEntry } from "../../src/core/model/record-shape.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
+import { encodeTrusted } from "../../src/core/values/encoded-value.ts";
 import { type CheckpointContext, writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
 import { loadSnapshot, readMeta } from "../../src/snapshot/load.ts";
 import { createState } from "../../src/snapshot/spill-files.ts";
@@ -168,7 +169,10 @@ test("yields between a timer's runs, and saves each run as it was when the check
   const fixture = new Fixture();
   fixture.apply([1, [Kind.TIMER_CREATED, "a", encodeDefinition(definitionOf({ overlap: "allow" })), 0, 1_000, null]]);
   const timer = fixture.state.timers.reference(0);
-  fixture.apply([2, ...Array.from({ length: 300 }, (_, n): LogRecord => [Kind.RUN_TRIGGERED, timer, 0, n])]);
+  fixture.apply([
+    2,
+    ...Array.from({ length: 300 }, (_, n): LogRecord => [Kind.RUN_TRIGGERED, timer, 0, encodeTrusted(n)]),
+  ]);
   const runs = Array.from(fixture.state.runs.values(), ({ id }) => id);
   let turns = 0;
   const isWritten = await fixture.checkpoint(() => {

@@ -9,6 +9,7 @@ import { checkState } from "../../src/core/checks/invariants.ts";
 import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
 import { type Entry, Kind } from "../../src/core/model/record.ts";
 import { digest } from "../../src/core/state/digest.ts";
+import { encodeTrusted } from "../../src/core/values/encoded-value.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { readAll } from "../history/history-lab.ts";
 import { TestClock } from "../journal/harness.ts";
@@ -42,9 +43,9 @@ function entryAt(number: number): Entry {
   const token = number % 4 === 0 ? run - 1 : run;
   return [
     atMs,
-    [Kind.TIMER_CREATED, `t-${number}`, definition, 0, atMs + 50, payload],
+    [Kind.TIMER_CREATED, `t-${number}`, definition, 0, atMs + 50, encodeTrusted(payload)],
     [Kind.RUN_TRIGGERED, number % 7, 1, null],
-    [Kind.RUN_SUCCEEDED, run, token, 5, 0, "result", null],
+    [Kind.RUN_SUCCEEDED, run, token, 5, 0, encodeTrusted("result"), null],
     [Kind.TIMER_CANCELLED, (number * 5) % 11],
   ];
 }

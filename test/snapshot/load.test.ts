@@ -1,16 +1,16 @@
 import { rejects } from "node:assert/strict";
 import * as assert from "uvu/assert";
+import { noFormat } from "../../src/core/model/format.ts";
 import { maxTimerIdBytes } from "../../src/core/model/ids.ts";
 import { Kind, type LogRecord } from "../../src/core/model/record.ts";
 import { timersPerPage } from "../../src/core/state/changes.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
-import { packCopy } from "../../src/journal/format/codec.ts";
+import { encodeTrusted } from "../../src/core/values/encoded-value.ts";
 import { isKronError } from "../../src/primitives/errors.ts";
 import { type CheckpointContext, writeCheckpoint } from "../../src/snapshot/checkpoint.ts";
-import { metaKey, payloadKeyOf } from "../../src/snapshot/codec/keys.ts";
+import { metaKey } from "../../src/snapshot/codec/keys.ts";
 import { encodeMeta } from "../../src/snapshot/codec/meta.ts";
-import { restorePayload } from "../../src/snapshot/codec/page-codec.ts";
 import { loadSnapshot, readMeta } from "../../src/snapshot/load.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { MemorySnapshots } from "../support/memory-snapshots.ts";
@@ -37,7 +37,7 @@ function createBusyLab(): StateLab {
   lab.create("large", definitionOf({ history: { count: 5 } }), 11_000, "x".repeat(5_000));
   for (const id of ["once-1", "once-2", "once-3", "once-4"]) lab.create(id, onceOf(), 11_000);
   const many = lab.reference("many");
-  for (let i = 0; i < 3; i++) lab.entry([Kind.RUN_TRIGGERED, many, i === 0 ? 0 : 1, { own: i }]);
+  for (let i = 0; i < 3; i++) lab.entry([Kind.RUN_TRIGGERED, many, i === 0 ? 0 : 1, encodeTrusted({ own: i })]);
   const run = [...lab.state.runs.values()][1];
   if (run !== undefined) lab.entry([Kind.RUN_FAILED, run.id, run.token, 5, 20_000, 0, boom]);
   const other = [...lab.state.runs.values()][2];
@@ -116,21 +116,6 @@ test("round-trips cancelled, snoozed and reopenable runs", async () => {
   assert.equal((await load(store)).runs.get(aborted.id)?.cancellation, { reason: "replaced", abort: true });
 });
 
-test("the next checkpoint relocates payloads that another process stored differently", async () => {
-  const lab = new StateLab();
-  lab.create("shrunk", definitionOf(), 11_000, "x".repeat(5_000));
-  lab.create("grown", definitionOf(), 11_000, "small");
-  const store = await storeOf(lab.state);
-  await store.write(async (batch) => batch.put(payloadKeyOf(0), packCopy("small")));
-  const loaded = await load(store);
-  assert.is(loaded.timers.payload(0), "small");
-  restorePayload(loaded, 1, packCopy("y".repeat(5_000)), false);
-  await writeCheckpoint(contextOf(loaded, store), 0);
-  assert.is(store.get(payloadKeyOf(0)), undefined);
-  assert.is(digest(await load(store)), digest(loaded));
-  assert.is((await load(store)).changes.pageCount, 0);
-});
-
 test("restores the clock history, including timers that ran early", async () => {
   const lab = new StateLab();
   lab.entry([Kind.RUNTIME_STARTED, "boot"]);
@@ -153,6 +138,7 @@ test("restores the clock history, including timers that ran early", async () => 
 
 test("raising the format makes the next checkpoint rewrite every page", async () => {
   const lab = createBusyLab();
+  lab.state.format = noFormat;
   const store = await storeOf(lab.state);
 
   lab.entry([Kind.FORMAT_RAISED, 2]);
@@ -216,8 +202,7 @@ test("distinguishes an unsupported format from corrupt metadata", async () => {
     );
   };
   assertRejected(encodeMeta({ ...meta, format: 9 }), "KRON_DATA_VERSION");
-  // In prerelease snapshots, the format version came first.
-  assertRejected(Uint8Array.of(0x91, 0x01), "KRON_DATA_VERSION");
+  assertRejected(encodeMeta({ ...meta, format: 1 }), "KRON_DATA_VERSION");
   assertRejected(Uint8Array.of(0x90), "KRON_SNAPSHOT_CORRUPT");
   assertRejected(encodeMeta({ ...meta, appliedIndex: -1 }), "KRON_SNAPSHOT_CORRUPT");
   assertRejected(encodeMeta({ ...meta, runtimeId: 5 as never }), "KRON_SNAPSHOT_CORRUPT");
@@ -236,13 +221,13 @@ test("rejects malformed pages", async () => {
       (error: unknown) => isKronError(error, "KRON_SNAPSHOT_CORRUPT") && message.test(error.message),
     );
   };
-  await assertRejected([1, 0, 1, 2], /a free list entry/);
-  await assertRejected([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f], /53 bits/);
-  await assertRejected([1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], /53 bits/);
-  await assertRejected([1, ...Array.from({ length: 33 * 3 }, () => 0)], /too many rows/);
+  await assertRejected([2, 0, 1, 2], /a free list entry/);
+  await assertRejected([2, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f], /53 bits/);
+  await assertRejected([2, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1], /53 bits/);
+  await assertRejected([2, ...Array.from({ length: 33 * 3 }, () => 0)], /too many rows/);
   await assertRejected([3], /unknown version/);
-  for (const flags of [2, 129]) await assertRejected([1, flags], /unknown row type/);
-  await assertRejected([1, 1, 0, 0, 0, 0, 0], /invalid length/);
+  for (const flags of [2, 129]) await assertRejected([2, flags], /unknown row type/);
+  await assertRejected([2, 1, 0, 0, 0, 0, 0], /invalid length/);
 });
 
 test.run();

@@ -1,6 +1,6 @@
 /** Crashes, timeouts and forced shutdowns of an app and its supervisor, and the resulting exit codes. */
 
-import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { isAlive } from "../../scripts/harness/processes.ts";

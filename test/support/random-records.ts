@@ -14,7 +14,8 @@ import type { Run } from "../../src/core/model/run.ts";
 import { parseNotify } from "../../src/core/options/notify-options.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { maxInstantMs } from "../../src/core/time/instant.ts";
-import { boom, boomWith, definitionOf } from "./state-lab.ts";
+import type { EncodedValue } from "../../src/core/values/encoded-value.ts";
+import { boom, boomWith, definitionOf, storedValue } from "./state-lab.ts";
 
 // `FORMAT_RAISED` would always be a no-op here.
 const kinds = Object.values(Kind).filter((kind) => kind !== Kind.FORMAT_RAISED);
@@ -326,7 +327,7 @@ export class RandomRecords {
       case Kind.RUN_CURSOR_SAVED:
         return [kind, id, token, Buffer.of(draw.below(3)), draw.below(3)];
       case Kind.RUN_LOGGED:
-        return [kind, id, [[this.atMs, 1, "info", "line"]], draw.below(2), this.#payload(draw)];
+        return [kind, id, [[this.atMs, 1, "info", "line"]], draw.below(2), this.#value(draw)];
       case Kind.RUN_SUCCEEDED:
         return [kind, id, token, 5, finishMs, this.#payload(draw), draw.of([null, "note"]) ?? null];
       case Kind.RUN_CANCELLED:
@@ -359,7 +360,11 @@ export class RandomRecords {
     return draw.of([this.atMs + 10, this.atMs, 0, 1, this.atMs + 1_000]) ?? 0;
   }
 
-  #payload(draw: Draw): unknown {
+  #payload(draw: Draw): EncodedValue | null {
+    return storedValue(this.#value(draw));
+  }
+
+  #value(draw: Draw): unknown {
     return draw.of([null, { a: [1, "x", null, true] }, "text", 2.5]);
   }
 
@@ -418,6 +423,8 @@ export class RandomRecords {
           return draw.of([null, "", "note"]);
         case "bytes":
           return Uint8Array.of(1);
+        case "maybe-bytes":
+          return draw.of([null, Uint8Array.of(1)]);
         case "dependent":
           return draw.of([null, ["blocked", "completed", 0, [["t1", 1, 0]]]]);
         case "maybe-error":

@@ -8,6 +8,7 @@ import { apply } from "../../src/core/apply/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
 import { defaultMisfire } from "../../src/core/model/definition.ts";
 import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
+import { maxFormat } from "../../src/core/model/format.ts";
 import type { FinishedRun } from "../../src/core/model/history.ts";
 import type { LoggedDetails, LoggedError } from "../../src/core/model/logged-error.ts";
 import { Kind, type LogRecord } from "../../src/core/model/record.ts";
@@ -15,6 +16,7 @@ import { defaultRetry } from "../../src/core/model/retry.ts";
 import type { Run } from "../../src/core/model/run.ts";
 import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
 import { State, type StateLimits } from "../../src/core/state/state.ts";
+import { type EncodedValue, encodeTrusted } from "../../src/core/values/encoded-value.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";
 import type { KronErrorCode } from "../../src/primitives/errors.ts";
 import { recentRows } from "./recent-rows.ts";
@@ -25,6 +27,11 @@ export const boom: LoggedError = ["Error", "boom", null, null];
 /** Returns `boom` with details attached. */
 export function boomWith(details: LoggedDetails): LoggedError {
   return ["Error", "boom", null, null, details];
+}
+
+/** Encodes a record's payload or result. Null and undefined mean that there's none. */
+export function storedValue(value: unknown): EncodedValue | null {
+  return value === null || value === undefined ? null : encodeTrusted(value);
 }
 
 /** Returns a definition with default values, including a one-second interval. */
@@ -62,6 +69,11 @@ export function evictionRecords({ evictable, limits, timers }: State): LogRecord
   return [[Kind.TIMERS_EVICTED, oldest.map((timerIndex) => timers.reference(timerIndex))]];
 }
 
+/** Creates a state whose log has already declared its format. */
+export function createState(limits?: StateLimits): State {
+  return Object.assign(new State(limits), { format: maxFormat });
+}
+
 /** A state that tests drive one record at a time. */
 export class StateLab {
   readonly state: State;
@@ -69,7 +81,7 @@ export class StateLab {
   atMs = 10_000;
 
   constructor(limits?: StateLimits) {
-    this.state = new State(limits);
+    this.state = createState(limits);
     RecentBlocks.of(this.state);
   }
 
@@ -107,7 +119,7 @@ export class StateLab {
 
   /** Creates a timer and returns its reference. */
   create(id: string, definition: TimerDefinition, nextAtMs: number, payload: unknown = null): number {
-    const outcome = this.do([Kind.TIMER_CREATED, id, encodeDefinition(definition), 0, nextAtMs, payload]);
+    const outcome = this.do([Kind.TIMER_CREATED, id, encodeDefinition(definition), 0, nextAtMs, storedValue(payload)]);
     if (outcome.kind !== "timer") throw new Error(`Expected a timer, got ${JSON.stringify(outcome)}`);
     return this.state.timers.reference(outcome.timerIndex);
   }

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { repositoryPath } from "../../scripts/harness/repository-path.ts";
-import { maxFormat } from "../../src/core/model/format.ts";
+import { maxFormat, minFormat } from "../../src/core/model/format.ts";
 import { optionalPolicies } from "../../src/core/options/option-table.ts";
 import { freshDirectory } from "../support/runtimes.ts";
 
@@ -33,8 +33,8 @@ const patches: readonly (readonly [find: RegExp, replacement: string])[] = [
   [/var Kind = \{(?=\s+RUNTIME_STARTED)/, `$& ${newRecord}: 127,`],
   [
     /var shapesByFormat = .*;/,
-    `$& while (shapesByFormat.length < ${maxFormat}) shapesByFormat.push(shapesByFormat.at(-1));
-    shapesByFormat[${maxFormat}] = Object.assign([...shapesByFormat.at(-1)], parseShapes({ ${newRecord}: [] }));`,
+    `$& while (shapesByFormat.length < ${nextFormat - minFormat}) shapesByFormat.push(shapesByFormat.at(-1));
+    shapesByFormat[${nextFormat - minFormat}] = Object.assign([...shapesByFormat.at(-1)], parseShapes({ ${newRecord}: [] }));`,
   ],
   [/case Kind\.RUNTIME_STOPPED:(?=\s+state\.isRunning)/, `case Kind.${newRecord}: return accepted; $&`],
   [/if \(this\.state\.format < maxFormat/, `${writeRecord} $&`],

@@ -50,7 +50,6 @@ import {
   report,
   reportRecoveries,
 } from "./apply-notifications.ts";
-import { truncateWithEllipsis } from "./error-pattern.ts";
 
 /** A recurring timer without `expect` is late if its run hasn't started this long after its due time. */
 export const defaultLateMs = 15 * 60_000;
@@ -114,14 +113,12 @@ function onRunDead(context: ApplyContext, run: Run, logged: LoggedError): void {
   const rules = rulesForDeath(state, run.timerIndex);
   if (rules.length === 0) return;
 
-  const hasFingerprint = state.format >= 2;
-  const shorten = hasFingerprint && message.length > maxErrorChars ? summarizeMessage : truncateWithEllipsis;
   const alert: AlertEvent = {
     event: "dead",
     timer: { ...timer, runId: formatRunId(run.id) },
     isOneOff,
-    error: { ...error, message: shorten(message, maxErrorChars) },
-    ...(hasFingerprint && { fingerprint: fingerprintOf(logged) }),
+    error: { ...error, message: message.length > maxErrorChars ? summarizeMessage(message, maxErrorChars) : message },
+    fingerprint: fingerprintOf(logged),
   };
   report(context, alert, rules);
 }
@@ -163,22 +160,13 @@ function createOnDeadJob(context: ApplyContext, run: Run, task: string, error: D
   });
 
   const payload = decodeValue(payloadOfRun(state, run));
-  const maxBytes = state.format === 1 ? format1MaxPayloadBytes : maxPayloadBytes;
-  createJob(
-    context,
-    lookupId(tenant, `kron:dead:${runId}`) as string,
-    definition,
-    atMs,
-    withPayload(job, payload, maxBytes),
-  );
+  createJob(context, lookupId(tenant, `kron:dead:${runId}`) as string, definition, atMs, withPayload(job, payload));
 }
 
-const format1MaxPayloadBytes = 256 * 1024;
-
-function withPayload(job: DeadJob, payload: unknown, maxBytes: number): DeadJob {
+function withPayload(job: DeadJob, payload: unknown): DeadJob {
   if (payload === undefined) return job;
   try {
-    encodeValue({ ...job, payload }, "payload", maxBytes);
+    encodeValue({ ...job, payload }, "payload", maxPayloadBytes);
     return { ...job, payload };
   } catch {
     // The payload is still available in the dead run's history.

@@ -55,7 +55,7 @@ export function applyClock(state: State, atMs: number, record: ClockDistrusted |
   }
 
   state.untrustedClock = undefined;
-  if (untrustedClock === undefined || state.format < 2) return;
+  if (untrustedClock === undefined) return;
 
   // Runs that finished in the meantime are dated `untilMs`, and their retention starts now. The record number 0 matches
   // no delay.

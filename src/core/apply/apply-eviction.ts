@@ -32,7 +32,7 @@ export function evictTimers(state: State, atMs: number, references: readonly num
 
   timers.remove(timerIndexes);
   // The runtime ID makes a good hash seed: it's random, and clients never see it.
-  const droppedCount = state.tombstones.add(tombstones, state.runtimeId, { sumsRows: state.format >= 2 });
+  const droppedCount = state.tombstones.add(tombstones, state.runtimeId);
   state.tombstones.countDroppedDead(droppedCount, atMs);
 }
 

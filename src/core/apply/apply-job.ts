@@ -143,16 +143,15 @@ function setDueTime({ state, atMs, timerIndex }: TimerChange, requestedMs: numbe
 
   timers.nextAtMs.set(timerIndex, dueMs);
   timers.rank.set(timerIndex, state.recordCount);
-  timers.setKeyedByRank(timerIndex, state.format > 1 && dueMs <= Math.max(lastMs, tombstones.usedThroughMs));
+  timers.setKeyedByRank(timerIndex, dueMs <= Math.max(lastMs, tombstones.usedThroughMs));
 }
 
 /**
  * Call before dropping or lowering a timer's `lastScheduledAtMs`, so that no later job reuses one of its idempotency
  * keys.
  */
-export function retireDueTimes({ format, timers, tombstones }: State, timerIndex: number): void {
-  if (format > 1)
-    tombstones.usedThroughMs = Math.max(tombstones.usedThroughMs, timers.lastScheduledAtMs.get(timerIndex));
+export function retireDueTimes({ timers, tombstones }: State, timerIndex: number): void {
+  tombstones.usedThroughMs = Math.max(tombstones.usedThroughMs, timers.lastScheduledAtMs.get(timerIndex));
 }
 
 /**

@@ -28,9 +28,9 @@ import { timerEdited } from "../model/record-builders.ts";
 import type { Run } from "../model/run.ts";
 import type { ChannelRule, Incident, NotificationGroup } from "../state/alerts.ts";
 import type { State } from "../state/state.ts";
+import { encodeTrusted } from "../values/encoded-value.ts";
 import type { Applied } from "./applied.ts";
 import { applyTimer } from "./apply-timer.ts";
-import { errorPattern } from "./error-pattern.ts";
 
 /** The upper limit for a rule's `batchWindow` and `repeat`. */
 export const maxRuleIntervalMs = 86_400_000;
@@ -417,11 +417,10 @@ function isExpired({ state, atMs }: ApplyContext, group: NotificationGroup): boo
 }
 
 /** Returns "" for an error beyond the rule's limit on causes. Also evicts the expired groups it comes across. */
-function causeOf(context: ApplyContext, ruleKey: string, { error, fingerprint, reason }: AlertEvent): string {
-  if (error === undefined) return reason ?? "";
+function causeOf(context: ApplyContext, ruleKey: string, { fingerprint: cause, reason }: AlertEvent): string {
+  if (cause === undefined) return reason ?? "";
 
   const { groups } = context.state.alerts;
-  const cause = fingerprint ?? `${error.name} ${error.code} ${errorPattern(error.message)}`;
   const causes = new Set<string>();
   for (const [key, group] of groups) {
     if (isExpired(context, group)) groups.delete(key);
@@ -536,7 +535,8 @@ function pendingFacts({ timers }: State, timerIndex: number): NotificationFacts 
 function setFacts({ state, atMs, applied }: ApplyContext, timerIndex: number, facts: NotificationFacts): void {
   const { timers } = state;
   const definition = timers.definition.get(timerIndex);
-  applyTimer(state, atMs, timerEdited({ timer: timers.reference(timerIndex), definition, payload: facts }), applied);
+  const record = timerEdited({ timer: timers.reference(timerIndex), definition, payload: encodeTrusted(facts) });
+  applyTimer(state, atMs, record, applied);
 }
 
 /**
@@ -550,7 +550,8 @@ export function createJob(
   dueMs: number,
   payload: object,
 ): void {
-  const created = applyTimer(state, atMs, [Kind.TIMER_CREATED, id, definition, dueMs, dueMs, payload], applied);
+  const record = [Kind.TIMER_CREATED, id, definition, dueMs, dueMs, encodeTrusted(payload)] as const;
+  const created = applyTimer(state, atMs, record, applied);
   if (created.kind === "rejected") return;
   applied.timerIndexes.push(created.timerIndex);
   applied.createdJobs = applied.createdJobs ?? [];

@@ -20,7 +20,7 @@ export function applyQueue(state: State, atMs: number, record: RecordsOf<"QUEUE"
       if (declarations.length === 0) queues.declarations.delete(tenant);
       else queues.declarations.set(tenant, declarations);
 
-      if (state.format >= 2) moveTasks(state, tenant, previous);
+      moveTasks(state, tenant, previous);
       break;
     }
     case Kind.QUEUE_PAUSED: {

@@ -31,7 +31,6 @@ import { isOneShot, jitterOf } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 import { endSnoozeStreak, endStreak, extendStreak } from "../state/streaks.ts";
 import { type EncodedValue, isEqualValue } from "../values/encoded-value.ts";
-import { fromStoredField } from "../values/format-1.ts";
 import {
   type Accepted,
   type Applied,
@@ -328,7 +327,7 @@ interface NewRun {
   readonly missedCount: number;
   readonly start: RunStart;
   readonly worker: number;
-  readonly payload: unknown;
+  readonly payload: EncodedValue | null;
 }
 
 function createRun(state: State, atMs: number, timerIndex: number, newRun: NewRun): Run {
@@ -346,7 +345,7 @@ function createRun(state: State, atMs: number, timerIndex: number, newRun: NewRu
     scheduledAtMs: newRun.scheduledAtMs,
     dueAtMs: atMs,
     missedCount: newRun.missedCount,
-    payload: fromStoredField(newRun.payload, state.format),
+    payload: newRun.payload,
     state: startsNow ? "running" : "waiting",
     attempt: startsNow ? 1 : 0,
     token: startsNow ? sequence : 0,
@@ -461,7 +460,7 @@ function succeed(state: State, atMs: number, record: RunSucceeded, applied: Appl
   }
 
   const isPlain = run.failures === null && result === null && resultOmittedReason === null;
-  const detail = isPlain ? undefined : successDetail(run, fromStoredField(result, state.format), resultOmittedReason);
+  const detail = isPlain ? undefined : successDetail(run, result, resultOmittedReason);
   return finishRun(state, atMs, run, { outcome: "SUCCEEDED", durationUs, nextAtMs, detail }, applied);
 }
 

@@ -412,7 +412,7 @@ function cancel(change: TimerChange, mode: CancelMode): TimerOutcome | Rejection
   if (!hasAnythingToCancel(state, timerIndex, abort)) {
     // A removal cancels overdue runs first, which may have been all that was left.
     const isRemovable = mode === CancelMode.UNLESS_RUNNING && timers.status.get(timerIndex) === Status.CANCELLED;
-    if (isRemovable && state.format >= 2) return { kind: "timer", timerIndex };
+    if (isRemovable) return { kind: "timer", timerIndex };
     return rejected("KRON_TIMER_STATE", "there's nothing to cancel");
   }
 

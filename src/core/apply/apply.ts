@@ -8,7 +8,7 @@
 
 import { assert, unreachable } from "../../primitives/assert.ts";
 import { Failures } from "../model/failures.ts";
-import { requireFormat } from "../model/format.ts";
+import { noFormat, olderVersionError, requireFormat } from "../model/format.ts";
 import { groupKeyOf } from "../model/group.ts";
 import { decodeTenant, isStorableId } from "../model/ids.ts";
 import { Status } from "../model/outcome.ts";
@@ -71,7 +71,8 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
 
   assert(index === state.appliedIndex + 1, "entries are applied in order, without gaps");
   assert(term >= state.appliedTerm, "terms never decrease along the log");
-  // Do everything that can throw first, so that the entry is applied atomically.
+  // Do everything that can throw first, so that the entry is applied atomically. Format 1 didn't declare itself.
+  if (state.format === noFormat && entry[1]?.[0] === Kind.RUNTIME_STARTED) throw olderVersionError();
   for (let i = 1; i < entry.length; i++) validateRecord(state, entry[i] as LogRecord);
 
   state.appliedIndex = index;
@@ -81,7 +82,8 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
 
   for (let i = 1; i < entry.length; i++) {
     const record = entry[i] as LogRecord;
-    if (isNumbered(record)) state.recordCount += 1;
+    // Run IDs mustn't depend on how many entries repeat a raise.
+    if (record[0] !== Kind.FORMAT_RAISED) state.recordCount += 1;
     if (record[0] === Kind.RUNTIME_STARTED) {
       const { 1: runtimeId, 3: process = "" } = record;
       state.clockHistory.recordStep(beforeMs, atMs);
@@ -98,13 +100,6 @@ export function apply(state: State, index: number, term: number, entry: Entry, a
   for (const timerIndex of applied.timerIndexes) state.recountTasks(timerIndex);
   if (applied.outcomes.some(({ kind }) => kind !== "rejected")) state.queues.groupStarts.expire(atMs);
   return applied;
-}
-
-/** From format 2 on, `FORMAT_RAISED` has no record number, so run IDs don't depend on how many entries repeat it. */
-function isNumbered(record: LogRecord): boolean {
-  if (record[0] !== Kind.FORMAT_RAISED) return true;
-  const [, format] = record;
-  return format === 1;
 }
 
 /**
@@ -310,7 +305,6 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
       // A snapshot's pages all have the same format. A checkpoint in progress captures them in the old one, and the
       // next rewrites them.
       state.changes.touchAll(state.timers.indexCount, state.runs.values());
-      if (state.format === 1) upgradeFromFormat1(state, atMs);
       state.format = format;
       return accepted;
     }
@@ -361,12 +355,6 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     default:
       return unreachable(record);
   }
-}
-
-/** Assumes the worst about what format 1 didn't record. */
-function upgradeFromFormat1(state: State, atMs: number): void {
-  if (state.historyCount > 0) state.tombstones.usedThroughMs = atMs;
-  state.isUnsynced = state.isRunning;
 }
 
 function trackChange(applied: Applied, outcome: Outcome): Outcome {
@@ -525,7 +513,7 @@ function appendRunLog(state: State, record: RunLogged): Accepted | Rejection {
   if (run === undefined) return rejected("KRON_CONFLICT", "the run has already finished");
 
   state.changes.touch(run.timerIndex, run);
-  const hasLog = lines.length > 0 || (droppedCount > 0 && state.format > 1);
+  const hasLog = lines.length > 0 || droppedCount > 0;
   const metadata = {
     ...run.metadata,
     ...(hasLog && { log: appendLog(run.metadata?.log, { lines, droppedCount }) }),

@@ -2,13 +2,13 @@
 
 import type { TimerDefinition } from "../model/timer-definition.ts";
 import type { State } from "../state/state.ts";
-import { fromStoredField } from "../values/format-1.ts";
+import type { EncodedValue } from "../values/encoded-value.ts";
 
 /** Replaces the timer's definition. */
 export function setDefinition(state: State, timerIndex: number, definition: TimerDefinition): void {
   const { timers, definitions } = state;
   const before = timers.definition.get(timerIndex);
-  if (before !== 0 && state.format >= 2) pinLimits(state, timerIndex, definition);
+  if (before !== 0) pinLimits(state, timerIndex, definition);
 
   // Retain before releasing: both may be the same definition, with this timer as its last user.
   timers.definition.set(timerIndex, definitions.retain(definition));
@@ -33,10 +33,10 @@ function pinLimits(state: State, timerIndex: number, next: TimerDefinition): voi
 }
 
 /** Replaces the timer's payload with a record's. */
-export function setPayload(state: State, timerIndex: number, payload: unknown): void {
+export function setPayload(state: State, timerIndex: number, payload: EncodedValue | null): void {
   const { payloads, revision } = state.timers;
   const hadLarge = payloads.hasLarge(timerIndex);
-  payloads.set(timerIndex, fromStoredField(payload, state.format));
+  payloads.set(timerIndex, payload);
   state.evictable.recount(timerIndex);
   revision.set(timerIndex, state.recordCount);
   if (hadLarge || payloads.hasLarge(timerIndex)) state.changes.touchLargePayload(timerIndex);

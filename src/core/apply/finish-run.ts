@@ -34,7 +34,7 @@ export function finishRun(state: State, atMs: number, run: Run, end: RunCompleti
 
   // A job's retention counts from this time, so it's dated like its history row.
   const { untrustedClock } = state;
-  const isRedated = untrustedClock !== undefined && state.format >= 2 && state.isJob(timerIndex);
+  const isRedated = untrustedClock !== undefined && state.isJob(timerIndex);
   timers.lastFinishedAtMs.set(timerIndex, isRedated ? Math.max(atMs, untrustedClock.untilMs) : atMs);
   if (!run.isManual) timers.busyUntilMs.set(timerIndex, atMs);
   timers.lastTookUs.set(timerIndex, durationUs);

@@ -24,7 +24,7 @@ import {
   type ScheduleSpec,
   targetKey,
 } from "./definition.ts";
-import { maxFormat, newerVersionError, notUpgradedError, rejectPrerelease } from "./format.ts";
+import { maxFormat, newerVersionError, notUpgradedError } from "./format.ts";
 import { defaultRetry, inheritRetry, type RetryPolicy } from "./retry.ts";
 import type { TimerDefinition } from "./timer-definition.ts";
 
@@ -182,10 +182,8 @@ function decodeOptionalFields(value: unknown, format: number): Partial<TimerDefi
     fields[field] = type.decode(values[logIndex], field);
   }
 
-  if ((values[isScheduledIndex] ?? null) !== null) {
-    if (format < 2) throw notUpgradedError("A scheduled job", 2);
-    if (asOneOf(values[isScheduledIndex], [false, true], "isScheduled")) fields.isScheduled = true;
-  }
+  const isScheduled = values[isScheduledIndex] ?? null;
+  if (isScheduled !== null && asOneOf(isScheduled, [false, true], "isScheduled")) fields.isScheduled = true;
 
   const notification = values[notificationIndex];
   if (notification !== null) fields.notification = asOneOf(notification, notificationFormats, "notification");
@@ -194,10 +192,9 @@ function decodeOptionalFields(value: unknown, format: number): Partial<TimerDefi
 
 /**
  * The inverse of `encodeDefinition`. Throws `KRON_JOURNAL_CORRUPT` if the value is malformed, or `KRON_DATA_VERSION` if
- * it's pre-release data or has an option that `format` doesn't.
+ * it has an option that `format` doesn't.
  */
 export function decodeDefinition(value: unknown, format = maxFormat): TimerDefinition {
-  rejectPrerelease(value);
   const fields = asTuple(
     value,
     Array.isArray(value) && value.length > fieldCount ? fieldCount + 1 : fieldCount,

@@ -8,7 +8,7 @@
  */
 
 import { stableHash } from "../../primitives/hash.ts";
-import { truncateWithEllipsis } from "../apply/error-pattern.ts";
+import { truncateWithEllipsis } from "../../text/prose.ts";
 import type { LoggedError } from "./logged-error.ts";
 
 /**

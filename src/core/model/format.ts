@@ -2,8 +2,8 @@
  * The log format: a single version number that covers the layout and meaning of all records and snapshots. See
  * docs/internals/journal-format.md.
  *
- * A log starts at format 1, and a `FORMAT_RAISED` record upgrades it. A snapshot has the format of the state it
- * contains. Kron writes only what `state.format` allows, and rejects any format above `maxFormat`.
+ * A log's first record is a `FORMAT_RAISED`, and later ones upgrade it. A snapshot has the format of the state it
+ * contains. Kron writes only what `state.format` allows, and only reads `minFormat` through `maxFormat`.
  */
 
 import { KronError } from "../../primitives/errors.ts";
@@ -11,10 +11,11 @@ import { KronError } from "../../primitives/errors.ts";
 /** The newest format this version can read. CONTRIBUTING.md explains when and how to raise it. */
 export const maxFormat = 2;
 
-/**
- * The oldest format this version writes records in. An older log is raised by the first entry that's appended to it.
- */
-export const minWritableFormat = 2;
+/** The oldest format this version can read. */
+export const minFormat = 2;
+
+/** The format of a log that has no records yet. */
+export const noFormat = 0;
 
 /** Creates the error for data written by a newer version. `what` describes the data. */
 export function newerVersionError(what: string): KronError {
@@ -41,15 +42,16 @@ export function notUpgradedError(feature: string, sinceFormat: number): KronErro
 /** Throws `KRON_DATA_VERSION` if this version can't read `format`. `where` describes the data's location. */
 export function requireFormat(format: number, where: string): void {
   if (format > maxFormat) throw newerVersionError(`format ${format} in ${where}`);
+  if (format !== noFormat && format < minFormat) throw olderVersionError();
 }
 
-/**
- * Throws `KRON_DATA_VERSION` for a definition or snapshot metadata from before the first release, recognizable by a
- * leading number.
- */
-export function rejectPrerelease(fields: unknown): void {
-  if (!Array.isArray(fields) || typeof fields[0] !== "number") return;
-  throw new KronError("KRON_DATA_VERSION", "This data was written by a pre-release version of Kron and can't be read", {
-    hint: "Start with an empty directory. To keep your timers, run `kron export` with the old build and `kron import` with this one",
-  });
+/** Creates the error for data from before `minFormat`. */
+export function olderVersionError(): KronError {
+  return new KronError(
+    "KRON_DATA_VERSION",
+    "This data was written by a pre-release version of Kron and can't be read",
+    {
+      hint: "Start with an empty directory or schema. To keep your timers, run `kron export` with the old build and `kron import` with this one",
+    },
+  );
 }

@@ -4,6 +4,7 @@
  */
 
 import type { Queue } from "../policy/queue.ts";
+import type { EncodedValue } from "../values/encoded-value.ts";
 import { type LoggedError, wellFormed } from "./logged-error.ts";
 import type { Termination } from "./outcome.ts";
 import {
@@ -51,7 +52,7 @@ export function runDue(due: DueRun, { start, worker = 0, waitedFor = 0 }: FirstA
 
 interface TriggerFields {
   readonly timer: number;
-  readonly payload: unknown;
+  readonly payload: EncodedValue | undefined;
   /** Who starts the first attempt right away. Without it, the run waits. */
   readonly worker?: number | undefined;
   readonly by: string | undefined;
@@ -109,7 +110,7 @@ interface ResultFields {
 }
 
 interface SuccessFields extends ResultFields {
-  readonly result: unknown;
+  readonly result: EncodedValue | undefined;
   readonly omittedReason: string | undefined;
 }
 
@@ -180,7 +181,7 @@ export function runMissed({ timer, firstAtMs, lastAtMs, count, nextAtMs, reason 
 interface EditFields {
   readonly timer: number;
   readonly definition: unknown;
-  readonly payload: unknown;
+  readonly payload: EncodedValue | null;
 }
 
 /** Replaces a timer's definition and payload, and leaves everything else as it is. */

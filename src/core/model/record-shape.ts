@@ -11,7 +11,7 @@ import { isStoredDependent } from "../state/dependency-table.ts";
 import { roles } from "../state/tokens.ts";
 import { maxInstantMs } from "../time/instant.ts";
 import { decodeDefinition } from "./definition-codec.ts";
-import { maxFormat, newerVersionError, requireFormat } from "./format.ts";
+import { maxFormat, minFormat, newerVersionError, requireFormat } from "./format.ts";
 import { isLoggedDetails } from "./logged-error.ts";
 import { isTermination } from "./outcome.ts";
 import {
@@ -59,6 +59,7 @@ const fieldTypes = {
     (value, format) => isNonNegativeInteger(value) || isDefinition(value, format),
   ),
   bytes: rule("an encoded value", (value) => value instanceof Uint8Array),
+  "maybe-bytes": rule("an encoded value or null", (value) => value === null || value instanceof Uint8Array),
   value: rule("any value", () => true),
   error: rule("[name, message, stack, code] with optional details", isLoggedError),
   "maybe-error": rule("an error or null", (value) => value === null || isLoggedError(value)),
@@ -101,10 +102,26 @@ const failure = [
   "error: error",
   "termination?: maybe-termination",
   "interrupted?: flag",
+  "wasStopped?: flag",
 ] as const;
 
-const format1Specs = {
-  RUNTIME_STARTED: ["runtimeId: text", "skipped?: count", "process?: text"],
+const issue = [
+  "key: text",
+  "check: text",
+  "issueKind: text",
+  "critical: flag",
+  "sinceMs: time",
+  "tenant: text",
+  "queue: text",
+  "task: text",
+  "timerId: text",
+  "jobState: text",
+  "message: text",
+  "nextStep: text",
+] as const;
+
+const format2Specs: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> } = {
+  RUNTIME_STARTED: ["runtimeId: text", "skipped?: count", "process?: text", "unsynced?: flag"],
   RUNTIME_STOPPED: [],
   CLOCK_STEPPED: ["deltaMs: delta"],
   FORMAT_RAISED: ["format: format"],
@@ -117,7 +134,7 @@ const format1Specs = {
     "definition: definition",
     "anchorMs: time",
     "nextAtMs: time",
-    "payload: value",
+    "payload: maybe-bytes",
     "tags?: texts",
     "group?: text",
     "traceparent?: text",
@@ -127,7 +144,7 @@ const format1Specs = {
     "definition: definition",
     "anchorMs: time",
     "nextAtMs: time-or-unchanged",
-    "payload: value",
+    "payload: maybe-bytes",
     "intent?: mode",
     "tags?: texts",
     "group?: text",
@@ -148,7 +165,7 @@ const format1Specs = {
     "id: text",
     "definition: definition",
     "lastRow: count",
-    "payload: value",
+    "payload: maybe-bytes",
     "tags: texts",
     "lastError: maybe-error",
     "createdAtMs: time",
@@ -163,8 +180,10 @@ const format1Specs = {
     "reopenScheduledAtMs: time",
     "reopenKeyRun: count",
     "group?: text",
+    "dependencies?: dependent",
+    "reopenCursor?: maybe-bytes",
   ],
-  IDS_DROPPED: ["jobsThrough: count", "deadThrough: count"],
+  IDS_DROPPED: ["jobsThrough: count", "deadThrough: count", "completedThrough?: count"],
   RUN_DUE: [
     "timer: timer",
     "scheduledAtMs: time",
@@ -174,21 +193,28 @@ const format1Specs = {
     "worker?: count",
     "waitedFor?: count",
   ],
-  RUN_TRIGGERED: ["timer: count", "start: flag", "payload: value", "worker?: count", "by?: text", "traceparent?: text"],
+  RUN_TRIGGERED: [
+    "timer: count",
+    "start: flag",
+    "payload: maybe-bytes",
+    "worker?: count",
+    "by?: text",
+    "traceparent?: text",
+  ],
   RUN_STARTED: ["run: count", "attempt: count", "prefetched?: flag", "waitedFor?: count"],
   RUN_SUCCEEDED: [
     "run: count",
     "token: count",
     "durationUs: count",
     "nextAtMs: time",
-    "result: value",
+    "result: maybe-bytes",
     "resultOmittedReason: note",
   ],
   RUN_FAILED: failure,
   RUN_TIMED_OUT: failure,
   RUN_LOST: failure,
   RUN_SNOOZED: ["run: count", "token: count", "untilMs: time"],
-  RUN_REOPENED: ["timer: count", "payload: value", "by?: text"],
+  RUN_REOPENED: ["timer: count", "payload: maybe-bytes", "by?: text"],
   RUN_CANCEL_REQUESTED: ["run: count", "reason: text", "abort: flag"],
   RUN_CANCELLED: ["run: count", "reason: text", "nextAtMs: time", "termination?: termination"],
   RUN_MISSED: ["timer: timer", "firstAtMs: time", "lastAtMs: time", "count: count", "nextAtMs: time", "reason: text"],
@@ -200,6 +226,7 @@ const format1Specs = {
     "rateWindowMs?: count",
     "waitedFor?: count",
     "queueKey?: text",
+    "groupWindowMs?: count",
   ],
   RUN_RELEASED: ["run: count", "token: count"],
   RUN_LEASE_EXPIRED: failure,
@@ -210,8 +237,8 @@ const format1Specs = {
   WORKER_LOST: ["worker: count"],
   REQUEST_RECORDED: ["id: text", "count: count"],
   QUEUES_DECLARED: ["tenant: text", "queues: queues"],
-  QUEUE_PAUSED: ["queue: text", "untilMs: time", "reason: text", "by: text"],
-  QUEUE_RESUMED: ["queue: text", "untilMs: time"],
+  QUEUE_PAUSED: ["queue: text", "untilMs: time", "reason: text", "by: text", "group?: text"],
+  QUEUE_RESUMED: ["queue: text", "untilMs: time", "group?: text"],
   QUEUE_UPDATED: [
     "queue: text",
     "by: text",
@@ -220,6 +247,8 @@ const format1Specs = {
     "groupConcurrency: delta",
     "rateCount: delta",
     "rateWithinMs: delta",
+    "groupRateCount?: delta",
+    "groupRateWithinMs?: delta",
   ],
   RULES_DECLARED: ["source: text", "rules: rules"],
   DEADLINES_PASSED: ["timers: counts", "runs: counts"],
@@ -230,42 +259,10 @@ const format1Specs = {
   NODE_LOST: ["node: text"],
   NODE_RECOVERED: ["node: text"],
   NODE_REMOVED: ["node: text"],
-} as const;
-
-const format2Failure = [...failure, "wasStopped?: flag"] as const;
-
-const issue = [
-  "key: text",
-  "check: text",
-  "issueKind: text",
-  "critical: flag",
-  "sinceMs: time",
-  "tenant: text",
-  "queue: text",
-  "task: text",
-  "timerId: text",
-  "jobState: text",
-  "message: text",
-  "nextStep: text",
-] as const;
-
-const format2Specs: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> } = {
-  ...format1Specs,
-  RUN_FAILED: format2Failure,
-  RUN_TIMED_OUT: format2Failure,
-  RUN_LOST: format2Failure,
-  RUN_LEASE_EXPIRED: format2Failure,
   RUN_CURSOR_SAVED: ["run: count", "token: count", "cursor: bytes", "sequence?: count"],
-  RUNTIME_STARTED: [...format1Specs.RUNTIME_STARTED, "unsynced?: flag"],
   RATE_START_DELAYED: ["queueKey: text", "rateWindowMs: count", "claimedAtMs: time", "groupKey?: text"],
-  RUN_CLAIMED: [...format1Specs.RUN_CLAIMED, "groupWindowMs?: count"],
-  QUEUE_PAUSED: [...format1Specs.QUEUE_PAUSED, "group?: text"],
-  QUEUE_RESUMED: [...format1Specs.QUEUE_RESUMED, "group?: text"],
-  QUEUE_UPDATED: [...format1Specs.QUEUE_UPDATED, "groupRateCount?: delta", "groupRateWithinMs?: delta"],
   CLOCK_CORRECTED: ["sinceMs: time", "fromMs: time", "toMs: time"],
   TIMER_BLOCKED: ["id: text", "acceptsFailures: flag", "dependencies: texts"],
-  TIMER_RESTORED: [...format1Specs.TIMER_RESTORED, "dependencies?: dependent", "reopenCursor?: value"],
-  IDS_DROPPED: [...format1Specs.IDS_DROPPED, "completedThrough?: count"],
   RUN_DEPENDENCY_FAILED: ["timer: count"],
   ISSUE_OPENED: issue,
   ISSUE_ESCALATED: issue,
@@ -308,14 +305,14 @@ function parseShapes(table: Readonly<Record<string, readonly string[]>>): Shapes
 }
 
 /**
- * The record shapes for each format, starting at format 1. A released table never changes: a new format gets a modified
+ * The record shapes for each format, starting at `minFormat`. A released table never changes: a new format gets a modified
  * copy.
  */
-const shapesByFormat: readonly Shapes[] = [format1Specs, format2Specs].map(parseShapes);
+const shapesByFormat: readonly Shapes[] = [format2Specs].map(parseShapes);
 
 function shapesOf(format: number): Shapes {
   // Newer formats don't need a table unless they change a record.
-  return shapesByFormat[Math.min(format, shapesByFormat.length) - 1] as Shapes;
+  return shapesByFormat[Math.min(format - minFormat, shapesByFormat.length - 1)] as Shapes;
 }
 
 /** Returns a record kind's fields in order, or undefined for an unknown kind. */
@@ -394,7 +391,7 @@ export function isLoggedMark(value: unknown): boolean {
   return Array.isArray(value) && value.length === 4 && value.every(isWellFormedString);
 }
 
-/** Throws for a newer format instead of returning false, because that isn't corruption. */
+/** Throws for another version's format instead of returning false, because that isn't corruption. */
 function isFormat(value: unknown): boolean {
   if (!isNonNegativeInteger(value)) return false;
   requireFormat(value, "the log");

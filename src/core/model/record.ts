@@ -5,7 +5,7 @@
  * wall-clock time. Kind numbers are never reused, and fields are only ever appended, with a new format (`format.ts`).
  * Records refer to timers by reference (see `timer-table.ts`) and to runs by ID. A time of 0 means "none".
  *
- * A payload or result is an `EncodedValue`, or null for none. Format 1 differs, so read it with `fromStoredField`.
+ * A payload or result is an `EncodedValue`, or null for none.
  *
  * One record can represent two events, which halves the bytes per run: `RUN_DUE` can also start attempt 1, and a
  * failure also says whether the run is retrying or dead.
@@ -17,6 +17,7 @@ import type { QueueDeclaration, QueueLimits } from "../policy/queue.ts";
 import type { CallStage } from "../state/session-table.ts";
 import type { LoggedMark } from "../state/sync-marks.ts";
 import type { LoggedToken } from "../state/tokens.ts";
+import type { EncodedValue } from "../values/encoded-value.ts";
 import type { StoredDependent } from "./dependent.ts";
 import type { LoggedError } from "./logged-error.ts";
 import type { Termination } from "./outcome.ts";
@@ -220,7 +221,7 @@ export type TimerCreated = readonly [
   definition: unknown,
   anchorMs: number,
   nextAtMs: number,
-  payload: unknown,
+  payload: EncodedValue | null,
   tags?: readonly string[],
   group?: string,
   traceparent?: string,
@@ -246,7 +247,7 @@ export type TimerUpdated = readonly [
   definition: unknown,
   anchorMs: number,
   nextAtMs: number,
-  payload: unknown,
+  payload: EncodedValue | null,
   intent?: JobIntent,
   tags?: readonly string[],
   group?: string,
@@ -328,7 +329,7 @@ export type TimerRestored = readonly [
   id: string,
   definition: unknown,
   lastRow: number,
-  payload: unknown,
+  payload: EncodedValue | null,
   tags: readonly string[],
   lastError: LoggedError | null,
   createdAtMs: number,
@@ -395,7 +396,7 @@ export type RunTriggered = readonly [
   kind: typeof Kind.RUN_TRIGGERED,
   timer: number,
   start: 0 | 1,
-  payload: unknown,
+  payload: EncodedValue | null,
   worker?: number,
   by?: string,
   traceparent?: string,
@@ -404,7 +405,12 @@ export type RunTriggered = readonly [
  * Retries a timer's last run, which has finished without succeeding, as a new run with the same idempotency key and
  * scheduled time. `payload` and `by` are as in `RunTriggered`, except that a job ignores `payload`.
  */
-export type RunReopened = readonly [kind: typeof Kind.RUN_REOPENED, timer: number, payload: unknown, by?: string];
+export type RunReopened = readonly [
+  kind: typeof Kind.RUN_REOPENED,
+  timer: number,
+  payload: EncodedValue | null,
+  by?: string,
+];
 /**
  * Starts an attempt of a waiting or retrying run. `prefetched` is 1 for a prefetched attempt, which executes once a
  * slot is free (see `prefetch.ts`). Counting those, a timer may have up to twice its `concurrency` running.
@@ -425,7 +431,7 @@ export type RunSucceeded = readonly [
   token: number,
   durationUs: number,
   nextAtMs: number,
-  result: unknown,
+  result: EncodedValue | null,
   resultOmittedReason: string | null,
 ];
 /**

@@ -2,7 +2,7 @@
 
 import { escapeCharacter, unsafeOnTerminal } from "../../primitives/describe.ts";
 import { formatCount, formatShortDuration } from "../../text/format.ts";
-import { truncateWithEllipsis } from "../apply/error-pattern.ts";
+import { truncateWithEllipsis } from "../../text/prose.ts";
 import type { IssueReport } from "../health/issue-report.ts";
 import { formatInstant } from "../time/instant.ts";
 import { decodeValue, type EncodedValue } from "../values/encoded-value.ts";

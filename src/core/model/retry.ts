@@ -99,7 +99,7 @@ export function delayMs(policy: RetryPolicy, attempt: number, seed: number): num
 
 /**
  * Returns how many interruptions a run survives. One attempt with no limit means at most once: that's how
- * `retry: false` is stored, and how version 0.1 stored `maxAttempts: 1`.
+ * `retry: false` is stored.
  */
 export function maxInterruptionsOf({ maxAttempts, maxInterruptions }: RetryPolicy): number {
   return maxInterruptions ?? (maxAttempts > 1 ? defaultMaxInterruptions : 0);

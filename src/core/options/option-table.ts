@@ -66,14 +66,14 @@ export const policyOptions = {
     help: "don't run before this time (RFC 3339, with an offset)",
     field: "startsMs",
     logIndex: 5,
-    sinceFormat: 1,
+    sinceFormat: 2,
   },
   times: {
     type: integer(1, 1_000_000_000),
     help: "stop after this many runs",
     field: "times",
     logIndex: 6,
-    sinceFormat: 1,
+    sinceFormat: 2,
   },
   overlap: {
     type: oneOf("policy", overlapPolicies),
@@ -112,7 +112,7 @@ export const policyOptions = {
     help: "when the timer counts as late",
     field: "expectMs",
     logIndex: 0,
-    sinceFormat: 1,
+    sinceFormat: 2,
     inheritBit: 8,
   },
   heartbeat: {
@@ -120,14 +120,14 @@ export const policyOptions = {
     help: "a URL to ping when a run starts and finishes (healthchecks.io, Sentry Crons)",
     field: "heartbeat",
     logIndex: 1,
-    sinceFormat: 1,
+    sinceFormat: 2,
   },
   onDead: {
     type: taskName("task"),
     help: "a task to enqueue for each dead run",
     field: "onDead",
     logIndex: 2,
-    sinceFormat: 1,
+    sinceFormat: 2,
     inheritBit: 16,
   },
   // logIndex 3 and 7 are taken by `notification` and `isScheduled`, which aren't options.
@@ -136,7 +136,7 @@ export const policyOptions = {
     help: "the order within the queue; lower runs first (default: 0)",
     field: "priority",
     logIndex: 4,
-    sinceFormat: 1,
+    sinceFormat: 2,
     inheritBit: 32,
   },
   severity: {
@@ -194,8 +194,8 @@ export const inheritedPolicies = policies.filter(
 );
 
 /**
- * The options that tasks have gained since format 1. Unlike the others, their bits are only set while there's a value
- * to inherit, so that older definitions still equal new ones.
+ * Unlike other options' bits, these are only set while there's a value to inherit, so that a definition doesn't change
+ * when tasks gain an option.
  */
 export const lazilyInheritedNames = ["history", "severity"] as const;
 

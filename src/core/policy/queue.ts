@@ -34,7 +34,7 @@ export interface Rate {
 
 /**
  * A queue's limits, where 0 means none. Each `Rate` takes two fields. Those of `groupRate` are left out if there's
- * none, as in format 1.
+ * none.
  */
 export type QueueLimits = readonly [
   concurrency: number,

@@ -10,7 +10,6 @@
 import type { AttemptRecord } from "../model/failures.ts";
 import type { Run } from "../model/run.ts";
 import { isDate } from "../values/built-ins.ts";
-import { toStoredField } from "../values/format-1.ts";
 import { adminListsOf } from "./admin-lists.ts";
 import { untrustedClockFields } from "./clock-history.ts";
 import type { State } from "./state.ts";
@@ -72,7 +71,7 @@ function hashTimers(hasher: Hasher, state: State): void {
     hasher.text(id);
     for (const number of timers.numbers(timerIndex)) hasher.number(number);
     hasher.value(timers.retryNumbers(timerIndex));
-    hasher.value(toStoredField(timers.payloads.peek(timerIndex) ?? null, state.format));
+    hasher.value(timers.payloads.peek(timerIndex) ?? null);
     hasher.value(timers.lastErrors.get(timerIndex));
 
     if (timers.reopenCursors.has(timerIndex)) hasher.value(timers.reopenCursors.get(timerIndex));
@@ -90,7 +89,7 @@ function hashTimers(hasher: Hasher, state: State): void {
 function hashRuns(hasher: Hasher, state: State): void {
   const runs = [...state.runs.values()].sort((a, b) => a.id - b.id);
   hasher.number(runs.length);
-  for (const run of runs) hashRun(hasher, run, state.format);
+  for (const run of runs) hashRun(hasher, run);
 }
 
 function hashWorkersAndRequests(hasher: Hasher, { workers, requests, queueStarts, pauses }: State): void {
@@ -100,7 +99,7 @@ function hashWorkersAndRequests(hasher: Hasher, { workers, requests, queueStarts
   for (const [queueKey, { withinMs, timesMs }] of queueStarts.entries()) hasher.value([queueKey, withinMs, timesMs]);
 }
 
-function hashRun(hasher: Hasher, run: Run, format: number): void {
+function hashRun(hasher: Hasher, run: Run): void {
   hasher.text(run.state);
   for (const number of [run.id, run.timerIndex, run.timer, run.isManual ? 1 : 0, run.scheduledAtMs, run.dueAtMs]) {
     hasher.number(number);
@@ -108,8 +107,7 @@ function hashRun(hasher: Hasher, run: Run, format: number): void {
   for (const number of [run.missedCount, run.attempt, run.token, run.startedAtMs, run.retryAtMs]) hasher.number(number);
   hasher.number(run.worker);
   hasher.number(run.interruptions);
-  const payload = toStoredField(run.payload, format);
-  hasher.value([payload, run.process, run.waitedFor, run.metadata, run.isSnoozed, run.cancellation]);
+  hasher.value([run.payload, run.process, run.waitedFor, run.metadata, run.isSnoozed, run.cancellation]);
   hashFailures(hasher, run.failures?.list());
 }
 

@@ -2,6 +2,7 @@
 
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { isOneTimeSchedule } from "../model/definition.ts";
+import { noFormat } from "../model/format.ts";
 import type { HistorySink } from "../model/history.ts";
 import { Status } from "../model/outcome.ts";
 import type { Run } from "../model/run.ts";
@@ -105,7 +106,7 @@ export class State {
   readonly tombstones = new Tombstones();
   readonly tenantTasks = new TenantTasks();
   /** The newest format that records and snapshots may use. See `format.ts`. */
-  format = 1;
+  format = noFormat;
   appliedIndex = 0;
   appliedTerm = 0;
   /** The latest record's sequence number. */
@@ -179,10 +180,7 @@ export class State {
     return isOneTimeSchedule(this.definitionOf(timerIndex).schedule);
   }
 
-  /**
-   * Whether the timer is an enqueued job. Format 1 has no `isScheduled`, so only its declarations are known to come
-   * from `schedule`.
-   */
+  /** Whether the timer is an enqueued job, rather than one that `schedule` created or declared. */
   isEnqueued(timerIndex: number): boolean {
     return isEnqueued(this.definitionOf(timerIndex)) && this.timers.declaredTime.get(timerIndex) === 0;
   }
@@ -351,7 +349,7 @@ export class EvictableTimers {
 }
 
 // Deduplication of workers' claims and reports, whose responses depend on which leases are still valid. Only recent
-// requests are retained. Format 1 also used this for the calls that are now in `SessionTable`.
+// requests are retained.
 
 /** A request that has been applied. */
 export interface AppliedRequest {

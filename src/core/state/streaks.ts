@@ -19,7 +19,7 @@ export function extendStreak(state: State, atMs: number, run: Run, setback: "sno
   const { streaks } = state;
   const crashCount = chargedInterruptionsOf(run);
   // A single crash interrupts healthy runs too.
-  if (state.format < 2 || (setback === "crash" && crashCount < 2)) return;
+  if (setback === "crash" && crashCount < 2) return;
   if (state.definitionOf(run.timerIndex).notification !== undefined) return;
 
   const isFirstAttempt = run.attempt - run.interruptions <= 1 && run.metadata?.snoozeCount === undefined;

@@ -165,9 +165,9 @@ export class Tombstones {
    * hash key from `secret`, so that a tenant can't craft IDs that collide with another's. Returns how many dead jobs it
    * left out.
    *
-   * With `sumsRows`, a tombstone also counts the rows of the one that it replaces. Format 1 didn't.
+   * A tombstone also counts the rows of the one that it replaces.
    */
-  add(tombstones: readonly NamedTombstone[], secret: string, { sumsRows = false } = {}): number {
+  add(tombstones: readonly NamedTombstone[], secret: string): number {
     const retained: NamedTombstone[] = [];
     let deadCount = 0;
     for (const tombstone of tombstones) {
@@ -179,7 +179,7 @@ export class Tombstones {
 
     if (this.#size === 0 && retained.length > 0) this.#key.set([stableHash(secret, 1), stableHash(secret, 2)]);
     for (let from = 0; from < retained.length; from += batchSize)
-      this.#addBatch(retained.slice(from, from + batchSize), sumsRows);
+      this.#addBatch(retained.slice(from, from + batchSize));
     return deadCount;
   }
 
@@ -189,7 +189,7 @@ export class Tombstones {
   }
 
   /** Cache misses dominate here, so a read-only pass first lets the CPU overlap them. */
-  #addBatch(batch: readonly NamedTombstone[], sumsRows: boolean): void {
+  #addBatch(batch: readonly NamedTombstone[]): void {
     const hash = this.#hash;
     for (let i = 0; i < batch.length; i++) {
       scratch.numbers[i] = this.#partNumberOf((batch[i] as NamedTombstone).id);
@@ -204,11 +204,11 @@ export class Tombstones {
     for (let i = 0; i < batch.length; i++) {
       hash[0] = scratch.firstWords[i] as number;
       hash[1] = scratch.secondWords[i] as number;
-      this.#put(this.#writablePart(scratch.numbers[i] as number), batch[i] as NamedTombstone, sumsRows);
+      this.#put(this.#writablePart(scratch.numbers[i] as number), batch[i] as NamedTombstone);
     }
   }
 
-  #put(part: Entries, tombstone: Tombstone, sumsRows: boolean): void {
+  #put(part: Entries, tombstone: Tombstone): void {
     const at = part.find(this.#hash);
     if (at < 0) {
       part.insert(~at);
@@ -216,7 +216,7 @@ export class Tombstones {
     } else {
       const stale = part.read(at);
       this.#count(stale, -1);
-      part.write(at, this.#hash, { ...tombstone, rowCount: tombstone.rowCount + (sumsRows ? stale.rowCount : 0) });
+      part.write(at, this.#hash, { ...tombstone, rowCount: tombstone.rowCount + stale.rowCount });
     }
     this.#count(tombstone, 1);
   }

@@ -24,7 +24,6 @@ import { noLimits } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import { isAppId } from "../../core/state/worker-table.ts";
 import { decodeValue, encodeTrusted } from "../../core/values/encoded-value.ts";
-import { fromStoredField } from "../../core/values/format-1.ts";
 import type { ErrorInfo } from "../../core/views/views.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import type { TypesOf } from "./event-types.ts";
@@ -508,8 +507,7 @@ function emitRun(sink: EventSink, state: State, atMs: number, record: LogRecord,
     case Kind.RUN_SUCCEEDED: {
       const event = runEvent(state, atMs, run, "RUN_SUCCEEDED", run.attempt);
       event.durationMs = durationUsOf(record) / 1_000;
-      const { 5: stored } = record;
-      const result = fromStoredField(stored, state.format);
+      const { 5: result } = record;
       if (result !== null) event.result = decodeValue(result);
       sink.emit("run", event);
       break;

@@ -352,6 +352,6 @@ function tlsError(address: string, cause: Error): KronError {
   if (/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/.test(code)) return notANodeError(address);
   return new KronError("KRON_UNAUTHORIZED", `The TLS handshake with ${address} failed: ${cause.message}`, {
     cause,
-    hint: "Check that this is the node's Raft address, and that it wasn't started with Kron 0.1's --raft-cert",
+    hint: "Check that this is the node's Raft address",
   });
 }

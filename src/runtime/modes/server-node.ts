@@ -22,7 +22,6 @@ import { writePrivateFile } from "../../ipc/endpoint.ts";
 import type { IpcMethod } from "../../ipc/methods.ts";
 import { ignoreErrors, voteName } from "../../journal/fs/files.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
-import { KronError } from "../../primitives/errors.ts";
 import { timings } from "../../raft/log/node.ts";
 import { AuditWriter, ThrottledAuditLog } from "../../server/audit/audit-writer.ts";
 import { TokenAuthenticator } from "../../server/auth/authenticator.ts";

@@ -9,12 +9,8 @@ import { type JournalOptions, lockJournal } from "../../journal/journal.ts";
  * Whether entries for runs that had already started may have been lost, either in a crash under `everysec` or in a
  * repair.
  */
-function mayHaveLostEntries(
-  { directory, disk }: JournalOptions,
-  { atMs, format, isRunning, isUnsynced }: State,
-): boolean {
-  // Format 1 didn't record the durability.
-  if (isRunning && (isUnsynced || format === 1)) return true;
+function mayHaveLostEntries({ directory, disk }: JournalOptions, { atMs, isRunning, isUnsynced }: State): boolean {
+  if (isRunning && isUnsynced) return true;
   return disk.list(directory).some((name) => Number(/^kron\.aof\.torn-(\d+)/.exec(name)?.[1]) > atMs);
 }
 

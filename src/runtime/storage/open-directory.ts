@@ -23,9 +23,10 @@ import { GuardedDirectory, type GuardOptions } from "./guarded-directory.ts";
 /** Options for opening a data directory. */
 export interface DirectorySettings
   extends Pick<
-    KronSettings,
-    "clock" | "random" | "durability" | "profile" | "segmentBytes" | "disk" | "snapshot" | "retention" | "checkpoint"
-  >, GuardOptions {
+      KronSettings,
+      "clock" | "random" | "durability" | "profile" | "segmentBytes" | "disk" | "snapshot" | "retention" | "checkpoint"
+    >,
+    GuardOptions {
   /** Called for problems that were handled. Must not throw. */
   readonly reportJournal: (notice: JournalNotice) => void;
   readonly reportSnapshot: (notice: SnapshotNotice) => void;

@@ -15,7 +15,7 @@
  *     sessions?     the result of `SessionTable.lists`, or null
  *     streaks?      [key, streak] for each of `State.streaks`
  *
- * List order matters, because it determines what's evicted next. The value is omitted if there's nothing to store.
+ * List order matters, because it determines what's evicted next.
  */
 
 import { encodeTenant } from "../../core/model/ids.ts";
@@ -82,7 +82,6 @@ export function freezeAuxiliaryState(state: State): FrozenAuxiliaryState {
   };
 }
 
-/** Returns the encoded value, or undefined if there's nothing to store. */
 export function encodeAuxiliaryState({
   workers,
   requests,
@@ -96,11 +95,9 @@ export function encodeAuxiliaryState({
   queueLists,
   sessions,
   streaks,
-}: FrozenAuxiliaryState): Uint8Array | undefined {
-  const listedCount = workers.length + requests.length + spans.length + starts.length + pauses.length;
+}: FrozenAuxiliaryState): Uint8Array {
   const optional = [untrustedClock, admin, queueLists, sessions, streaks];
   const optionalCount = optional.findLastIndex((list) => list !== undefined) + 1;
-  if (listedCount + optionalCount === 0 && alerts === undefined) return undefined;
 
   const lists = [
     workers.map(({ number, id, tasks, leaseMs, registeredAtMs, seenAtMs, isLost, queues, process, tags }) => {
@@ -137,29 +134,29 @@ type WorkerFields = [
 type RequestFields = [string, number, readonly number[]];
 
 /** The inverse of `encodeAuxiliaryState`. Throws `KRON_SNAPSHOT_CORRUPT` if the counts don't match `meta`. */
-export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: Uint8Array | undefined): void {
+export function restoreAuxiliaryState(state: State, meta: SnapshotMeta, bytes: Uint8Array): void {
   // The checksum matched, so we can trust the value's shape.
   const [
     workers,
     requests,
-    spans = [],
-    starts = [],
-    pauses = [],
+    spans,
+    starts,
+    pauses,
     alerts,
-    restarts = [0],
+    restarts,
     untrustedClock,
     admin,
     queueLists,
     sessions,
     streaks,
-  ] = (bytes === undefined ? [[], []] : unpackValue(bytes, 0, bytes.length)) as [
+  ] = unpackValue(bytes, 0, bytes.length) as [
     WorkerFields[],
     RequestFields[],
-    [number, number][]?,
-    [string, number, number[]][]?,
-    Parameters<typeof pauseOf>[]?,
-    (AlertLists | null)?,
-    [number, ...Restart[]]?,
+    [number, number][],
+    [string, number, number[]][],
+    Parameters<typeof pauseOf>[],
+    AlertLists | null,
+    [number, ...Restart[]],
     (UntrustedClockFields | null)?,
     (AdminLists | null)?,
     (QueueLists | null)?,

@@ -1,6 +1,6 @@
 /** Snapshot metadata: the snapshot's position in the log, and the counts used to check that it's complete. */
 
-import { rejectPrerelease, requireFormat } from "../../core/model/format.ts";
+import { requireFormat } from "../../core/model/format.ts";
 import { isNonNegativeInteger } from "../../core/options/option-parser.ts";
 import { packCopy, unpackValue, uuidBytes } from "../../journal/format/codec.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -74,11 +74,10 @@ export function encodeMeta(meta: SnapshotMeta): Uint8Array {
  */
 export function decodeMeta(bytes: Uint8Array): SnapshotMeta {
   const fields = unpackValue(bytes, 0, bytes.length);
-  rejectPrerelease(fields);
   if (!Array.isArray(fields)) throw corruptMetaError();
 
   const { 1: formatVersion } = fields as unknown[];
-  if (!isNonNegativeInteger(formatVersion) || formatVersion === 0) throw corruptMetaError();
+  if (!isNonNegativeInteger(formatVersion)) throw corruptMetaError();
   requireFormat(formatVersion, "a snapshot");
 
   const [members = null, isUnsynced, ...extraFields] = fields.slice(names.length) as unknown[];

@@ -6,31 +6,28 @@
  *     row    0, generation, position in the free list                                        a free index
  *            flags, bits:4, id, a number per bit set, [evictableSince], [labels], [payload], [extras]    a timer
  *     labels tags and group, each as a block that may be empty
- *     extras [format 1's payload or null, retries or null, last error or null?, traceparent or null?,
+ *     extras [null, retries or null, last error or null?, traceparent or null?,
  *            run count or null?, dependencies?], count of live runs, each as a block
  *
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
 
-import { type Attachment, type AttemptRecord, Failures } from "../../core/model/failures.ts";
+import { type Attachment, Failures } from "../../core/model/failures.ts";
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
 import type { LoggedError } from "../../core/model/logged-error.ts";
-import { attemptOutcomeCode, attemptOutcomeOf, isTermination } from "../../core/model/outcome.ts";
 import type { CancelReason } from "../../core/model/record.ts";
 import type { Run, RunState } from "../../core/model/run.ts";
 import { timersPerPage } from "../../core/state/changes.ts";
 import { isStoredDependent } from "../../core/state/dependency-table.ts";
 import type { State } from "../../core/state/state.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
-import { fromFormat1, fromStoredField, toStoredField } from "../../core/values/format-1.ts";
 import { packValue } from "../../journal/format/codec.ts";
 import { assert } from "../../primitives/assert.ts";
 import { lowestBit } from "../../primitives/bit-set.ts";
 import { readUtf8, utf8Length, writeUtf8 } from "../../primitives/bytes.ts";
 import type { ByteReader, ByteWriter } from "./byte-codec.ts";
 
-/** A page's version says how it stores payloads. Version 2 came with format 2. */
-const maxPageVersion = 2;
+const pageVersion = 2;
 
 /** The flags in a row's first byte. */
 const flag = {
@@ -52,7 +49,7 @@ const runStates: readonly RunState[] = ["waiting", "running", "retrying"];
  */
 export interface BacklogSink {
   readonly maxRuns: number;
-  add(timerIndex: number, runs: readonly Run[], at: number, format: number): void;
+  add(timerIndex: number, runs: readonly Run[], at: number): void;
 }
 
 /** Encodes a state's timers as pages. */
@@ -76,7 +73,7 @@ export class PageEncoder {
    */
   encode(page: number): void {
     const { timers } = this.#state;
-    this.#writer.byte(Math.min(this.#state.format, maxPageVersion));
+    this.#writer.byte(pageVersion);
 
     const end = Math.min((page + 1) * timersPerPage, timers.indexCount);
     for (let timerIndex = page * timersPerPage; timerIndex < end; timerIndex++) {
@@ -93,15 +90,13 @@ export class PageEncoder {
   }
 
   #encodeTimer(timerIndex: number): void {
-    const { timers, evictable, runs, format } = this.#state;
+    const { timers, evictable, runs } = this.#state;
     const writer = this.#writer;
     const numbers = this.#numbers;
     timers.copyNumbers(timerIndex, numbers);
 
     const isLarge = timers.payloads.hasLarge(timerIndex);
     const small = isLarge ? undefined : timers.payloads.get(timerIndex);
-    const inline = format === 1 ? toStoredField(small ?? null, format) : null;
-    const hasPayloadBlock = small !== undefined && inline === null;
 
     const retries = timers.retryNumbers(timerIndex);
     const error = timers.lastErrors.get(timerIndex);
@@ -112,9 +107,8 @@ export class PageEncoder {
     const liveRuns = runs.ofTimer(timerIndex);
     const evictableSince = evictable.get(timerIndex);
 
-    const hasOtherExtras =
-      retries.length > 0 || (error ?? traceparent ?? runCount ?? dependent ?? cursor) !== undefined;
-    const hasExtras = inline !== null || hasOtherExtras || liveRuns.length > 0;
+    const hasExtras =
+      retries.length + liveRuns.length > 0 || (error ?? traceparent ?? runCount ?? dependent ?? cursor) !== undefined;
     let flags =
       flag.timer |
       (evictableSince === undefined ? 0 : flag.evictable) |
@@ -122,7 +116,7 @@ export class PageEncoder {
       (isLarge ? flag.largePayload : 0);
     const hasLabels = timers.tags.has(timerIndex) || timers.groups.get(timerIndex) !== undefined;
     if (hasLabels) flags |= flag.labels;
-    if (hasPayloadBlock) flags |= flag.smallPayload;
+    if (small !== undefined) flags |= flag.smallPayload;
     if (timers.pendingKeyRun(timerIndex) !== 0) flags |= flag.keyedByRank;
 
     let bits = 0;
@@ -136,16 +130,16 @@ export class PageEncoder {
     for (let i = 0; i < numbers.length; i++) if (numbers[i] !== 0) writer.number(numbers[i] as number);
     if (evictableSince !== undefined) writer.number(evictableSince);
     if (hasLabels) this.#encodeLabels(timerIndex);
-    if (hasPayloadBlock) writer.block(small);
+    if (small !== undefined) writer.block(small);
     if (!hasExtras) return;
 
-    const extras = [inline, retries.length === 0 ? null : retries, error, traceparent, runCount, dependent, cursor];
+    const extras = [null, retries.length === 0 ? null : retries, error, traceparent, runCount, dependent, cursor];
     while (extras.at(-1) === undefined) extras.pop();
     this.#block(extras.map((extra) => extra ?? null));
 
     writer.number(liveRuns.length);
-    if (liveRuns.length > this.#backlogs.maxRuns) this.#backlogs.add(timerIndex, liveRuns, writer.length, format);
-    else for (const run of liveRuns) writer.block(packRun(run, format));
+    if (liveRuns.length > this.#backlogs.maxRuns) this.#backlogs.add(timerIndex, liveRuns, writer.length);
+    else for (const run of liveRuns) writer.block(packRun(run));
   }
 
   #encodeLabels(timerIndex: number): void {
@@ -178,7 +172,6 @@ export class PageDecoder {
   /** The page's numeric fields, in column-major order. */
   readonly #numbers: Float64Array;
   readonly #numberBits: number;
-  #version = maxPageVersion;
 
   constructor(state: State, sink: PageSink) {
     const { numberCount } = state.timers;
@@ -190,8 +183,7 @@ export class PageDecoder {
 
   /** Restores a page. Pages must be decoded in order. Throws `KRON_SNAPSHOT_CORRUPT`. */
   decode(page: number, reader: ByteReader): void {
-    this.#version = reader.byte();
-    if (this.#version < 1 || this.#version > maxPageVersion) throw reader.corrupt("has an unknown version");
+    if (reader.byte() !== pageVersion) throw reader.corrupt("has an unknown version");
 
     const { timers } = this.#state;
     const first = page * timersPerPage;
@@ -238,7 +230,7 @@ export class PageDecoder {
       this.#decodeGroup(timerIndex, reader);
     }
     if ((flags & flag.largePayload) !== 0) this.#sink.largePayload(timerIndex);
-    if ((flags & flag.smallPayload) !== 0) restorePayload(this.#state, timerIndex, reader.block(), false);
+    if ((flags & flag.smallPayload) !== 0) timers.payloads.set(timerIndex, reader.block() as EncodedValue);
     if ((flags & flag.extras) !== 0) this.#decodeExtras(timerIndex, reader);
     return bits;
   }
@@ -252,35 +244,21 @@ export class PageDecoder {
   #decodeExtras(timerIndex: number, reader: ByteReader): void {
     const { timers } = this.#state;
     const extras = asArray(reader.packed(), reader, 2, 7);
-    const [inline, retries, error = null, traceparent, runCount, dependent = null, cursor] = extras;
+    const [, retries, error = null, traceparent, runCount, dependent = null, cursor] = extras;
     if (isStoredDependent(dependent)) this.#state.dependencies.set(timerIndex, dependent);
     else if (dependent !== null) throw reader.corrupt("has malformed fields");
 
-    const payload = fromFormat1(inline);
     if (cursor instanceof Uint8Array) timers.setReopenCursor(timerIndex, cursor);
     if (typeof runCount === "number") timers.runCounts.set(timerIndex, runCount);
     if (typeof traceparent === "string") timers.setTraceparent(timerIndex, traceparent);
     if (error !== null) timers.lastErrors.set(timerIndex, asArray(error, reader, 4, 5) as unknown as LoggedError);
-    if (payload !== null) restorePayload(this.#state, timerIndex, payload, false);
     if (retries !== null) timers.restoreRetries(timerIndex, asArray(retries, reader) as number[]);
 
     for (let remaining = reader.number(); remaining > 0; remaining--) {
       const fields = asArray(reader.packed(), reader, minRunFields, maxRunFields);
-      this.#sink.run(decodeRun(timerIndex, timers.reference(timerIndex), fields, reader, this.#version));
+      this.#sink.run(decodeRun(timerIndex, timers.reference(timerIndex), fields, reader));
     }
   }
-}
-
-/**
- * Restores a payload. Format 1 drew the line between small and large payloads elsewhere, so it may now be on the other
- * side. If so, we mark it dirty and the next checkpoint moves it.
- */
-export function restorePayload(state: State, timerIndex: number, bytes: Uint8Array, hasOwnKey: boolean): void {
-  state.timers.payloads.set(timerIndex, bytes as EncodedValue);
-  if (state.timers.payloads.hasLarge(timerIndex) === hasOwnKey) return;
-
-  state.changes.touch(timerIndex);
-  state.changes.touchLargePayload(timerIndex);
 }
 
 const minRunFields = 12;
@@ -291,25 +269,25 @@ const minRunFields = 12;
 const maxRunFields = 19;
 
 /** Encodes a live run. The result is valid until the next call. */
-export function packRun(run: Run, format: number): Uint8Array {
-  const { bytes, start, end } = packValue(encodeRun(run, format));
+export function packRun(run: Run): Uint8Array {
+  const { bytes, start, end } = packValue(encodeRun(run));
   return bytes.subarray(start, end);
 }
 
-function encodeRun(run: Run, format: number): unknown[] {
+function encodeRun(run: Run): unknown[] {
   const fields = [
     run.id,
     run.isManual,
     run.scheduledAtMs,
     run.dueAtMs,
     run.missedCount,
-    toStoredField(run.payload, format),
+    run.payload,
     runStates.indexOf(run.state),
     run.attempt,
     run.token,
     run.startedAtMs,
     run.retryAtMs,
-    run.failures === null ? null : encodeFailures(run.failures, format),
+    run.failures === null ? null : [run.failures.text, ...run.failures.attachments],
   ];
 
   const { process, waitedFor, metadata, isSnoozed, cancellation } = run;
@@ -325,13 +303,7 @@ function encodeRun(run: Run, format: number): unknown[] {
   return run.worker === 0 ? fields : [...fields, run.worker];
 }
 
-function decodeRun(
-  timerIndex: number,
-  timer: number,
-  fields: readonly unknown[],
-  reader: ByteReader,
-  format: number,
-): Run {
+function decodeRun(timerIndex: number, timer: number, fields: readonly unknown[], reader: ByteReader): Run {
   const state = runStates[fields[6] as number];
   if (state === undefined) throw reader.corrupt("has a run in an unknown state");
 
@@ -345,7 +317,7 @@ function decodeRun(
     scheduledAtMs: fields[2] as number,
     dueAtMs: fields[3] as number,
     missedCount: fields[4] as number,
-    payload: fromStoredField(fields[5], format),
+    payload: fields[5] as EncodedValue | null,
     state,
     attempt: fields[7] as number,
     token: fields[8] as number,
@@ -364,55 +336,11 @@ function decodeRun(
   };
 }
 
-function encodeFailures(failures: Failures, format: number): unknown[] {
-  if (format > 1) return [failures.text, ...failures.attachments];
-
-  return failures.list().map((failure) => {
-    const { attempt, outcome, endedAtMs, durationUs, error, worker, termination, token, process } = failure;
-    const fields = [attempt, attemptOutcomeCode(outcome), endedAtMs, durationUs, error];
-    if (process !== undefined) return [...fields, termination, worker, token, process];
-    if (token !== 0) return [...fields, termination, worker, token];
-    if (worker !== null) return [...fields, termination, worker];
-    return termination === null ? fields : [...fields, termination];
-  });
-}
-
-/** The inverse of `encodeFailures`. Throws `KRON_SNAPSHOT_CORRUPT`. */
-function decodeFailures(value: unknown, reader: ByteReader): Failures | null {
-  const fields = asArray(value, reader);
-  const [text, ...attachments] = fields;
-  if (typeof text === "string") return new Failures(text, attachments as Attachment[]);
-
-  const attempts = decodeFormat1Failures(fields, reader);
-  const hasText = ({ error: [, message, stack] }: AttemptRecord): boolean =>
-    typeof message === "string" && (stack === null || typeof stack === "string");
-  if (!attempts.every(hasText)) throw reader.corrupt("has an attempt with a malformed error");
-
-  return Failures.of(attempts);
-}
-
-/** Format 1 stored each attempt in full. */
-function decodeFormat1Failures(failures: readonly unknown[], reader: ByteReader): AttemptRecord[] {
-  return failures.map((failure) => {
-    const [attempt, code, endedAtMs, durationUs, error, termination = null, worker = null, token = 0, process] =
-      asArray(failure, reader, 5, 9);
-    const outcome = attemptOutcomeOf(code as number);
-    if (outcome === undefined) throw reader.corrupt("has an attempt with an unknown outcome");
-    if (termination !== null && !isTermination(termination))
-      throw reader.corrupt("has an attempt with an unknown termination reason");
-
-    return {
-      attempt: attempt as number,
-      outcome,
-      endedAtMs: endedAtMs as number,
-      durationUs: durationUs as number,
-      error: asArray(error, reader, 4, 5) as unknown as LoggedError,
-      worker: worker as string | null,
-      termination,
-      token: token as number,
-      ...(process !== undefined && { process: process as string }),
-    };
-  });
+/** Throws `KRON_SNAPSHOT_CORRUPT`. */
+function decodeFailures(value: unknown, reader: ByteReader): Failures {
+  const [text, ...attachments] = asArray(value, reader);
+  if (typeof text !== "string") throw reader.corrupt("has malformed attempts");
+  return new Failures(text, attachments as Attachment[]);
 }
 
 /**

@@ -15,6 +15,7 @@ import {
   keyRunOf,
   type Run,
 } from "../../../src/core/model/run.ts";
+import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { boom, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
@@ -35,7 +36,7 @@ class JobLab extends StateLab {
   }
 
   update(dueMs: number, intent: JobIntent): LogRecord {
-    return [Kind.TIMER_UPDATED, this.timer, encodeDefinition(onceOf()), dueMs, dueMs, "new", intent];
+    return [Kind.TIMER_UPDATED, this.timer, encodeDefinition(onceOf()), dueMs, dueMs, encodeTrusted("new"), intent];
   }
 
   /** Oldest first. */
@@ -169,7 +170,6 @@ test("a reopened run keeps its key and gets a full set of attempts, but a trigge
 
 test("a delayed or stale save can't replace a cursor, and only a new cursor excuses crashes", () => {
   const lab = new JobLab();
-  lab.do([Kind.FORMAT_RAISED, 2]);
   const run = lab.start();
   const save = (page: number, sequence: number): LogRecord => [
     Kind.RUN_CURSOR_SAVED,
@@ -227,7 +227,7 @@ test("promoting or triggering a pending job makes it due without adding a run", 
   lab.atMs += 5;
   lab.do(promote);
   assert.is(lab.nextAtMs("a"), 10_000);
-  lab.rejected([Kind.RUN_TRIGGERED, lab.timer, 1, "other"], "KRON_TIMER_STATE");
+  lab.rejected([Kind.RUN_TRIGGERED, lab.timer, 1, encodeTrusted("other")], "KRON_TIMER_STATE");
   const run = lab.run([Kind.RUN_TRIGGERED, lab.timer, 1, null]);
   assert.equal([run.isManual, lab.nextAtMs("a")], [false, 0]);
   lab.rejected(promote, "KRON_TIMER_STATE");
@@ -283,7 +283,7 @@ test("inherited options keep the payload, and don't overwrite a later edit", () 
   assert.equal([lab.state.definitionOf(timerIndex).timeoutMs, timers.payload(timerIndex)], [5, "old"]);
   const stale = inherit(6);
   for (const timeoutMs of [7, 8]) {
-    lab.do([Kind.TIMER_UPDATED, lab.timer, encodeDefinition(onceOf({ timeoutMs })), 0, -1, "new"]);
+    lab.do([Kind.TIMER_UPDATED, lab.timer, encodeDefinition(onceOf({ timeoutMs })), 0, -1, encodeTrusted("new")]);
     lab.rejected(stale, "KRON_CONFLICT");
   }
 });
@@ -298,33 +298,9 @@ function recreate(lab: JobLab): { key: string; timer: number } {
   return { key, timer: lab.create("a", onceOf(), 9_000) };
 }
 
-test("a job from format 1 keeps its key, whether it's pending or retrying", () => {
-  for (const isRetrying of [false, true]) {
-    const lab = new JobLab();
-    const { key, timer } = recreate(lab);
-    const run = isRetrying ? lab.due(timer, 9_000, 0, 1) : undefined;
-    if (run !== undefined) lab.do([Kind.RUN_FAILED, run.id, run.token, 5, 15_000, 0, boom]);
-    assert.is(lab.state.format, 1);
-
-    lab.do([Kind.FORMAT_RAISED, 2]);
-
-    assert.is(keyOf(run ?? lab.due(timer, 9_000, 0, 1)), key);
-  }
-});
-
-test("a new job doesn't reuse the key of one that was removed in format 1", () => {
-  const lab = new JobLab();
-  const key = keyOf(lab.succeed(lab.start()));
-  lab.do([Kind.TIMER_REMOVED, "a"]);
-  lab.do([Kind.FORMAT_RAISED, 2]);
-
-  assert.is.not(keyOf(lab.due(lab.create("a", onceOf(), 9_000), 9_000, 0, 1)), key);
-});
-
 test("retrying a job that never started doesn't reuse a removed job's key", () => {
   for (const isMissed of [false, true]) {
     const lab = new JobLab();
-    lab.do([Kind.FORMAT_RAISED, 2]);
     const { key, timer } = recreate(lab);
 
     lab.do(isMissed ? [Kind.RUN_MISSED, timer, 9_000, 9_000, 1, 0, "late"] : [Kind.TIMER_CANCELLED, timer]);

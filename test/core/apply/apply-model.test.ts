@@ -15,12 +15,13 @@ import { checkEntry } from "../../../src/core/model/record-shape.ts";
 import type { Run } from "../../../src/core/model/run.ts";
 import { isOneShot } from "../../../src/core/plan/recurrence.ts";
 import { digest } from "../../../src/core/state/digest.ts";
-import { State, type StateLimits } from "../../../src/core/state/state.ts";
+import type { State, StateLimits } from "../../../src/core/state/state.ts";
 import { RecentBlocks } from "../../../src/history/recent-blocks.ts";
 import { fc } from "../../support/fast-check.ts";
 import { Draw, RandomRecords } from "../../support/random-records.ts";
 import { recentRows } from "../../support/recent-rows.ts";
 import { roundsOf } from "../../support/seeded.ts";
+import { createState } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("applying random logs");
@@ -38,7 +39,7 @@ class Model {
 
   constructor(limits: StateLimits) {
     this.limits = limits;
-    this.state = new State(limits);
+    this.state = createState(limits);
     RecentBlocks.of(this.state);
     this.#records = new RandomRecords(this.state);
   }
@@ -215,7 +216,7 @@ const drawsArbitrary = fc.array(numbersArbitrary, { minLength: 1, maxLength: 100
 const runOptions = { numRuns: Number(process.env.KRON_ROUNDS ?? roundsOf(100)), includeErrorInReport: true };
 
 function assertReplayMatches(limits: StateLimits, log: readonly Entry[], digests: readonly string[]): void {
-  const state = new State(limits);
+  const state = createState(limits);
   // Clone the entries, since a real journal returns equal values but not the same objects.
   const copies = structuredClone(log) as Entry[];
   copies.forEach((entry, index) => {
@@ -257,7 +258,7 @@ test("the random logs cover every common run record and rejection code", () => {
     const model = new Model({ maxEvictable: 1, maxTimers: 2 + (round % 2) });
     model.prelude(new Draw(numbers[0] ?? []));
     for (const stepNumbers of numbers) model.step(new Draw(stepNumbers), false);
-    const state = new State(model.limits);
+    const state = createState(model.limits);
     model.log.forEach((entry, index) => {
       apply(state, index + 1, 0, entry).outcomes.forEach((outcome, at) => {
         const kind = (entry[at + 1] as LogRecord)[0];

@@ -115,7 +115,7 @@ test("RUN_TRIGGERED creates a run without consuming an occurrence", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf(), 11_000);
   lab.do([Kind.TIMER_PAUSED, timer]);
-  const run = lab.run([Kind.RUN_TRIGGERED, timer, 1, { x: 1 }]);
+  const run = lab.run([Kind.RUN_TRIGGERED, timer, 1, encodeTrusted({ x: 1 })]);
   assert.ok(run.isManual);
   assert.equal(run.payload, encodePayload({ x: 1 }));
   assert.is(run.scheduledAtMs, 10_000);
@@ -167,7 +167,7 @@ test("only the current fencing token can finish an attempt, and a finished run i
 test("records a success with its result, result note, and earlier failures", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 11_000);
-  lab.run([Kind.RUN_SUCCEEDED, lab.due(timer, 11_000, 12_000).id, 2, 7, 0, { ok: true }, null]);
+  lab.run([Kind.RUN_SUCCEEDED, lab.due(timer, 11_000, 12_000).id, 2, 7, 0, encodeTrusted({ ok: true }), null]);
   lab.run([Kind.RUN_SUCCEEDED, lab.due(timer, 12_000, 13_000).id, 4, 8, 0, null, "too large"]);
   const run = lab.due(timer, 13_000, 14_000);
   lab.fail(run, 20_000);

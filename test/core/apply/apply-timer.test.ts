@@ -6,7 +6,8 @@ import { JobIntent, Kind, type LogRecord, previousTimer } from "../../../src/cor
 import { noRetry } from "../../../src/core/model/retry.ts";
 import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
 import { parseTarget } from "../../../src/core/options/target-options.ts";
-import { cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
+import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
+import { cronOf, definitionOf, onceOf, StateLab, storedValue } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("applying timer records");
@@ -21,7 +22,14 @@ function updateRecord(
   nextAtMs: number,
   payload: unknown = null,
 ): LogRecord {
-  return [Kind.TIMER_UPDATED, timer, encodeDefinition(definition), nextAtMs === -1 ? 0 : 7, nextAtMs, payload];
+  return [
+    Kind.TIMER_UPDATED,
+    timer,
+    encodeDefinition(definition),
+    nextAtMs === -1 ? 0 : 7,
+    nextAtMs,
+    storedValue(payload),
+  ];
 }
 
 function requestRecord(timer: number, dueMs: number): LogRecord {
@@ -388,7 +396,7 @@ test("a manual run keeps a finished one-time timer from being evicted", () => {
   const lab = new StateLab({ maxEvictable: 1 });
   const first = lab.create("a", onceOf(), 10_000);
   lab.succeed(lab.due(first, 10_000, 0));
-  const run = lab.run([Kind.RUN_TRIGGERED, first, 1, { by: "hand" }]);
+  const run = lab.run([Kind.RUN_TRIGGERED, first, 1, encodeTrusted({ by: "hand" })]);
   const second = lab.create("b", onceOf(), 10_000);
   lab.succeed(lab.due(second, 10_000, 0));
   assert.is(lab.state.timers.size, 2);
@@ -400,7 +408,7 @@ test("a manual run keeps a finished one-time timer from being evicted", () => {
 test("a cancelled task timer can't be recreated as a command while a run has a payload", () => {
   const lab = new StateLab();
   const timer = lab.create("a", definitionOf({ target: { kind: "task", task: "t" } }), 11_000);
-  const run = lab.run([Kind.RUN_TRIGGERED, timer, 0, "payload"]);
+  const run = lab.run([Kind.RUN_TRIGGERED, timer, 0, encodeTrusted("payload")]);
   lab.run([Kind.RUN_CLAIMED, run.id, 1, 0]);
   lab.do([Kind.TIMER_CANCELLED, timer]);
   lab.rejected(createRecord("a", definitionOf({ target: parseTarget({ command: ["sh"] }) }), 11_000), "KRON_CONFLICT");

@@ -7,11 +7,6 @@ import { suite } from "../../support/suite.ts";
 const test = suite("moving tasks between queues");
 
 class QueueLab extends StateLab {
-  constructor(format = 2) {
-    super();
-    if (format > 1) this.do([Kind.FORMAT_RAISED, format]);
-  }
-
   declare(tasksByQueue: Record<string, string[]>, tenant = ""): void {
     this.do([
       Kind.QUEUES_DECLARED,
@@ -29,13 +24,6 @@ class QueueLab extends StateLab {
     return Object.fromEntries(Array.from(this.state.queues.pauses, ([key, { reason }]) => [key, reason]));
   }
 }
-
-test("format 1 moves nothing, so its logs replay as they always did", () => {
-  const lab = new QueueLab(1);
-  lab.pause("charge");
-  lab.declare({ billing: ["charge"] });
-  equal(lab.pauses, { charge: "charge" });
-});
 
 test("a pause only moves once the task has left its queue", () => {
   const lab = new QueueLab();

@@ -7,12 +7,11 @@ import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { type Entry, JobIntent, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";
 import { defaultRetry } from "../../../src/core/model/retry.ts";
-import { State } from "../../../src/core/state/state.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { fc } from "../../support/fast-check.ts";
 import { Draw, RandomRecords } from "../../support/random-records.ts";
-import { boom, cronOf, onceOf } from "../../support/state-lab.ts";
+import { boom, createState, cronOf, onceOf } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("log verification from a snapshot");
@@ -24,7 +23,7 @@ const everyMinute = encodeDefinition(cronOf("* * * * *"));
 
 /** Applies the first `startIndex` entries, then verifies the rest. */
 function verifyFrom(startIndex: number, entries: readonly Entry[]): LogVerifier {
-  const state = new State(limits);
+  const state = createState(limits);
   for (const [at, entry] of entries.slice(0, startIndex).entries()) apply(state, at + 1, 0, entry);
   const verifier = new LogVerifier(state, (...timer) => recurrences.create(...timer));
   for (const [at, entry] of entries.slice(startIndex).entries()) verifier.verify(startIndex + at + 1, 0, entry);
@@ -84,7 +83,7 @@ test.slow("starting partway through a log reports no problems that a full verifi
   fc.assert(
     fc.property(numbers, fc.boolean(), fc.nat({ max: 100 }), (drawn, hostile, percent) => {
       const draw = new Draw(drawn);
-      const state = new State(limits);
+      const state = createState(limits);
       const generator = new RandomRecords(state);
       const entries: Entry[] = [];
       const step = (...records: LogRecord[]): void => {

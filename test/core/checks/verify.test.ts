@@ -7,13 +7,14 @@ import { checkEntry } from "../../../src/core/model/record-shape.ts";
 import { defaultRetry } from "../../../src/core/model/retry.ts";
 import type { Run } from "../../../src/core/model/run.ts";
 import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
-import { State, type StateLimits } from "../../../src/core/state/state.ts";
+import type { State, StateLimits } from "../../../src/core/state/state.ts";
 import { CronCache } from "../../../src/core/time/cron.ts";
+import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { fc } from "../../support/fast-check.ts";
 import { Draw, RandomRecords } from "../../support/random-records.ts";
-import { boom, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
+import { boom, createState, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("log verification");
@@ -36,7 +37,7 @@ class Lab {
   atMs = 0;
 
   constructor(rules: RecurrenceOf = recurrenceOf, limits?: StateLimits) {
-    this.state = new State(limits);
+    this.state = createState(limits);
     this.verifier = new LogVerifier(this.state, rules);
   }
 
@@ -161,7 +162,7 @@ test("reports a change that drops a due occurrence, unless the same entry accoun
   assert.equal(accounted.codes(), []);
   const sameSchedule = new Lab().create("a", everyMinute, minuteMs);
   sameSchedule.atMs = 5 * minuteMs;
-  assert.equal(sameSchedule.entry([Kind.TIMER_UPDATED, 0, 1, 0, -1, "payload"]).codes(), []);
+  assert.equal(sameSchedule.entry([Kind.TIMER_UPDATED, 0, 1, 0, -1, encodeTrusted("payload")]).codes(), []);
   const twice = new Lab().create("a", everyMinute, minuteMs).entry([Kind.TIMER_CANCELLED, 0]);
   assert.equal(twice.create("a", everyMinute, minuteMs).codes(), []);
 });

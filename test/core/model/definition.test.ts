@@ -260,13 +260,6 @@ test("round-trips which options are inherited from the task", () => {
   }
 });
 
-test("decodeDefinition() rejects the pre-release format", () => {
-  assert.throws(
-    () => decodeDefinition([1, [1, 1_000], [0]]),
-    (error: unknown) => isKronError(error, "KRON_DATA_VERSION"),
-  );
-});
-
 test("encodeDefinition() throws on an unknown schedule kind", () => {
   assert.throws(() => encodeDefinition({ ...plain, schedule: { kind: "soon" } as never }), /Unexpected value/);
 });

@@ -27,7 +27,7 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.ALL_RESUMED, "", 0],
   [Kind.TIMER_RESTORED, "a", definition, 1, null, [], null, 1, 2, 3, 4, 5, 6, 1, 0, 0, 3, 0],
   [Kind.IDS_DROPPED, 5, 0],
-  [Kind.TIMER_CREATED, "a", definition, 0, maxInstantMs, { a: 1 }],
+  [Kind.TIMER_CREATED, "a", definition, 0, maxInstantMs, Uint8Array.of(1)],
   [Kind.TIMER_CREATED, "a", 7, 0, 0, null],
   [Kind.TIMER_UPDATED, 1, definition, 0, -1, null],
   [Kind.TIMER_PAUSED, 1],
@@ -47,9 +47,9 @@ const validRecords: readonly (readonly unknown[])[] = [
   [Kind.TIMERS_EVICTED, []],
   [Kind.TIMERS_EVICTED, [1, 16_777_217]],
   [Kind.RUN_DUE, 1, 2, 3, 0, 1],
-  [Kind.RUN_TRIGGERED, 1, 0, undefined],
+  [Kind.RUN_TRIGGERED, 1, 0, null],
   [Kind.RUN_STARTED, 1, 1],
-  [Kind.RUN_SUCCEEDED, 1, 1, 0, 0, "result", null],
+  [Kind.RUN_SUCCEEDED, 1, 1, 0, 0, Uint8Array.of(1), null],
   [Kind.RUN_SUCCEEDED, 1, 1, 0, 0, null, "note"],
   [Kind.RUN_FAILED, 1, 1, 0, 0, 0, boom],
   [Kind.RUN_TIMED_OUT, 1, 1, 0, 0, 0, ["E", "m", "stack", "CODE"]],
@@ -215,7 +215,7 @@ test("both validation and apply() reject a newer format, leaving the state uncha
 });
 
 test("rejects a pre-release log", () => {
-  assertRejects([5, [Kind.TIMER_CREATED, "a", [1, [3], [0]], 0, 0, null]], /pre-release version/, "KRON_DATA_VERSION");
+  assertRejects([5, [Kind.FORMAT_RAISED, 1]], /pre-release version/, "KRON_DATA_VERSION");
 });
 
 test("docs/internals/journal-format.md lists every record kind and its fields", () => {

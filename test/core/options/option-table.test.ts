@@ -60,11 +60,6 @@ test("an unknown option, or one that's newer than the format, is a version error
     assert.throws(() => decodeDefinition(withFieldAt(logIndex), sinceFormat - 1), isVersionError);
 });
 
-test("no option claims a released format that didn't have it", () => {
-  const names = optionalPolicies.filter(({ sinceFormat }) => sinceFormat === 1).map(({ name }) => name);
-  assert.equal(names, ["starts", "times", "expect", "heartbeat", "onDead", "priority"]);
-});
-
 test("value types round-trip valid input, and reject invalid input and invalid stored values", () => {
   const cases: readonly (readonly [type: Codec<unknown>, valid: unknown, stored: unknown, invalid: unknown])[] = [
     [duration, "1m", 60_000, true],

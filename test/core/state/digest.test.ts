@@ -17,16 +17,25 @@ function busyLab(): StateLab {
   for (const id of ["x", "y", "z"]) lab.do([Kind.TIMER_CANCELLED, lab.create(id, onceOf(), 11_000)]);
   const timer = lab.create("a", definitionOf({ overlap: "allow" }), 11_000, { b: [1, "2"], a: null });
   lab.create("c", cronOf("* * * * *"), 60_000);
-  lab.run([Kind.RUN_SUCCEEDED, lab.due(timer, 11_000, 12_000).id, lab.state.recordCount, 1, 0, { ok: 1 }, "note"]);
+  lab.run([
+    Kind.RUN_SUCCEEDED,
+    lab.due(timer, 11_000, 12_000).id,
+    lab.state.recordCount,
+    1,
+    0,
+    encodeTrusted({ ok: 1 }),
+    "note",
+  ]);
   lab.fail(lab.due(timer, 12_000, 13_000), 20_000);
   lab.due(timer, 13_000, 14_000, 0);
   lab.fail(lab.due(timer, 14_000, 15_000), 0);
   return lab;
 }
 
-function payloadDigest(payload: unknown): string {
+/** Payloads are hashed as bytes, so this uses a run's metadata, which the state holds decoded. */
+function valueDigest(metadata: unknown): string {
   const lab = new StateLab();
-  lab.create("a", definitionOf(), 11_000, payload);
+  Object.assign(lab.due(lab.create("a", definitionOf(), 11_000), 11_000, 12_000), { metadata });
   return digest(lab.state);
 }
 
@@ -133,14 +142,14 @@ test("distinguishes payloads by value and type", () => {
     new Date(1),
     { toString: 1, valueOf: 2 },
   ];
-  assert.is(new Set(values.map(payloadDigest)).size, values.length);
+  assert.is(new Set(values.map(valueDigest)).size, values.length);
 });
 
 test("ignores key order, and treats -0 as 0 and undefined as null", () => {
-  assert.is(payloadDigest({ a: 1, b: { c: 2, d: 3 } }), payloadDigest({ b: { d: 3, c: 2 }, a: 1 }));
-  assert.is(payloadDigest([-0]), payloadDigest([0]));
-  assert.is(payloadDigest([undefined]), payloadDigest([null]));
-  assert.is(payloadDigest(Object.assign(Object.create(null), { a: 1 })), payloadDigest({ a: 1 }));
+  assert.is(valueDigest({ a: 1, b: { c: 2, d: 3 } }), valueDigest({ b: { d: 3, c: 2 }, a: 1 }));
+  assert.is(valueDigest([-0]), valueDigest([0]));
+  assert.is(valueDigest([undefined]), valueDigest([null]));
+  assert.is(valueDigest(Object.assign(Object.create(null), { a: 1 })), valueDigest({ a: 1 }));
 });
 
 test.slow("rarely collides, and is stable across a JSON round trip", () => {
@@ -154,7 +163,7 @@ test.slow("rarely collides, and is stable across a JSON round trip", () => {
   assert.is(seen.size, 20_000);
   fc.assert(
     fc.property(fc.jsonValue(), (value) => {
-      assert.is(payloadDigest(value), payloadDigest(JSON.parse(JSON.stringify(value))));
+      assert.is(valueDigest(value), valueDigest(JSON.parse(JSON.stringify(value))));
     }),
   );
 });
@@ -166,7 +175,7 @@ test("handles a state with thousands of timers", () => {
   const number = lab.state.timers.definition.get(0);
   const records = Array.from(
     { length: 2_000 },
-    (_, n) => [Kind.TIMER_CREATED, `t${n}`, number, 0, 11_000, text] as const,
+    (_, n) => [Kind.TIMER_CREATED, `t${n}`, number, 0, 11_000, encodeTrusted(text)] as const,
   );
   lab.entry(...records);
   assert.match(digest(lab.state), /^[0-9a-f]{16}$/);

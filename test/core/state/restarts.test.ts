@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
-import { State } from "../../../src/core/state/state.ts";
+import type { State } from "../../../src/core/state/state.ts";
 import { appIdPrefix } from "../../../src/core/state/worker-table.ts";
 import {
   encodeAuxiliaryState,
@@ -9,12 +9,13 @@ import {
   restoreAuxiliaryState,
 } from "../../../src/snapshot/codec/auxiliary-codec.ts";
 import type { SnapshotMeta } from "../../../src/snapshot/codec/meta.ts";
+import { createState } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("restart history");
 
 function stateAfter(entries: readonly (readonly [atMs: number, record: LogRecord])[]): State {
-  const state = new State();
+  const state = createState();
   for (const entry of entries) apply(state, state.appliedIndex + 1, 0, entry);
   return state;
 }
@@ -34,7 +35,7 @@ test("each start records when the previous runtime stopped or last wrote, and su
     ["after-stop", "b", 4, 2, "shop@web-1:7"],
     ["after-crash", "c", 6, 5, ""],
   ]);
-  const restored = new State();
+  const restored = createState();
   restoreAuxiliaryState(
     restored,
     { workerCount: 0, requestCount: 0 } as SnapshotMeta,

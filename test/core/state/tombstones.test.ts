@@ -10,6 +10,7 @@ import {
   type TombstoneChanges,
   Tombstones,
 } from "../../../src/core/state/tombstones.ts";
+import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { keyedHash } from "../../../src/primitives/hash.ts";
 import { boom, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
@@ -151,7 +152,26 @@ function labWithTombstone(): StateLab {
 }
 
 function restoreRecord(lastRow: number, definition: unknown = encodeDefinition(onceOf())): TimerRestored {
-  return [Kind.TIMER_RESTORED, "job", definition, lastRow, { a: 1 }, ["tag"], boom, 1, 5, 5, 0, 0, 0, 0, 0, 1, 5, 0];
+  return [
+    Kind.TIMER_RESTORED,
+    "job",
+    definition,
+    lastRow,
+    encodeTrusted({ a: 1 }),
+    ["tag"],
+    boom,
+    1,
+    5,
+    5,
+    0,
+    0,
+    0,
+    0,
+    0,
+    1,
+    5,
+    0,
+  ];
 }
 
 test("TIMER_RESTORED requires the tombstone's last row, a one-time definition, and free capacity", () => {

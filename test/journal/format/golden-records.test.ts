@@ -13,11 +13,12 @@ import { dirname, join } from "node:path";
 import { equal, is, ok } from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
-import { maxFormat } from "../../../src/core/model/format.ts";
+import { maxFormat, minFormat } from "../../../src/core/model/format.ts";
 import { type Entry, Kind, kindName, type LogRecord } from "../../../src/core/model/record.ts";
 import { checkEntry, recordFields } from "../../../src/core/model/record-shape.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { State } from "../../../src/core/state/state.ts";
+import { type EncodedValue, encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { readJournal } from "../../../src/journal/reader.ts";
 import { writeCheckpoint } from "../../../src/snapshot/checkpoint.ts";
 import { readMeta } from "../../../src/snapshot/load.ts";
@@ -29,6 +30,9 @@ import { commit, directory, open } from "../harness.ts";
 
 const test = suite("journal golden records");
 const golden = join("test", "golden", "journal", "records");
+
+/** The journal decodes bytes as a `Buffer`. */
+const stored = (value: unknown) => Buffer.from(encodeTrusted(value)) as Uint8Array as EncodedValue;
 
 const traceparent = `00-${"a".repeat(32)}-${"b".repeat(16)}-01`;
 const policies = [2, 3, 2, 30_000, 3_600_000, 0, [1, 86_400_000, 1_000], 0, 5_000, [0, 0], 0];
@@ -59,8 +63,8 @@ const scheduledJob = [[3], [4, "mail"], ...policies, ...unset, [null, null, null
 const dependent = ["released", "finished", 0, [["job", 3, 1]]] as const;
 
 const entries: Entry[] = [
-  [1_000, [Kind.RUNTIME_STARTED, "boot"], [Kind.CLOCK_STEPPED, -5]],
-  [1_001, [Kind.TIMER_CREATED, "callback", [every, [0], ...policies, ...unset], 1_000, 2_000, { a: 1 }]],
+  [1_000, [Kind.FORMAT_RAISED, 2], [Kind.RUNTIME_STARTED, "boot"], [Kind.CLOCK_STEPPED, -5]],
+  [1_001, [Kind.TIMER_CREATED, "callback", [every, [0], ...policies, ...unset], 1_000, 2_000, stored({ a: 1 })]],
   [1_002, [Kind.TIMER_CREATED, "history", [cron, [0], ...policies, [5, 4_096], null, null], 1_000, 2_000, null]],
   [
     1_003,
@@ -121,8 +125,13 @@ const entries: Entry[] = [
   [1_007, [Kind.TIMER_CREATED, "shared", 3, 1_000, 2_000, null], [Kind.TIMER_UPDATED, 2, 1, 1_000, -1, null]],
   [1_008, [Kind.TIMER_PAUSED, 1], [Kind.TIMER_RESUMED, 1], [Kind.TIMER_CANCELLED, 4]],
   // A run's ID is the sequence number of the record that created it.
-  [2_000, [Kind.RUN_DUE, 0, 2_000, 3_000, 0, 1], [Kind.RUN_TRIGGERED, 0, 0, { b: 2 }], [Kind.RUN_STARTED, 15, 1, 1, 0]],
-  [2_001, [Kind.RUN_SUCCEEDED, 14, 14, 500, 0, "ok", null], [Kind.RUN_FAILED, 15, 16, 5, 9_000, 0, error]],
+  [
+    2_000,
+    [Kind.RUN_DUE, 0, 2_000, 3_000, 0, 1],
+    [Kind.RUN_TRIGGERED, 0, 0, stored({ b: 2 })],
+    [Kind.RUN_STARTED, 15, 1, 1, 0],
+  ],
+  [2_001, [Kind.RUN_SUCCEEDED, 14, 14, 500, 0, stored("ok"), null], [Kind.RUN_FAILED, 15, 16, 5, 9_000, 0, error]],
   [2_002, [Kind.RUN_TRIGGERED, 0, 1, null], [Kind.RUN_TRIGGERED, 0, 1, null], [Kind.RUN_TRIGGERED, 0, 1, null]],
   [2_003, [Kind.RUN_TIMED_OUT, 19, 19, 5, 9_000, 0, errorWithDetails, "process-killed"]],
   [2_004, [Kind.RUN_LOST, 20, 20, 5, 0, 0, errorWithDetails], [Kind.RUN_CANCELLED, 21, "requested", 0, "abandoned"]],
@@ -146,7 +155,10 @@ const entries: Entry[] = [
   [2_013, [Kind.WORKER_LOST, 31]],
   [2_014, [Kind.TIMER_CREATED, "interrupted", [every, [0], ...policies, null, 3, null], 1_000, 3_000, null]],
   [2_015, [Kind.RUN_TRIGGERED, 8, 1, null], [Kind.RUN_LOST, 43, 43, 5, 9_000, 0, error, null, 1]],
-  [2_016, [Kind.TIMER_UPDATED, 7, [[2, 60_000], [4, "send-mail"], ...policies, ...unset], 2_016, 62_016, "again", 1]],
+  [
+    2_016,
+    [Kind.TIMER_UPDATED, 7, [[2, 60_000], [4, "send-mail"], ...policies, ...unset], 2_016, 62_016, stored("again"), 1],
+  ],
   [2_017, [Kind.TIMER_CLOCK_CORRECTED, 0, 500, 2_500, 2_000]],
   // Worker 0 is the runtime itself.
   [2_018, [Kind.RUN_TRIGGERED, 7, 0, null], [Kind.RUN_CLAIMED, 0, 1, 0]],
@@ -176,7 +188,7 @@ const entries: Entry[] = [
     [Kind.TIMER_UPDATED, 7, [[2, 60_000], [4, "send-mail"], ...policies, ...unset], 2_022, 62_022, null, 2],
     [Kind.RUN_DUE, 7, 62_022, 0, 0, 2, 31, 1],
   ],
-  [2_100, [Kind.FORMAT_RAISED, 1], [Kind.RUNTIME_STARTED, "again", 999, "shop@web-1:7"]],
+  [2_100, [Kind.RUNTIME_STARTED, "again", 1_000, "shop@web-1:7"]],
   [2_101, [Kind.TIMER_CREATED, "decided", [[3], [4, "send-mail"], ...policies, null, null, 7], 3_000, 3_000, null]],
   // An attached app starts a callback run.
   [
@@ -227,7 +239,27 @@ const entries: Entry[] = [
   ],
   [
     3_301,
-    [Kind.TIMER_RESTORED, "ended", oneShot, 12, "payload", ["tag"], error, 3_300, 5, 5, 0, 0, 0, 0, 0, 1, 5, 0, "acme"],
+    [
+      Kind.TIMER_RESTORED,
+      "ended",
+      oneShot,
+      12,
+      stored("payload"),
+      ["tag"],
+      error,
+      3_300,
+      5,
+      5,
+      0,
+      0,
+      0,
+      0,
+      0,
+      1,
+      5,
+      0,
+      "acme",
+    ],
   ],
   [3_302, [Kind.TIMERS_EVICTED, [2 ** 24 + 14]], [Kind.IDS_DROPPED, 10, 1]],
   // The clock is set back, a timer is created, and the clock is corrected.
@@ -265,9 +297,8 @@ const entries: Entry[] = [
   [4_203, [Kind.TIMER_CREATED, "late", oneShot, 4_000, 4_000, null], [Kind.RUN_MISSED, -1, 4_000, 4_000, 1, 0, "late"]],
   [4_203, [Kind.TIMER_DISMISSED, 2 ** 24 + 15, "ada"]],
   [4_204, [Kind.TIMER_CREATED, "bounded", bounded, 4_204, 9_000, null], [Kind.TIMER_RUNS_IMPORTED, -1, 2]],
-  // Format 2.
-  [5_000, [Kind.FORMAT_RAISED, 2], [Kind.RUNTIME_STARTED, "upgraded"]],
-  [5_001, [Kind.TIMER_CREATED, "encoded", bounded, 5_001, 9_000, Buffer.from("81a26174d6ff00000005", "hex")]],
+  [5_000, [Kind.RUNTIME_STARTED, "restarted"]],
+  [5_001, [Kind.TIMER_CREATED, "encoded", bounded, 5_001, 9_000, stored({ at: new Date(5_000) })]],
   [5_002, [Kind.TIMER_CREATED, "scheduled job", scheduledJob, 9_000, 9_000, null]],
   [5_002, [Kind.CALL_RECORDED, "client", 1, 1, 1, 0, "null"], [Kind.QUEUE_PAUSED, "media", 0, "", ""]],
   [5_002, [Kind.CALL_RECORDED, "client", 2, 2, 1, 1, "true"], [Kind.QUEUE_RESUMED, "media", 0]],
@@ -301,7 +332,7 @@ const entries: Entry[] = [
       0,
       "",
       dependent,
-      Buffer.of(7),
+      stored(7),
     ],
   ],
   [9_000, [Kind.ISSUE_OPENED, "k", "hung-runs", "hung", 0, 8_000, "acme", "q", "t", "id", "running", "Hung", "Fix"]],
@@ -465,7 +496,7 @@ test("records and snapshots keep the same encoding and effect within a format ve
   equal(lines, goldenLines(maxFormat), hint);
   // A newer version may accept more than an older format allowed, but must still write that format identically.
   const isWritten = (line: string): boolean => /^(record|after) /.test(line);
-  for (let format = 1; format < maxFormat; format += 1) {
+  for (let format = minFormat; format < maxFormat; format += 1) {
     equal((await describeFormat(format)).filter(isWritten), goldenLines(format).filter(isWritten), hint);
   }
 });

@@ -10,6 +10,7 @@ import { basename } from "node:path";
 import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { type Entry, Kind } from "../../../src/core/model/record.ts";
 import { digest } from "../../../src/core/state/digest.ts";
+import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { readJournal } from "../../../src/journal/reader.ts";
 import { decide, endTable, frameTable, sourceTable } from "../../../src/journal/recovery-table.ts";
 import { repairJournal } from "../../../src/journal/repair.ts";
@@ -28,7 +29,7 @@ const atMs = clock.nowMs();
 const entries: readonly Entry[] = [
   [atMs, [Kind.TIMER_CREATED, "a", encodeDefinition(definitionOf()), 0, 2_000, null]],
   [atMs, [Kind.RUN_TRIGGERED, 0, 1, null]],
-  [atMs, [Kind.RUN_SUCCEEDED, 2, 2, 5, 0, "in history", null]],
+  [atMs, [Kind.RUN_SUCCEEDED, 2, 2, 5, 0, encodeTrusted("in history"), null]],
   ...["b", "c", "d", "e", "f", "g", "h"].map((id): Entry => [atMs, [Kind.TIMER_CREATED, id, 1, 0, 2_000, null]]),
 ];
 const later: Entry = [atMs, [Kind.CLOCK_STEPPED, 0]];
