@@ -34,7 +34,6 @@ export const ExitCode = {
   FORCED_BY_SIGINT: 130,
 } as const;
 
-/** One of the exit codes. */
 export type ExitCodeValue = (typeof ExitCode)[keyof typeof ExitCode];
 
 /** Error codes that aren't listed here exit with `FAILURE`. */

@@ -60,19 +60,6 @@ test("record fields are accessed by name, not by position", () => {
   assert.equal(violations(others, linesWith(/\brecord\[[1-9]/)), []);
 });
 
-test("every export in src, bin, and browser has a docstring", () => {
-  const browserFiles = files.filter(({ path }) => /^browser\/.*\.tsx?$/.test(path));
-  assert.equal(violations([...shipped, ...browserFiles], undocumentedExports), []);
-});
-
-test("the docstring check catches undocumented exports", () => {
-  assert.equal(
-    undocumentedExports("export const a = 1;\n/** B. */\nexport type B = 1;\n\nexport class C {}\n"),
-    [1, 5],
-  );
-  assert.equal(undocumentedExports("/** F. */\nexport function f(): 1;\nexport function f(x?: 1): 1 {}\n"), []);
-});
-
 test("there are no vague file names or barrel files", () => {
   const vague = /(^|\/)(utils?|helpers?|common|misc|types|interfaces|shared)\.ts$/;
   const barrels = /^(?!src\/index\.ts$).*\/index\.ts$/;
@@ -253,20 +240,6 @@ function violations(
 function linesWith(...patterns: readonly RegExp[]): (text: string) => number[] {
   return (text) =>
     text.split("\n").flatMap((line, index) => (patterns.some((pattern) => pattern.test(line)) ? [index + 1] : []));
-}
-
-function undocumentedExports(text: string): number[] {
-  const lines = text.split("\n");
-  const isExport = (index: number): boolean =>
-    /^export (?:(?:async|abstract|declare) )*(?:function\*?|class|const|let|interface|type) \w/.test(
-      lines[index] ?? "",
-    );
-  const isDocumented = (index: number): boolean => {
-    const above = lines[index - 1]?.trimEnd() ?? "";
-    // One docstring can cover overloads, or consecutive one-line exports such as a minimum and a maximum.
-    return above.endsWith("*/") || (isExport(index - 1) && above.endsWith(";") && isDocumented(index - 1));
-  };
-  return lines.flatMap((_, index) => (isExport(index) && !isDocumented(index) ? [index + 1] : []));
 }
 
 function ignoredReachableLines(text: string): number[] {

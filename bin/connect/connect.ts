@@ -37,7 +37,6 @@ export interface DataSource {
   readonly pauses?: readonly Pause[];
 }
 
-/** A connection to a runtime. */
 export interface RuntimeConnection extends DialedRuntime {
   readonly via: "socket";
 }
@@ -128,7 +127,6 @@ export interface Provenance {
   report(): ExitCodeValue;
 }
 
-/** The result of a query. */
 export type QueryResult<T> = T & { readonly provenance: Provenance };
 
 /** Runs `read` against the runtime or the stored data, and adds where its result came from. */

@@ -117,7 +117,6 @@ function redirectStream(stream: Stream, queue: OutputQueue): void {
   Object.assign(stream, { _writev: undefined });
 }
 
-/** The dependencies of an `OutputQueue`. */
 export interface OutputQueueDeps {
   /**
    * Writes as much as possible without blocking, and returns the byte count. Throws if the write fails, as it does on a

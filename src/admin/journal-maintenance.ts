@@ -35,7 +35,6 @@ import { type LockOptions, withLockedDirectory } from "./locked-directory.ts";
 import { type DirectoryOptions, retryOnConcurrentWrite } from "./offline.ts";
 import { checkDirectory, checkHasJournal } from "./presence.ts";
 
-/** The result of `verifyJournal`. */
 export interface VerifiedJournal extends Pick<DoctorResult, "journalResult" | "snapshots" | "start"> {
   readonly records: number;
 }
@@ -155,14 +154,12 @@ export async function repairDirectory(
   return { ...repairJournal(dataDir, nodeDisk, { acceptLoss, clock, base }), snapshotIndex: base?.index ?? 0 };
 }
 
-/** The result of `compactDirectory`. */
 export interface CompactResult {
   readonly asOfEntry: number;
   readonly before: DirectorySizes;
   readonly after: DirectorySizes;
 }
 
-/** Options for `compactDirectory`. */
 export interface CompactOptions extends LockOptions {
   /** Called after an attempt to repair damaged history. */
   readonly onHistoryRestored: (restoredRows: number, lostRows: number) => void;

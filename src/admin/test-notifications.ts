@@ -15,7 +15,6 @@ import { systemClock } from "../system/system.ts";
 import { resolvesWithin } from "../system/waiting.ts";
 import { systemZones } from "../system/zone-source.ts";
 
-/** The result of a test notification. */
 export interface TestNotificationResult extends TestNotification {
   readonly isDelivered: boolean;
 }

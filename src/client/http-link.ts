@@ -27,7 +27,6 @@ import {
   parseJsonBody,
 } from "./http-errors.ts";
 
-/** Dependencies of `HttpLink`. */
 export interface HttpLinkDeps {
   readonly addresses: readonly ServerAddress[];
   readonly connections: HttpConnections;
@@ -37,7 +36,6 @@ export interface HttpLinkDeps {
   readonly random: Random;
 }
 
-/** An API request. */
 export interface ApiRequest {
   readonly method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
   /** The URL-encoded path, starting at `/v1/`. */

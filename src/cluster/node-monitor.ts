@@ -16,7 +16,6 @@ import type { QuorumNotifier } from "./quorum-notifier.ts";
 const checksToConfirm = 3;
 const checkIntervalMs = 4_000;
 
-/** Dependencies of `NodeMonitor`. */
 export interface NodeMonitorDeps {
   readonly cluster: { readonly isLeading: boolean; view(): ClusterView };
   /** The nodes that the log lists as lost, by name. */

@@ -17,7 +17,6 @@ import { formatRunId } from "../core/model/run.ts";
 import type { Alerts } from "../core/state/alerts.ts";
 import type { AttemptResult, AttemptSpec, Clock, Logger, Runner } from "../ports.ts";
 
-/** Dependencies of `QuorumNotifier`. */
 export interface QuorumNotifierDeps {
   /** The replicated state's rules. */
   readonly alerts: Pick<Alerts, "rules">;

@@ -61,7 +61,6 @@ export interface LayeredValue {
   readonly location: string;
 }
 
-/** The inputs to `readConfig`. */
 export interface ConfigRequest {
   /** The value of `--config`. */
   readonly path: string | undefined;

@@ -36,7 +36,6 @@ export type SyncChange =
   | { readonly kind: "schedule"; readonly timer: ConfiguredTimer; readonly options: DeclaredTimerOptions }
   | { readonly kind: "cancel"; readonly id: string };
 
-/** The input to `syncTimers`. */
 export interface SyncRequest {
   /** Identifies the config that declares the timers. */
   readonly source: string;

@@ -27,7 +27,6 @@ import type { Runner } from "../ports.ts";
 import type { AppRoster } from "./execution/app.ts";
 import type { LogWriter } from "./log-writer.ts";
 
-/** The dependencies of `QueueRegistry`. */
 export interface QueueRegistryDeps {
   readonly logWriter: LogWriter;
   readonly runner: Pick<Runner, "tasks">;

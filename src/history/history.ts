@@ -35,7 +35,6 @@ import {
   seriesNames,
 } from "./summary.ts";
 
-/** The dependencies of `History`. */
 export interface HistoryDeps {
   /** This state's history rows are recorded from now on, or since `RecentBlocks.of` was first called on it. */
   readonly state: State;

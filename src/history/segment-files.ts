@@ -50,7 +50,6 @@ import {
   type Summary,
 } from "./summary.ts";
 
-/** The dependencies of `SegmentFiles`. */
 export interface SegmentFilesDeps {
   readonly directory: string;
   readonly disk: Disk;

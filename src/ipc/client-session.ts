@@ -38,7 +38,6 @@ import {
   unexpectedFrameError,
 } from "./session.ts";
 
-/** Options for `ClientSession`. */
 export interface ClientSessionOptions extends SessionOptions {
   /** The shared token, or undefined if the transport already authenticates both sides. */
   readonly token: Uint8Array | undefined;

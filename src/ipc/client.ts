@@ -463,7 +463,6 @@ export interface IpcClientOptions {
   readonly keepAlive?: boolean;
 }
 
-/** An open session. */
 export interface OpenSession {
   readonly server: ServerHello;
   readonly session: ClientSession;

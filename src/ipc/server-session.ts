@@ -24,7 +24,6 @@ import {
 import { ServerRequests } from "./server-requests.ts";
 import { Session, type SessionOptions, unexpectedFrameError } from "./session.ts";
 
-/** Options for `ServerSession`. */
 export interface ServerSessionOptions extends SessionOptions {
   /** The shared token, or undefined if the listener has already authenticated the client. */
   readonly token: Uint8Array | undefined;

@@ -32,7 +32,6 @@ import { ServerSession } from "./server-session.ts";
 
 export type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "./methods.ts";
 
-/** Options for `IpcServer`. */
 export interface IpcServerOptions {
   /** Looked up on each request, so methods can be added after `listen`. */
   readonly methods: ReadonlyMap<string, IpcMethod>;

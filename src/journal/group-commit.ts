@@ -22,7 +22,6 @@ import type { Backlog, Batch } from "./batch.ts";
 import { syncFailedError, writeFailedError } from "./format/errors.ts";
 import type { JournalDeps } from "./segments.ts";
 
-/** Dependencies of `GroupCommit`. */
 export interface CommitContext extends JournalDeps {
   readonly durability: Durability;
   readonly backlog: Backlog;

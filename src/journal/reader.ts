@@ -32,7 +32,6 @@ export type JournalVerdict =
   | { readonly kind: "dropped"; readonly firstIndex: number }
   | { readonly kind: "missing" };
 
-/** The result of `readJournal`. */
 export interface JournalReadResult {
   readonly verdict: JournalVerdict;
   /** Damage that didn't affect any of the requested entries. */
@@ -56,7 +55,6 @@ export interface JournalReadResult {
   readonly bytes: number;
 }
 
-/** Options for `readJournal`. */
 export interface ReadOptions {
   /** The first entry to emit. Segments that end before it aren't read, and earlier damage is skipped. */
   readonly from?: number;

@@ -30,7 +30,6 @@ import type { EntryIndex } from "./replica/entry-index.ts";
 import type { Chain } from "./segment-scan.ts";
 import type { ActiveState } from "./segments.ts";
 
-/** Dependencies of `recover`. */
 export interface RecoveryContext {
   readonly directory: string;
   readonly disk: Disk;

@@ -21,7 +21,6 @@ export interface AppendFiles {
   close(file: number): void;
 }
 
-/** Options for `RunLogWriter`. */
 export interface RunLogWriterOptions {
   readonly attempt: number;
   readonly startedAtMs: number;

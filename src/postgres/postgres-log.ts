@@ -20,7 +20,6 @@ import { isTransient } from "./database.ts";
 import type { LeaderLease } from "./tables/leader-lease.ts";
 import { type LogTable, notLeaderError, termOf } from "./tables/log-table.ts";
 
-/** Dependencies for `PostgresLog`. */
 export interface PostgresLogDeps {
   readonly table: LogTable;
   readonly lease: LeaderLease;

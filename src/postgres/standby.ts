@@ -22,7 +22,6 @@ import type { LogTable } from "./tables/log-table.ts";
 import { type LogCursor, type OnEntry, readLog } from "./tables/read-log.ts";
 import { downloadSnapshot, findSnapshot, type StoredSnapshot } from "./tables/snapshots.ts";
 
-/** Dependencies for `Standby`. */
 export interface StandbyDeps {
   readonly table: LogTable;
   /** This process's private directory. */

@@ -5,7 +5,6 @@ import { formatLeader, parsePresence } from "./leader-presence.ts";
 import { LogTable } from "./tables/log-table.ts";
 import { findSnapshot } from "./tables/snapshots.ts";
 
-/** A summary of a store. */
 export interface StoreSummary {
   readonly schema: string;
   /** Total size of the tables and their indexes. */

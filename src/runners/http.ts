@@ -17,7 +17,6 @@ import { OutboundHttp } from "./outbound-http.ts";
 import { parseRetryAfter } from "./retry-after.ts";
 import { type SerializedPayload, serializePayload } from "./serialize-payload.ts";
 
-/** Dependencies for `HttpRunner`. */
 export interface HttpRunnerDeps {
   /** Returns Kron's own environment. Called for every attempt. */
   readonly environment: () => Environment;

@@ -10,7 +10,6 @@ import { systemClock, yieldToEventLoop } from "../system/system.ts";
 import { resolvesWithin, sleep, withRealTime } from "../system/waiting.ts";
 import type { Runtime } from "./runtime.ts";
 
-/** Dependencies for `drain`. */
 export interface DrainDeps {
   readonly clock: Clock;
   readonly logger: Logger;

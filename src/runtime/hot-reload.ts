@@ -10,7 +10,6 @@
 import type { Logger } from "../ports.ts";
 import { pathOf } from "../system/file-path.ts";
 
-/** A call site. */
 export interface CallSite {
   /** The file's path, without the query string that reloaders add. */
   readonly file: string;

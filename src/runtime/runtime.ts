@@ -16,7 +16,6 @@ import type { Callback } from "../runners/callback-context.ts";
 /** The stats that `kron.runtime()` returns. */
 export type RuntimeStats = Omit<RuntimeView, "state" | "dataDir">;
 
-/** A task's handler and options. */
 export interface TaskHandler {
   readonly callback: Callback;
   /** Validated default options, for timers and jobs that don't set their own. */

@@ -56,7 +56,6 @@ export interface CheckpointedHistory {
   close(): Promise<void>;
 }
 
-/** Dependencies of `writeCheckpoint`. */
 export interface CheckpointContext {
   readonly state: State;
   readonly backend: SnapshotBackend;

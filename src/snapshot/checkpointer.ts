@@ -52,7 +52,6 @@ export interface ResumableSubscriber {
   isLagging(): boolean;
 }
 
-/** Dependencies of `Checkpointer`. */
 export interface CheckpointerContext {
   readonly state: State;
   readonly backend: SnapshotBackend;

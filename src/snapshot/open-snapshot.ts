@@ -17,7 +17,6 @@ import { readMeta } from "./load.ts";
 /** Only needed when the newest snapshot is missing or damaged. */
 const loadSnapshotReader = lazily(() => import("./read-snapshot.ts"));
 
-/** Options for `openSnapshot`. */
 export interface SnapshotContext {
   readonly directory: string;
   readonly disk: Disk;

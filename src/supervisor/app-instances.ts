@@ -14,7 +14,6 @@ import { MemoryGuard, residentBytes } from "./memory-guard.ts";
 import type { PathWatcher } from "./path-watch.ts";
 import type { SuperviseSettings } from "./supervise-options.ts";
 
-/** Options for `AppInstances`. */
 export interface AppInstancesOptions {
   /** The process spawner for each instance. */
   readonly processes: readonly ChildProcesses[];
@@ -211,7 +210,6 @@ function isBlocked(error: unknown): boolean {
   return isKronError(error, "KRON_APP_FAILED") && error.details?.isBlocked === true;
 }
 
-/** Options for `ReloadWatcher`. */
 export interface ReloadWatcherOptions {
   readonly dataDir: string;
   readonly app: SuperviseSettings;

@@ -8,7 +8,6 @@ import type { Clock } from "../ports.ts";
 import { resolvesWithin } from "../system/waiting.ts";
 import { backgroundOf, type ColorDepth, type TerminalEnvironment, toneCode } from "../text/palette.ts";
 
-/** Options for `AppOutput`. */
 export interface AppOutputOptions {
   /** These streams must not apply backpressure. */
   readonly stdout: Writable;

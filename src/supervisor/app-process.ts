@@ -40,7 +40,6 @@ import type { ChildProcesses, ChildProcessHandle, ChildProcessListener } from ".
 import type { SuperviseSettings } from "./supervise-options.ts";
 import { supervisionVariable } from "./supervision.ts";
 
-/** Options for `AppProcesses`. */
 export interface AppProcessesOptions {
   readonly app: SuperviseSettings;
   readonly preload: Preload;

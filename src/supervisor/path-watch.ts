@@ -12,7 +12,6 @@ import { type FSWatcher, watch } from "chokidar";
 import type { CancelWait, Clock } from "../ports.ts";
 import { messageOf } from "../primitives/errors.ts";
 
-/** Options for `PathWatcher`. */
 export interface PathWatcherOptions {
   /** Absolute paths of files and directories. */
   readonly paths: readonly string[];

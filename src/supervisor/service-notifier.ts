@@ -16,7 +16,6 @@ import { machineMonotonicUs, maxWaitMs } from "../system/system.ts";
 /** Sends one message of `NAME=value` lines to the socket at `address`. Rejects if systemd didn't receive it. */
 export type SdNotify = (address: string, lines: readonly string[]) => Promise<void>;
 
-/** A notifier's dependencies. */
 export interface NotifierDeps {
   /** systemd's variables are deleted from this object. */
   readonly environment: Record<string, string | undefined>;

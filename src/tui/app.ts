@@ -13,7 +13,6 @@ import { subscriptionsFor, update } from "./model/update.ts";
 import { Poller } from "./poller.ts";
 import type { Source } from "./source.ts";
 
-/** Options for `Tui`. */
 export interface TuiOptions {
   readonly clock: Clock;
   readonly zone: Zone;

@@ -6,7 +6,6 @@ import type { ResponseEvent, TuiEvent } from "./model/model.ts";
 import type { Subscriptions } from "./model/update.ts";
 import type { Action, EventInfo, EventsQuery, QueryName, Source } from "./source.ts";
 
-/** Options for `Poller`. */
 export interface PollerOptions {
   readonly clock: Clock;
   readonly connect: () => Promise<Source>;

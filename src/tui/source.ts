@@ -109,7 +109,6 @@ export interface TimerInfo
   readonly schedule: string;
 }
 
-/** A row in the timer list. */
 export interface TimerListRow extends TimerInfo {
   /** A pagination cursor for this row. */
   readonly cursor: string;
@@ -191,7 +190,6 @@ export interface TimerDetail {
   readonly errorLines: readonly string[];
 }
 
-/** Search results. */
 export interface SearchResults {
   readonly items: readonly SearchResult[];
   /** Whether there may be more results. */

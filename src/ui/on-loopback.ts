@@ -15,7 +15,6 @@ import { systemClock } from "../system/system.ts";
 import { handleNodeRequest } from "./adapters.ts";
 import { type Backend, getAuthorization, Handler } from "./handler.ts";
 
-/** Options for `listenOnLoopback`. */
 export interface LoopbackDeps extends Pick<Backend<IncomingMessage>, "about" | "execute" | "logger"> {
   /** 0 picks a free port. */
   readonly port: number;

@@ -1223,7 +1223,6 @@ export const operations = {
   },
 } as const satisfies Readonly<Record<string, Operation>>;
 
-/** The name of an operation. */
 export type OperationName = keyof typeof operations;
 
 /** The names of the operations available on the socket. */

@@ -5,7 +5,6 @@
  * The schemas use only keywords shared by JSON Schema 2020-12 (OpenAPI 3.1) and draft 7 (the validator).
  */
 
-/** A JSON schema. */
 export type JsonSchema = Readonly<Record<string, unknown>>;
 
 declare const valueType: unique symbol;
@@ -18,7 +17,6 @@ export interface Schema<Value> {
   readonly [valueType]?: Value;
 }
 
-/** A schema for objects. */
 export interface ObjectSchema<Value> extends Schema<Value> {
   readonly json: JsonSchema & {
     readonly properties: Readonly<Record<string, JsonSchema>>;

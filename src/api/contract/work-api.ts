@@ -33,7 +33,6 @@ export interface WorkerRegistration {
 /** An attempt's progress and new log lines. */
 export type ProgressReport = NonNullable<RouteInput<"worker.heartbeat">["progress"]>[number];
 
-/** The response to a heartbeat. */
 export type HeartbeatResponse = Omit<RouteOutput<"worker.heartbeat">, "ok">;
 
 /** Tells a worker to stop an attempt, and why. The worker still reports the result. */
@@ -66,7 +65,6 @@ export type Claim = ValueOf<typeof claim>;
 /** A worker's request to save an attempt's cursor. */
 export type CursorRequest = RouteInput<"run.cursor">;
 
-/** The response to a `CursorRequest`. */
 export type CursorResponse = RouteOutput<"run.cursor">;
 
 /** An attempt's result, as reported by its worker. */

@@ -58,7 +58,6 @@ export interface Downtime {
   readonly isExact: boolean;
 }
 
-/** A dead run. */
 export interface DeadRun {
   readonly timerId: string;
   readonly runId: string;
@@ -200,7 +199,6 @@ export interface Mark {
   readonly count: number;
 }
 
-/** A timeline row. */
 export interface TimelineRow extends GroupKey {
   /** The row's active timers and jobs, and its succeeded and dead runs within the window. */
   readonly timerCount: number;

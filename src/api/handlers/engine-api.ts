@@ -32,7 +32,6 @@ import type { ServedRuntime } from "./served-runtime.ts";
  */
 export type AllowedTarget = "task" | "http" | "command" | "module";
 
-/** Options for `openApi`. */
 export interface ApiOptions {
   /** The lease duration for workers that don't specify one. Default: 30 seconds. */
   readonly leaseMs?: number;

@@ -3,7 +3,6 @@ import type { Clock } from "../../ports.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 
-/** Options for `scanTimers`. */
 export interface ScanOptions {
   readonly signal?: AbortSignal | undefined;
   /** Measures the time slices. */

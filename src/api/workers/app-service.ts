@@ -43,7 +43,6 @@ import {
   unpackRegistration,
 } from "./app-requests.ts";
 
-/** Options for `AppService`. */
 export interface AppServiceOptions {
   readonly engine: Engine;
   readonly commands: Commands;

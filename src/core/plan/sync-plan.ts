@@ -26,7 +26,6 @@ export interface DeclaredTimer {
   readonly group?: string | undefined;
 }
 
-/** A stored timer. */
 export interface StoredTimer {
   readonly id: string;
   readonly definition: TimerDefinition;
@@ -93,7 +92,6 @@ export type SyncStep =
       readonly source: string;
     };
 
-/** The input to `planSync`. */
 export interface SyncInput {
   readonly declared: readonly DeclaredTimer[];
   /** Stored timers, including cancelled ones, by ID. Only the declared and marked ones are needed. */

@@ -26,7 +26,6 @@ export type DstPolicy = "vixie" | "fixed" | "wildcard" | "skip";
 /** When both day fields are restricted, whether a day must match either one (`or`) or both (`and`). */
 export type DayMatch = "or" | "and";
 
-/** The options for `compileCron`. */
 export interface CronOptions {
   readonly zone: Zone;
   /** Defaults to `vixie`. */

@@ -88,7 +88,6 @@ export interface ProcessProbe {
   spooledMessagesOf(id: string): readonly Message[] | undefined;
 }
 
-/** The dependencies of `Apps`. */
 export interface AppsDeps extends ProcessProbe {
   readonly logWriter: LogWriter;
   readonly results: ResultRecorder;

@@ -93,7 +93,6 @@ export function nameOf({ spec }: Pick<Attempt, "spec">): string {
   return `${spec.timerId}/${spec.runId}`;
 }
 
-/** The dependencies of `AttemptTimeouts`. */
 export interface AttemptTimeoutsDeps<Spec extends StoppableSpec> {
   readonly clock: Clock;
   readonly logger: Logger;

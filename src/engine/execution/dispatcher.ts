@@ -19,7 +19,6 @@ import type { Apps } from "./apps.ts";
 import { type Attempt, AttemptTimeouts, hasFinished, RunAttemptSpec } from "./attempt.ts";
 import type { ResultRecorder, ResultReport } from "./result-recorder.ts";
 
-/** The dependencies of `Dispatcher`. */
 export interface DispatcherDeps {
   readonly logWriter: LogWriter;
   readonly clock: Clock;

@@ -56,7 +56,6 @@ export interface Lease<Holder, Reason extends AbortReason = AbortReason> {
 /** Why `verify` rejected a message about an attempt. */
 export type LeaseRejection = "not-active" | "not-lease-holder" | "stale-token";
 
-/** The dependencies of `LeaseTable`. */
 export interface LeaseTableDeps<Holder> {
   readonly logWriter: Pick<LogWriter, "state" | "propose">;
   readonly results: ResultRecorder;

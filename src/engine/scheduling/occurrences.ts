@@ -15,7 +15,6 @@ import type { Recurrences } from "./recurrences.ts";
 /** How long an orphaned recurring timer's due occurrence waits for a callback before it's recorded as missed. */
 export const orphanSweepMs = 60_000;
 
-/** The dependencies of `Occurrences`. */
 export interface OccurrenceDeps {
   readonly logWriter: LogWriter;
   readonly recurrences: Recurrences;

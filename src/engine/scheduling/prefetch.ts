@@ -73,7 +73,6 @@ export function canPrefetchJob(definition: TimerDefinition, run: Run | undefined
   return canPrefetch(definition) && interruptions < maxInterruptionsOf(definition.retry);
 }
 
-/** The dependencies of `PrefetchBuffer`. */
 export interface PrefetchDeps {
   readonly logWriter: LogWriter;
   readonly clock: Clock;

@@ -9,7 +9,6 @@ import type { Slots, SlotsDeps } from "./slots.ts";
 import type { TaskRouter, TaskRouterDeps } from "./task-router.ts";
 import type { WaitReasons } from "./wait-reasons.ts";
 
-/** The dependencies of `Scheduler`. */
 export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<SlotsDeps, "router" | "groupRates"> {
   readonly apps: Apps;
   readonly prefetch: PrefetchBuffer;

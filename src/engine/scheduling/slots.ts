@@ -34,7 +34,6 @@ export type Gate = "globalConcurrency" | "rate" | "payloads" | "concurrency" | "
 
 type Rates = Pick<Queue, "key" | "rate" | "groupRate">;
 
-/** The dependencies of `Slots`. */
 export interface SlotsDeps {
   readonly state: State;
   readonly clock: Clock;

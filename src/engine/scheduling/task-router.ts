@@ -60,7 +60,6 @@ export interface Executor {
   readonly settle?: Settle;
 }
 
-/** The dependencies of `TaskRouter`. */
 export interface TaskRouterDeps {
   readonly state: State;
   readonly runner: Runner;

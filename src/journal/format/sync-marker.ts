@@ -154,7 +154,6 @@ export class SyncMarker {
 /** The marker is synced once the journal has been idle this long. */
 const idleSyncDelayMs = 100;
 
-/** Dependencies of `SyncMarkerWriter`. */
 export interface SyncMarkerWriterContext {
   readonly syncMarker: SyncMarker;
   readonly path: string;

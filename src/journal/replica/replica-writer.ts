@@ -27,7 +27,6 @@ import type { JournalDeps } from "../segments.ts";
 import type { EntryIndex, EntryReader } from "./entry-index.ts";
 import type { VoteFile } from "./vote-file.ts";
 
-/** Dependencies of `ReplicaWriter`. */
 export interface ReplicaWriterContext extends JournalDeps {
   readonly vote: VoteFile;
   readonly index: EntryIndex;

@@ -11,7 +11,6 @@ const maxSilentChecks = (3 * pingIntervalMs) / checkIntervalMs;
 const maxOutageChecks = 7;
 const checksPerReclaim = 5;
 
-/** Options for `RelayServer`. */
 export interface RelayServerOptions {
   readonly tables: RelayTables;
   readonly clock: Clock;

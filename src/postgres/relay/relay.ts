@@ -25,7 +25,6 @@ export const maxPollMs = 100;
 /** The interval while notifications work. */
 const backstopPollMs = 2_000;
 
-/** Options for `Relay`. */
 export interface RelayOptions {
   readonly tables: RelayTables;
   readonly clock: Clock;

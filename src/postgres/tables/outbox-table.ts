@@ -14,7 +14,6 @@ import { codeOf, KronError, messageOf, outcomeUnknown } from "../../primitives/e
 import { sleep } from "../../system/waiting.ts";
 import { type Database, durableCommitSql, type Query, requirePrimarySql, throwStoreError } from "../database.ts";
 
-/** A job in the outbox. */
 export interface OutboxJob {
   /** Identifies the row, even if the table is dropped and recreated. */
   readonly key: string;

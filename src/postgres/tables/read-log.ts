@@ -27,7 +27,6 @@ export interface LogCursor {
   readonly seq: number;
 }
 
-/** Options for `readLog`. */
 export interface ReadLogOptions {
   /** The row to start after. Defaults to the first row, which has no entries. */
   readonly from?: LogCursor | undefined;
@@ -39,7 +38,6 @@ export interface ReadLogOptions {
   readonly shouldContinue?: () => boolean | Promise<boolean>;
 }
 
-/** The result of `readLog`. */
 export interface ReadLogResult {
   /** The last row that was read. */
   readonly cursor: LogCursor;

@@ -55,7 +55,6 @@ export interface NodeListener {
   replaced(snapshot: Snapshot): void;
 }
 
-/** Options for a `ClusterNode`. */
 export interface NodeOptions {
   readonly id: number;
   readonly journal: ReplicaJournal;

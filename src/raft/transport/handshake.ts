@@ -49,7 +49,6 @@ export interface NodeHello {
   readonly address: string;
 }
 
-/** Dependencies of the handshake. */
 export interface HandshakeContext {
   readonly clock: Clock;
   readonly random: Random;

@@ -29,7 +29,6 @@ import { decodeMessages } from "./message-codec.ts";
 import { PeerLink, receiptIntervalMs } from "./peer-link.ts";
 import { type SnapshotSource, serveSnapshot } from "./snapshot-transfer.ts";
 
-/** Options for a `Transport`. */
 export interface TransportOptions extends HandshakeContext {
   /** The `host:port` to listen on. */
   readonly listen: string;

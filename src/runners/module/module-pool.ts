@@ -22,7 +22,6 @@ import {
   type ThreadOutput,
 } from "./module-protocol.ts";
 
-/** Dependencies for `ModulePool`. */
 export interface PoolDeps {
   /** Always the system clock, even if timers use a virtual one, because threads run in real time. */
   readonly clock: Clock;

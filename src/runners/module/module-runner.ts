@@ -28,7 +28,6 @@ import type { DependencyReader } from "../dependencies.ts";
 import { ModuleFile, missingVersion } from "./module-file.ts";
 import type { Call, EngineRequest, Execution, ExecutionPool, ExecutionResult, PoolMessage } from "./module-protocol.ts";
 
-/** Dependencies for `ModuleRunner`. */
 export interface RunnerDeps {
   /** Always the system clock, even if timers use a virtual one, because threads run in real time. */
   readonly clock: Clock;

@@ -24,7 +24,6 @@ import { ModuleFile, missingVersion } from "./module-file.ts";
 import { maxThreads } from "./module-protocol.ts";
 import type { ModuleSpec, RunnerDeps } from "./module-runner.ts";
 
-/** Dependencies for `TaskModules`. */
 export interface TaskModulesDeps {
   /** The base for relative module paths. */
   readonly baseDir: string;

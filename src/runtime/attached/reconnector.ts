@@ -2,7 +2,6 @@
 
 import type { CancelWait, Clock, Logger } from "../../ports.ts";
 
-/** Options for `Reconnector`. */
 export interface ReconnectorOptions {
   readonly clock: Clock;
   readonly logger: Logger;

@@ -42,7 +42,6 @@ import { EngineNode } from "../node/engine-node.ts";
 import { httpFileName, reserveDirectory } from "../storage/service-files.ts";
 import { type ClusterToken, hasWeakToken, type NodeSettings, resolveClusterToken } from "./node-options.ts";
 
-/** A server node's dependencies. */
 export interface ServerNodeDeps {
   readonly dataDir: string;
   readonly runtime: KronSettings;

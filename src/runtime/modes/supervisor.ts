@@ -41,7 +41,6 @@ import { FailureLog } from "../warnings.ts";
 /** The phases reported to a service manager. */
 export type SupervisorPhase = "ready" | "reloading" | "stopping";
 
-/** A supervisor's dependencies. */
 export interface SupervisorDeps {
   readonly dataDir: string;
   readonly app: SuperviseSettings;

@@ -17,7 +17,6 @@ import type { StoreEngine } from "./store-engine.ts";
 /** A `StoreEngine`, in whichever thread. */
 export type EngineHandle = Pick<StoreEngine, keyof StoreEngine>;
 
-/** Dependencies for `OnDemandEngine`. */
 export interface OnDemandEngineDeps extends LocalRuntimeDeps {
   readonly store: StoreSettings;
   readonly node: StoreNode;

@@ -33,7 +33,6 @@ import { createEngineOutbox } from "./engine-outbox.ts";
 import type { NodeContext, StoreEngineSpec } from "./node-messages.ts";
 import { publishQueueCounts } from "./publish-queue-counts.ts";
 
-/** Options for `StoreEngine.lead`. */
 export interface LeadOptions {
   /** The epoch of a leader that has exited, whose lease can be ignored. */
   readonly exitedEpoch: number | undefined;

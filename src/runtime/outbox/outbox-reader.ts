@@ -40,7 +40,6 @@ import { isScheduleRow, parseRowOptions, type RowContext, tooLargeError } from "
 /** The calls that a reader makes on the engine. */
 export type OutboxCalls = Pick<Runtime, "enqueue" | "schedule" | "execute">;
 
-/** Dependencies for `OutboxReader`. */
 export interface OutboxReaderDeps extends RowContext {
   readonly schema: string;
   /** Resolves once the table exists. */

@@ -84,7 +84,6 @@ export interface PreparedJobs {
   readonly rows: readonly string[];
 }
 
-/** Dependencies for `Outbox`. */
 export interface OutboxDeps extends Omit<OutboxReaderDeps, "schema" | "connect"> {
   readonly outbox: OutboxSettings;
   /** Validates a payload against its task's schema. */

@@ -34,7 +34,6 @@ import {
   removeExpired,
 } from "./read-audit.ts";
 
-/** Options for `AuditWriter`. */
 export interface AuditOptions {
   readonly directory: string;
   readonly nodeId: string;

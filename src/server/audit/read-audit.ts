@@ -36,7 +36,6 @@ export interface AuditSummary {
   readonly isBehind: boolean;
 }
 
-/** Options for `readAudit`. */
 export interface AuditReadOptions {
   /** Read only this many records from the end. Defaults to all. */
   readonly last?: number | undefined;

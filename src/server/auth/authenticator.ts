@@ -18,7 +18,6 @@ import { importTokenFile, readTokenFile } from "./token-file.ts";
 const clusterActor = "legacy-admin-token";
 const importRetryMs = 1_000;
 
-/** Options for `TokenAuthenticator`. */
 export interface TokenAuthenticatorOptions {
   readonly state: Pick<State, "tokens" | "atMs" | "untrustedClock">;
   readonly dataDir: string;

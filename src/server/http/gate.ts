@@ -23,7 +23,6 @@ interface IncomingRequest {
   readonly socket: Socket;
 }
 
-/** Dependencies of `admit`. */
 export interface GateDeps {
   readonly authenticator: Authenticator;
   /** Limits unauthenticated requests by IP address. */

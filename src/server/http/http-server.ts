@@ -22,7 +22,6 @@ import { timerHandlers } from "./timer-handlers.ts";
 import { type Credentials, tlsOptions } from "./tls-credentials.ts";
 import { workHandlers } from "./work-handlers.ts";
 
-/** Dependencies of `HttpServer`. */
 export interface HttpServerDeps {
   readonly api: ServerApi;
   readonly gate: GateDeps;

@@ -25,7 +25,6 @@ import type { CancelWait, Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { type Handlers, HttpError, type OpenSession } from "./call.ts";
 
-/** Dependencies of `serverHandlers`. */
 export interface ServerHandlerDeps {
   readonly api: ServerApi;
   readonly clock: Clock;
@@ -241,7 +240,6 @@ const heartbeatMs = 15_000;
 /** A client that reads nothing for more than this many heartbeats is disconnected. */
 const maxIdleHeartbeats = 4;
 
-/** Dependencies of `EventStream`. */
 export interface EventStreamDeps {
   readonly api: ServerApi;
   readonly clock: Clock;

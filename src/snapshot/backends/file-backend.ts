@@ -13,7 +13,6 @@ import { corruptError, writeError } from "../errors.ts";
 import { hashBytes, openPagesFile, type PagesFile, PagesWriter } from "./pages-file.ts";
 import { commitFile, discard, nextPath, WriteGuard } from "./snapshot-files.ts";
 
-/** Options for `openFileBackend`. */
 export interface FileBackendOptions {
   readonly disk: Disk;
   readonly clock: Clock;

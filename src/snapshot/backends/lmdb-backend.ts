@@ -30,7 +30,6 @@ import { commitFile, discard, nextPath, WriteGuard } from "./snapshot-files.ts";
 /** The most that one transaction may change. */
 const maxUpdateBytes = 32 << 20;
 
-/** Options for `openLmdbBackend`. */
 export interface LmdbBackendOptions {
   /** LMDB itself bypasses this, so it must be backed by the real file system. */
   readonly disk: Disk;

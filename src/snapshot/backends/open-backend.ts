@@ -42,7 +42,6 @@ export const maxPlainBytes = 4 * 1024 * 1024;
  */
 export type BackendPreference = "auto" | "lmdb" | "file";
 
-/** Options for `openSnapshotBackend`. */
 export interface OpenBackendOptions extends FileBackendOptions {
   readonly preference: BackendPreference;
   /**

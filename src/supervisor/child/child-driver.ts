@@ -41,7 +41,6 @@ export interface ChildProcesses {
   drain(process: ChildProcessHandle): Promise<void>;
 }
 
-/** Options for `ChildDriver`. */
 export interface ChildDriverOptions {
   readonly processes: ChildProcesses;
   readonly policy: ChildPolicy;

@@ -60,7 +60,6 @@ export type ChildEvent =
   | { readonly kind: "stopTimeout" }
   | { readonly kind: "restartDue" };
 
-/** A child's timers. */
 export type ChildTimer = "readyTimeout" | "stopTimeout" | "restartDue";
 
 /** The events that a child reports for logging. */

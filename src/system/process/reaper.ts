@@ -14,7 +14,6 @@ import { assert } from "../../primitives/assert.ts";
 import { randomId } from "../system.ts";
 import { hostPath } from "./host-path.ts";
 
-/** The dependencies of `Reaper`. */
 export interface ReaperDeps {
   readonly clock: Clock;
   readonly random: Random;

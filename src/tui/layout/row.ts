@@ -96,7 +96,6 @@ export function heading(title: string, width: number, caption: Span | string = "
   ]);
 }
 
-/** One tab in a `tabsRow`. */
 export interface TabLabel {
   readonly text: string;
   /** The tone when inactive. */

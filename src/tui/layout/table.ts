@@ -4,7 +4,6 @@ import { displayWidth } from "../../text/width.ts";
 import { abbreviate } from "./abbreviate.ts";
 import { cell, listRow, type Row, row, type Span } from "./row.ts";
 
-/** One column of a `table`. */
 export interface Column<Item> {
   readonly title: string;
   readonly value: (item: Item) => Span;
