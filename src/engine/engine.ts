@@ -44,7 +44,6 @@ import { HealthSchedule } from "./maintenance/health-schedule.ts";
 import { MisfireLog } from "./maintenance/misfire-log.ts";
 import { QueueRegistry } from "./queue-registry.ts";
 import { OrphanDeadlines } from "./scheduling/orphan-deadlines.ts";
-import { type ConfirmStart, maxUnloggedDelayMs } from "./scheduling/rate-window.ts";
 import type { Recurrences } from "./scheduling/recurrences.ts";
 import { Scheduler } from "./scheduling/scheduler.ts";
 import { WorkerSignals } from "./scheduling/task-router.ts";
@@ -424,9 +423,6 @@ export class Engine implements LogWriterListener {
       this.scheduler.timeline.onRunChanged(run);
       if (run.state === "running" && run.worker === 0 && !outlivesRuntime(state, run)) this.#recordLost(run);
       else this.#stop(run);
-
-      const confirm = run.worker === 0 ? undefined : this.scheduler.slots.inheritUnconfirmed(run);
-      if (confirm !== undefined) this.#startRateLimited(run, confirm);
     }
 
     this.scheduler.onQueuesChanged();
@@ -616,9 +612,7 @@ export class Engine implements LogWriterListener {
         this.apps.reconcile(run);
       }
 
-      const confirm = this.scheduler.slots.takeUnconfirmed(run);
-      if (confirm !== undefined) this.#startRateLimited(run, confirm);
-      else if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
+      if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
     }
   }
 
@@ -646,48 +640,6 @@ export class Engine implements LogWriterListener {
       attempt: outcome.attempt,
     };
     this.logger.debug({ ...fields, reason, isRepeated: retryAtMs !== 0 }, "Attempt interrupted");
-  }
-
-  /**
-   * Starts a rate-limited run, and calls `confirm` with the time it actually started. A late start is logged for the
-   * next leader.
-   */
-  #startRateLimited(run: Run, confirm: ConfirmStart): void {
-    const slot = this.scheduler.slots.of(run);
-    const group = slot?.group;
-    const claimedAtMs = run.startedAtMs;
-    const claimed = group && this.scheduler.slots.ratesOfClaim(group, claimedAtMs);
-
-    const onStarted = (): void => {
-      confirm(this.clock.monotonicMs());
-      const isLate = this.clock.nowMs() - claimedAtMs > maxUnloggedDelayMs;
-      if (!isLate || group === undefined || !this.isInService) return;
-
-      const { key, rate, groupRate } = group.queue.config;
-      if (rate && claimed?.rate) this.logWriter.propose([Kind.RATE_START_DELAYED, key, rate.withinMs, claimedAtMs]);
-      if (groupRate && claimed?.groupRate)
-        this.logWriter.propose([Kind.RATE_START_DELAYED, key, groupRate.withinMs, claimedAtMs, group.key]);
-    };
-
-    if (slot?.isPrefetched === true) {
-      slot.onUnbuffered = (hasStarted) => {
-        if (hasStarted) onStarted();
-        else confirm(undefined);
-        this.wakeSoon();
-      };
-      return;
-    }
-
-    if (this.apps.has(run)) {
-      this.apps.whenStarted(run, () => {
-        onStarted();
-        this.wakeSoon();
-      });
-      return;
-    }
-
-    onStarted();
-    if (run.state === "running" && run.worker === 0) this.dispatcher.reconcile(run);
   }
 
   /** Sets a listener that's called after each batch of entries. */

@@ -38,31 +38,6 @@ test("a rate limit survives a crash and restart", async () => {
   await kron.shutdown();
 });
 
-for (const role of ["leader", "attached"] as const) {
-  test(`a rate limit counts from the handler call, even if the ${role} process is blocked just before it`, async () => {
-    const dataDir = freshDirectory();
-    const instances = { leader: createKron({ dataDir }), attached: createKron({ dataDir }) };
-    const calledMs: number[] = [];
-    instances[role].task("call", { rate: "2/300ms" }, () => void calledMs.push(performance.now()));
-    await instances.leader.start();
-    await instances.attached.start({ attach: true });
-    const block = (): void => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
-    instances.leader.on("run", ({ type, timerId }) => {
-      if (type !== "RUN_STARTED" || timerId !== "job0") return;
-      // A microtask blocks after the leader has sent the attempt, but before the attached app reads it.
-      if (role === "leader") block();
-      else queueMicrotask(block);
-    });
-    await instances.leader.enqueueMany([0, 1, 2, 3].map((n) => ({ task: "call", id: `job${n}` })));
-    await until(() => calledMs.length === 4, "all jobs have run");
-    const [first = 0, , third = 0] = calledMs;
-    // A busy machine only widens the gap, unless it stalls between counting an attempt and calling its handler.
-    ok(third - first > 200, `${third - first} ms between the first call and the third`);
-    await instances.attached.shutdown();
-    await instances.leader.shutdown();
-  });
-}
-
 test("concurrency limits apply per process, and rate limits across processes", async () => {
   const dataDir = freshDirectory();
   const [leader, attached] = [createKron({ dataDir }), createKron({ dataDir })];

@@ -258,9 +258,6 @@ export class RandomRecords {
         return [kind, `q${draw.below(2)}`, draw.below(2) * this.atMs];
       case Kind.QUEUE_UPDATED:
         return [kind, `q${draw.below(2)}`, draw.of(["", "ada"]) ?? "", draw.below(3) - 1, 0, -1, -1, -1];
-      case Kind.RATE_START_DELAYED:
-        if (draw.below(2) === 0) return [kind, `q${draw.below(2)}`, 1 + draw.below(100_000), this.atMs, "g0"];
-        return [kind, `q${draw.below(2)}`, 1 + draw.below(1_000), draw.below(1_000)];
       case Kind.CALL_RECORDED:
         return [
           kind,

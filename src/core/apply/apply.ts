@@ -317,12 +317,6 @@ function changeState(state: State, atMs: number, record: LogRecord, applied: App
     case Kind.QUEUE_RESUMED:
     case Kind.QUEUE_UPDATED:
       return applyQueue(state, atMs, record);
-    case Kind.RATE_START_DELAYED: {
-      const [, queueKey, rateWindowMs, claimedAtMs, groupKey] = record;
-      if (groupKey === undefined) state.queueStarts.move(queueKey, claimedAtMs, atMs, rateWindowMs);
-      else state.queues.groupStarts.move(queueKey, groupKey, claimedAtMs, atMs, rateWindowMs);
-      return accepted;
-    }
     case Kind.RULES_DECLARED:
       applyRules({ state, atMs, applied }, record);
       return accepted;

@@ -260,7 +260,6 @@ const format2Specs: { readonly [Name in KindName]: FieldSpecs<RecordOf<Name>> } 
   NODE_RECOVERED: ["node: text"],
   NODE_REMOVED: ["node: text"],
   RUN_CURSOR_SAVED: ["run: count", "token: count", "cursor: bytes", "sequence?: count"],
-  RATE_START_DELAYED: ["queueKey: text", "rateWindowMs: count", "claimedAtMs: time", "groupKey?: text"],
   CLOCK_CORRECTED: ["sinceMs: time", "fromMs: time", "toMs: time"],
   TIMER_BLOCKED: ["id: text", "acceptsFailures: flag", "dependencies: texts"],
   RUN_DEPENDENCY_FAILED: ["timer: count"],

@@ -93,7 +93,6 @@ export const Kind = {
   QUEUE_PAUSED: 61,
   QUEUE_RESUMED: 62,
   QUEUE_UPDATED: 63,
-  RATE_START_DELAYED: 64,
   RULES_DECLARED: 70,
   DEADLINES_PASSED: 71,
   ISSUE_OPENED: 72,
@@ -604,17 +603,6 @@ export type QueueUpdated = readonly [
   by: string,
   ...limits: QueueLimits,
 ];
-/**
- * An attempt that was claimed at `claimedAtMs` has only just started, so it counts from now: toward `groupKey`'s rate,
- * or else its queue's.
- */
-export type RateStartDelayed = readonly [
-  kind: typeof Kind.RATE_START_DELAYED,
-  queueKey: string,
-  rateWindowMs: number,
-  claimedAtMs: number,
-  groupKey?: string,
-];
 /** Replaces the notification rules declared by `source`. */
 export type RulesDeclared = readonly [kind: typeof Kind.RULES_DECLARED, source: string, rules: readonly NotifyRule[]];
 /**
@@ -722,7 +710,6 @@ export type LogRecord =
   | QueuePaused
   | QueueResumed
   | QueueUpdated
-  | RateStartDelayed
   | RulesDeclared
   | TokenCreated
   | TokenRevoked

@@ -73,30 +73,6 @@ export class GroupStarts {
     this.#nextExpiryMs = Math.min(this.#nextExpiryMs, (timesMs[first] as number) + withinMs);
   }
 
-  /** Like `add`, but replaces the group's start at `fromMs`, unless that has expired. */
-  move(queueKey: string, groupKey: string, fromMs: number, toMs: number, withinMs: number): void {
-    const starts = this.#byQueue.get(queueKey);
-    const at = this.#lastIndexOf(queueKey, groupKey, fromMs);
-    if (starts !== undefined && at !== -1) {
-      starts.timesMs.splice(at, 1);
-      starts.groupKeys.splice(at, 1);
-    }
-
-    this.add(queueKey, groupKey, toMs, withinMs);
-  }
-
-  /** Whether a group has a start at exactly `atMs`. */
-  includes(queueKey: string, groupKey: string, atMs: number): boolean {
-    return this.#lastIndexOf(queueKey, groupKey, atMs) !== -1;
-  }
-
-  #lastIndexOf(queueKey: string, groupKey: string, atMs: number): number {
-    const { timesMs = [], groupKeys = [], first = 0 } = this.#byQueue.get(queueKey) ?? {};
-    for (let at = timesMs.length - 1; at >= first && (timesMs[at] as number) >= atMs; at--)
-      if (timesMs[at] === atMs && groupKeys[at] === groupKey) return at;
-    return -1;
-  }
-
   /** Drops the starts that have left their window. */
   expire(nowMs: number): void {
     if (nowMs < this.#nextExpiryMs) return;

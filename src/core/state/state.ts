@@ -454,15 +454,6 @@ export class QueueStarts {
     }
   }
 
-  /** Like `add`, but replaces the start at `fromMs`, unless that has expired. */
-  move(queueKey: string, fromMs: number, toMs: number, withinMs: number): void {
-    const timesMs = this.#byQueue.get(queueKey)?.timesMs ?? [];
-    const at = timesMs.lastIndexOf(fromMs);
-    if (at !== -1) timesMs.splice(at, 1);
-
-    this.add(queueKey, toMs, withinMs);
-  }
-
   /**
    * Makes the starts of each pair's first queue count toward the second too, except for those that an earlier copy
    * already gave it.

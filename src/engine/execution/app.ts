@@ -89,8 +89,6 @@ export class App {
   /** Whether the next check includes this app. We don't wake an idle local process with pings. */
   isWatched = false;
   isRegistering = false;
-  /** The callers of `whenStarted` that are waiting for it to reconnect or be lost. */
-  readonly startListeners: (() => void)[] = [];
 
   constructor(id: string) {
     this.id = id;

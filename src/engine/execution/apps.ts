@@ -326,7 +326,6 @@ export class Apps implements AppRoster {
 
     this.#deps.onTasksChanged();
     if (this.#isLeading) this.#reconcileAttempts(app, session, new Set(tokens));
-    for (const listener of app.startListeners.splice(0)) listener();
 
     link.onMessages((messages) => {
       if (app.session !== session) return;
@@ -583,15 +582,6 @@ export class Apps implements AppRoster {
     this.#checkIdle();
   }
 
-  /** Calls `listener` once the app has started the run's attempt, has reconnected, or is lost. */
-  whenStarted(run: Run, listener: () => void): void {
-    const app = this.#leases.get(run.id)?.holder;
-    if (app === undefined) listener();
-    else if (app.session === undefined) app.startListeners.push(listener);
-    // A disconnect also ends the ping, but the app may still have the attempt in its socket buffer.
-    else ping(app.session, () => (app.session === undefined ? app.startListeners.push(listener) : listener()));
-  }
-
   /** Aborts a run's attempt. */
   abort(run: Run, reason: AbortReason): void {
     const lease = this.#leases.get(run.id);
@@ -638,7 +628,6 @@ export class Apps implements AppRoster {
       }
     }
 
-    for (const listener of app.startListeners.splice(0)) listener();
     app.busyCount = 0;
     this.#byId.delete(app.id);
     this.#byWorker.delete(app.worker);

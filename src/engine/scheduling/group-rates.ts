@@ -8,7 +8,7 @@ import type { GroupStarts } from "../../core/state/group-starts.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { Heap } from "../../primitives/heap.ts";
-import { type ConfirmStart, RateWindow } from "./rate-window.ts";
+import { RateWindow } from "./rate-window.ts";
 
 /** Expired windows are dropped together at multiples of this, rather than each causing a wake-up. */
 const sweepIntervalMs = 1_000;
@@ -26,7 +26,7 @@ interface RatedQueue {
   copyCount: number;
 }
 
-class GroupWindow extends RateWindow {
+export class GroupWindow extends RateWindow {
   readonly queue: RatedQueue;
   readonly groupKey: string;
   isClosed = false;
@@ -74,27 +74,22 @@ export class GroupRates {
     return groupRate !== undefined && this.#queueOf(key, groupRate).windows.get(groupKey)?.isClosed === true;
   }
 
-  /** Like `RateWindow.reserve`. Returns undefined if the queue has no `groupRate`. */
-  reserve(
-    { key, groupRate }: Pick<Queue, "key" | "groupRate">,
-    groupKey: string,
-    loggedAtMs?: number,
-  ): ConfirmStart | undefined {
+  /** Like `RateWindow.reserve`. Returns the window to settle, or undefined if the queue has no `groupRate`. */
+  reserve({ key, groupRate }: Pick<Queue, "key" | "groupRate">, groupKey: string): GroupWindow | undefined {
     if (groupRate === undefined) return undefined;
 
-    const queue = this.#queueOf(key, groupRate);
-    const window = this.#windowOf(queue, groupKey);
+    const window = this.#windowOf(this.#queueOf(key, groupRate), groupKey);
     const nowMs = this.#clock.monotonicMs();
-    const confirm = window.reserve(groupRate, nowMs, loggedAtMs);
+    window.reserve(groupRate, nowMs);
     this.#check(window, nowMs);
+    return window;
+  }
 
-    return (atMs) => {
-      // The window has been dropped if the start stayed unconfirmed for long enough.
-      if (window.position === -1) return this.reserve({ key, groupRate: queue.rate }, groupKey)?.(atMs);
-
-      confirm(atMs);
-      this.#check(window, atMs ?? this.#clock.monotonicMs());
-    };
+  /** Like `RateWindow.settle`. */
+  settle(window: GroupWindow, isLogged: boolean): void {
+    const nowMs = this.#clock.monotonicMs();
+    window.settle(isLogged, nowMs);
+    this.#check(window, nowMs);
   }
 
   /** Reopens and drops the windows whose time has come. */
@@ -118,7 +113,7 @@ export class GroupRates {
     if (expiresAtMs <= nowMs) {
       windows.delete(window.groupKey);
       this.#checks.delete(window);
-    } else if (window.isClosed || window.position === -1 || window.checkAtMs <= nowMs) {
+    } else {
       window.checkAtMs = window.isClosed ? opensAtMs : Math.ceil(expiresAtMs / sweepIntervalMs) * sweepIntervalMs;
       this.#checks.set(window);
     }
@@ -156,7 +151,7 @@ export class GroupRates {
       startsByGroup.get(groupKey)?.push(nowMs - Math.max(0, wallMs - atMs));
     }
 
-    for (const [groupKey, startsMs] of startsByGroup) this.#windowOf(queue, groupKey).reload(startsMs, nowMs);
+    for (const [groupKey, startsMs] of startsByGroup) this.#windowOf(queue, groupKey).reload(startsMs);
     queue.copyCount = this.#logged.copyCount;
   }
 }

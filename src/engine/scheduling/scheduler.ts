@@ -132,7 +132,7 @@ export class Scheduler implements SchedulerParts {
    */
   #canStart(): boolean {
     const { logWriter, isClockInSync, isHistoryBehind } = this.#deps;
-    return this.#isOpen && logWriter.isWritable && isClockInSync() && !isHistoryBehind() && !this.slots.hasStalledStart;
+    return this.#isOpen && logWriter.isWritable && isClockInSync() && !isHistoryBehind();
   }
 
   // Reacting to changes
@@ -178,9 +178,7 @@ export class Scheduler implements SchedulerParts {
         break;
       }
       case Kind.RUN_RELEASED:
-        if (outcome?.kind !== "run") break;
-        this.slots.of(outcome)?.notifyUnbuffered(false);
-        this.timeline.onRunReleased(outcome);
+        if (outcome?.kind === "run") this.timeline.onRunReleased(outcome);
         break;
       case Kind.WORKER_REGISTERED:
       case Kind.WORKER_LOST:

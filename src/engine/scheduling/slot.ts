@@ -1,8 +1,9 @@
 /** An attempt's slot, and the pools that it counts in. `slots.ts` explains the limits. */
 
 import type { Run } from "../../core/model/run.ts";
+import type { GroupWindow } from "./group-rates.ts";
 import type { GroupState } from "./lanes.ts";
-import type { ConfirmStart } from "./rate-window.ts";
+import type { RateWindow } from "./rate-window.ts";
 import type { LaneAddress } from "./task-router.ts";
 
 /** The most jobs that a pool holds on top of its slots. */
@@ -78,10 +79,9 @@ export class Slot {
   /** For a prefetched job: its priority, and whether it must go back to its lane instead of executing. */
   priority = 0;
   isRecalled = false;
-  /** Set if the start counts toward a rate, and its time isn't known yet. */
-  confirmStart: ConfirmStart | undefined;
-  /** Called once when a prefetched job leaves its buffer, with whether it may have started. */
-  onUnbuffered: ((hasStarted: boolean) => void) | undefined;
+  /** The rate windows in which the start holds a place while it's proposed. */
+  queueWindow: RateWindow | undefined;
+  groupWindow: GroupWindow | undefined;
 
   constructor(address: LaneAddress, timerIndex: number, worker: number, payloadBytes = 0) {
     this.payloadBytes = payloadBytes;
@@ -110,13 +110,6 @@ export class Slot {
     this.count(-1);
     this.isPrefetched = isPrefetched;
     this.count(1);
-    if (!isPrefetched) this.notifyUnbuffered(true);
-  }
-
-  notifyUnbuffered(hasStarted: boolean): void {
-    const listener = this.onUnbuffered;
-    this.onUnbuffered = undefined;
-    listener?.(hasStarted);
   }
 
   markRecalled(): void {

@@ -12,7 +12,6 @@
 
 import type { LogRecord } from "../../core/model/record.ts";
 import type { Run } from "../../core/model/run.ts";
-import type { Queue } from "../../core/policy/queue.ts";
 import { wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";
@@ -22,7 +21,7 @@ import type { AppRoster } from "../execution/app.ts";
 import { CrashSuspects } from "./crash-suspects.ts";
 import type { GroupRates } from "./group-rates.ts";
 import { type GroupState, isGroupFull, type Lane, type Lanes, type QueueState } from "./lanes.ts";
-import { type ConfirmStart, maxUnloggedDelayMs, RateWindow, unconfirmedMs } from "./rate-window.ts";
+import { RateWindow } from "./rate-window.ts";
 import { noTimerIndex, Pool, type Pools, Slot } from "./slot.ts";
 import { isTaskRoute, type LaneAddress, slotlessRoute, type TaskRouter } from "./task-router.ts";
 
@@ -31,8 +30,6 @@ import { isTaskRoute, type LaneAddress, slotlessRoute, type TaskRouter } from ".
  * shared pool.
  */
 export type Gate = "globalConcurrency" | "rate" | "payloads" | "concurrency" | "slots";
-
-type Rates = Pick<Queue, "key" | "rate" | "groupRate">;
 
 export interface SlotsDeps {
   readonly state: State;
@@ -58,15 +55,11 @@ export class Slots {
   readonly #lanes: Lanes;
   /** Keyed by the record that starts the attempt. */
   readonly #proposed = new ChurnMap<LogRecord, Slot>();
-  /** The proposed starts that count toward a rate, and the monotonic time of each, oldest first. */
-  readonly #ratedProposals = new ChurnMap<Slot, number>();
   readonly #byRunId = new ChurnMap<number, Slot>();
   readonly #awaiting = new ChurnSet<Slot>();
   readonly #proposedByTimer = wordColumn();
   #localProposedCount = 0;
   #isStale = false;
-  /** Whether any start has counted toward a rate. */
-  #hasRates = false;
   /** By queue, then by worker number. */
   #pools = new Map<QueueState, Map<number, Pools>>();
   readonly #sharedByApp = new Map<number, Pool>();
@@ -155,39 +148,19 @@ export class Slots {
   /** Takes a slot for a start that's being proposed, until `settle`. */
   reserve(record: LogRecord, address: LaneAddress, timerIndex: number, worker: number, payloadBytes: number): Slot {
     const slot = new Slot(address, timerIndex, worker, payloadBytes);
-    slot.confirmStart = this.#reserveRates(this.#place(slot, { isNew: true }));
-    if (slot.confirmStart !== undefined) this.#ratedProposals.set(slot, this.#deps.clock.monotonicMs());
+    this.#reserveRates(slot, this.#place(slot, { isNew: true }));
 
     this.#proposed.set(record, slot);
     this.#countProposed(slot, 1);
     return slot;
   }
 
-  /**
-   * Whether a start has been waiting for the log for so long that its rate assumes it has happened. Any start that's
-   * proposed now could execute along with it.
-   */
-  get hasStalledStart(): boolean {
-    const oldestMs = this.#ratedProposals.size === 0 ? undefined : this.#ratedProposals.firstValue();
-    return oldestMs !== undefined && this.#deps.clock.monotonicMs() - oldestMs >= unconfirmedMs;
-  }
-
-  /**
-   * Counts a start toward its queue's rate and its group's, as in `RateWindow.reserve`. Returns undefined if there's
-   * neither.
-   */
-  #reserveRates(
-    { queue, key }: GroupState,
-    config: Rates = queue.config,
-    loggedAtMs?: number,
-  ): ConfirmStart | undefined {
-    const { clock, groupRates } = this.#deps;
-    const inQueue = config.rate && this.#rateWindowOf(config.key).reserve(config.rate, clock.monotonicMs(), loggedAtMs);
-    const inGroup = groupRates.reserve(config, key, loggedAtMs);
-    if (inQueue === undefined && inGroup === undefined) return undefined;
-
-    this.#hasRates = true;
-    return inQueue && inGroup ? confirmBoth(inQueue, inGroup) : (inQueue ?? inGroup);
+  #reserveRates(slot: Slot, { queue: { config }, key }: GroupState): void {
+    if (config.rate !== undefined) {
+      slot.queueWindow = this.#rateWindowOf(config.key);
+      slot.queueWindow.reserve(config.rate, this.#deps.clock.monotonicMs());
+    }
+    slot.groupWindow = this.#deps.groupRates.reserve(config, key);
   }
 
   /**
@@ -200,7 +173,7 @@ export class Slots {
 
     this.#proposed.delete(record);
     this.#countProposed(slot, -1);
-    if (slot.confirmStart !== undefined) this.#settleRated(slot);
+    this.#settleRates(slot, run?.state === "running");
 
     if (run?.state === "running") {
       this.free(this.of(run));
@@ -208,67 +181,19 @@ export class Slots {
       this.#byRunId.set(run.id, slot);
     } else {
       this.free(slot);
-      slot.confirmStart?.(undefined);
     }
     return slot;
   }
 
-  /** Renews the reservation after a slow write, so that the process still gets `unconfirmedMs` to start the attempt. */
-  #settleRated(slot: Slot): void {
-    const waitedMs = this.#deps.clock.monotonicMs() - (this.#ratedProposals.get(slot) as number);
-    this.#ratedProposals.delete(slot);
-    if (waitedMs <= maxUnloggedDelayMs || slot.group === undefined) return;
-
-    const confirmPrevious = slot.confirmStart;
-    slot.confirmStart = this.#reserveRates(slot.group);
-    confirmPrevious?.(undefined);
-  }
-
-  /**
-   * For a run whose start has just committed and counts toward a rate, returns the function to call once it really
-   * starts.
-   */
-  takeUnconfirmed(run: Run): ConfirmStart | undefined {
-    const slot = this.#hasRates ? this.of(run) : undefined;
-    const confirm = slot?.confirmStart;
-    if (slot !== undefined) slot.confirmStart = undefined;
-    return confirm;
-  }
-
-  /**
-   * Like `takeUnconfirmed`, for an attempt that the previous leader sent to an app so recently that it may not have
-   * started yet.
-   */
-  inheritUnconfirmed(run: Run): ConfirmStart | undefined {
-    const { clock, apps } = this.#deps;
-    const group = this.of(run)?.group;
-    const ageMs = Math.max(0, clock.nowMs() - run.startedAtMs);
-    if (group === undefined || ageMs >= unconfirmedMs || apps.executorOf(run) === undefined) return undefined;
-
-    return this.#reserveRates(group, this.ratesOfClaim(group, run.startedAtMs), clock.monotonicMs() - ageMs);
-  }
-
-  /**
-   * Returns the rates in which a claim has yet to be replaced by its real start. If it's missing from the log before it
-   * could have expired, it predates that rate or has been replaced already.
-   */
-  ratesOfClaim(group: GroupState, claimedAtMs: number): Rates {
-    const { clock, state } = this.#deps;
-    const { key, rate, groupRate } = group.queue.config;
-    const ageMs = clock.nowMs() - claimedAtMs;
-
-    const isInQueue = rate && (ageMs >= rate.withinMs || state.queueStarts.of(key).lastIndexOf(claimedAtMs) >= 0);
-    const isInGroup =
-      groupRate && (ageMs >= groupRate.withinMs || state.queues.groupStarts.includes(key, group.key, claimedAtMs));
-    return { key, rate: isInQueue ? rate : undefined, groupRate: isInGroup ? groupRate : undefined };
+  #settleRates({ queueWindow, groupWindow }: Slot, isLogged: boolean): void {
+    queueWindow?.settle(isLogged, this.#deps.clock.monotonicMs());
+    if (groupWindow !== undefined) this.#deps.groupRates.settle(groupWindow, isLogged);
   }
 
   /** Call for every run that changes, and for every run at startup. */
   reconcile(run: Run): void {
     let slot = this.of(run);
     if (run.state !== "running") {
-      // An app may have started a job without telling us.
-      slot?.notifyUnbuffered(slot.worker !== 0);
       this.free(slot);
       if (slot !== undefined) this.#byRunId.delete(run.id);
       if (slot?.awaitedId !== undefined) this.#awaiting.delete(slot);
@@ -411,11 +336,11 @@ export class Slots {
 
   /** Picks up the starts that tasks have brought along from other queues. */
   #reloadRateWindows(): void {
-    const { state, clock } = this.#deps;
+    const { state } = this.#deps;
     if (this.#copyCount === state.queueStarts.copyCount) return;
 
     this.#copyCount = state.queueStarts.copyCount;
-    for (const [key, window] of this.#rateWindows) window.reload(this.#loggedStartsOf(key), clock.monotonicMs());
+    for (const [key, window] of this.#rateWindows) window.reload(this.#loggedStartsOf(key));
   }
 
   /** Returns monotonic times. */
@@ -423,11 +348,4 @@ export class Slots {
     const { state, clock } = this.#deps;
     return state.queueStarts.of(key).map((atMs) => clock.monotonicMs() - Math.max(0, clock.nowMs() - atMs));
   }
-}
-
-function confirmBoth(first: ConfirmStart, second: ConfirmStart): ConfirmStart {
-  return (atMs) => {
-    first(atMs);
-    second(atMs);
-  };
 }

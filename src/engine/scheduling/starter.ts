@@ -36,11 +36,6 @@ export const maxStepsPerPump = 500;
 const bytesPerStep = 8 * 1024;
 /** The approximate size of a `TIMER_OPTIONS_INHERITED` record. */
 const updateBytes = 256;
-/**
- * After a restart, a prefetched job counts toward its `groupRate` even if it never ran, which would be costly with a
- * longer window.
- */
-const maxPrefetchWindowMs = 60_000;
 
 /** Starts the work in the lanes, for one leader's term. */
 export class Starter {
@@ -296,8 +291,8 @@ export class Starter {
   }
 
   #canPrefetchFirst(lane: Lane): boolean {
-    const { rate, groupRate } = lane.groupState.queue.config;
-    if (rate !== undefined || (groupRate?.withinMs ?? 0) > maxPrefetchWindowMs) return false;
+    // A rate counts logged starts, which must not get ahead of the real ones.
+    if (isRateLimited(lane.groupState.queue.config)) return false;
 
     const { run } = this.#parts.lanes.peek(lane);
     if (this.#deps.rejections.of(run) !== undefined || this.#parts.slots.suspects.has(run)) return false;

@@ -157,19 +157,6 @@ test("a task's concurrency limit in an app includes overdue handlers", async () 
   equal([startTimes, rig.engine.apps.abandonedCount], [[0, 30], 0]);
 });
 
-test("a task's rate limit counts from when the app actually starts the attempt", async () => {
-  const rig = new EngineRig();
-  const app = await RigApp.start(rig);
-  const work = new Work(rig, 0);
-  app.task("mail", work.run, { rate: "1/10s" });
-  app.halt("cpu-bound");
-  for (const id of ["a", "b"]) await rig.add(id, { task: "mail", after: 0 });
-  await rig.clock.advance("4s");
-  await app.wake();
-  await rig.clock.advance("1m");
-  equal(work.startedAt, [4, 14]);
-});
-
 for (const limit of ["rate", "groupRate"]) {
   test(`${limit} holds when a start takes a long time to commit`, async () => {
     const rig = new EngineRig();
@@ -644,26 +631,5 @@ test("a busy app aborts an assigned attempt as soon as it hears of the cancellat
     is(work.contexts[0]?.signal.aborted, true);
   }
 });
-
-for (const when of ["before", "after"]) {
-  test(`a rate limit counts a late start that happens ${when} a change of leader`, async () => {
-    const rig = new EngineRig();
-    const app = await RigApp.start(rig);
-    const work = new Work(rig, 0);
-    app.task("mail", work.run, { rate: "1/10s" });
-    app.halt("cpu-bound");
-    for (const id of ["a", "b"]) await rig.add(id, { task: "mail", after: 0 });
-    await rig.clock.advance("4s");
-
-    if (when === "before") await app.wake();
-    rig.restart();
-    app.cut();
-    await app.wake();
-    await app.connect();
-    await rig.clock.advance("1m");
-
-    equal(work.startedAt, [4, 14]);
-  });
-}
 
 test.run();

@@ -4,6 +4,7 @@
  */
 
 import { equal, is, ok } from "uvu/assert";
+import type { Rate } from "../../../src/core/policy/queue.ts";
 import { GroupStarts } from "../../../src/core/state/group-starts.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { BackPressure } from "../../../src/engine/commands/back-pressure.ts";
@@ -36,6 +37,12 @@ function createCrawler() {
 /** Returns a job for each letter, in the group of that name. */
 function jobsIn(groups: string) {
   return Array.from(groups, (group) => ({ task: "fetch", group }));
+}
+
+function logStart(rates: GroupRates, groupRate: Rate, groupKey: string): void {
+  const window = rates.reserve({ key: "crawl", groupRate }, groupKey);
+  ok(window);
+  rates.settle(window, true);
 }
 
 test("each group has a sliding window of its own, even while it has no jobs", async () => {
@@ -172,7 +179,7 @@ test("nothing is kept for a group once its window has passed", () => {
   const [clock, logged] = [new VirtualClock(), new GroupStarts()];
   const rates = new GroupRates(logged, clock, noop);
   logged.add("crawl", "a", clock.nowMs(), 1_000);
-  rates.reserve({ key: "crawl", groupRate: { count: 2, withinMs: 1_000 } }, "b")?.(clock.monotonicMs());
+  logStart(rates, { count: 2, withinMs: 1_000 }, "b");
   ok(Number.isFinite(rates.nextCheckMs));
 
   logged.expire(clock.nowMs() + 1_000);
@@ -213,7 +220,7 @@ test("recent starts count toward the backlog until they expire, even if the log 
 
   const groupRate = { count: 2, withinMs: 60_000 };
   const start = (): void => {
-    rates.reserve({ key: "crawl", groupRate }, "a")?.(clock.monotonicMs());
+    logStart(rates, groupRate, "a");
     state.queues.groupStarts.add("crawl", "a", clock.nowMs(), groupRate.withinMs);
   };
 

@@ -122,40 +122,6 @@ for (const limit of ["rate", "groupRate"]) {
   }
 }
 
-test("a late start isn't logged against a rate that was set after its claim", async () => {
-  const rig = new EngineRig();
-  const app = await RigApp.start(rig);
-  const work = new Work(rig, 1);
-  app.task("mail", work.run, { groupRate: "9/1h" });
-  app.halt("sleeping");
-  await enqueue(rig, "mail", 1);
-
-  app.task("mail", work.run, { groupRate: "9/1h", rate: "1/1h" });
-  await rig.clock.advance("1s");
-  await app.wake();
-  await rig.clock.advance("1s");
-  assert.equal([work.contexts.length, [...rig.engine.state.queueStarts.entries()]], [1, []]);
-});
-
-test("a disconnect doesn't count as the start of a job that its app has yet to read", async () => {
-  const rig = new EngineRig();
-  const app = await RigApp.start(rig);
-  const work = new Work(rig, 60_000);
-  app.task("mail", work.run, { rate: "1/10s" });
-  app.halt("sleeping");
-  await enqueue(rig, "mail", 2);
-  await rig.clock.advance(100);
-  app.cut();
-  await rig.clock.advance(100);
-
-  rig.restart();
-  await rig.clock.advance(800);
-  await app.wake();
-  await app.connect();
-  await rig.clock.advance("30s");
-  assert.equal(work.startedAt, [1, 11]);
-});
-
 test("wall clock steps neither shorten nor extend a rate window", async () => {
   const rig = new EngineRig();
   const work = new Work(rig, 100);

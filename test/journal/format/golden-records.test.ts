@@ -302,7 +302,7 @@ const entries: Entry[] = [
   [5_002, [Kind.TIMER_CREATED, "scheduled job", scheduledJob, 9_000, 9_000, null]],
   [5_002, [Kind.CALL_RECORDED, "client", 1, 1, 1, 0, "null"], [Kind.QUEUE_PAUSED, "media", 0, "", ""]],
   [5_002, [Kind.CALL_RECORDED, "client", 2, 2, 1, 1, "true"], [Kind.QUEUE_RESUMED, "media", 0]],
-  [5_003, [Kind.RUNTIME_STARTED, "everysec", 0, "", 1], [Kind.RATE_START_DELAYED, "send-mail", 60_000, 2_021]],
+  [5_003, [Kind.RUNTIME_STARTED, "everysec", 0, "", 1], [Kind.QUEUE_PAUSED, "send-mail", 5_004, "", ""]],
   // This job's due time may have been used, so its key comes from its record.
   [5_004, [Kind.TIMER_CREATED, "job", oneShot, 4_200, 4_200, null]],
   [8_000, [Kind.CLOCK_CORRECTED, 0, 6_000, 8_000]],
@@ -352,7 +352,7 @@ const entries: Entry[] = [
   ],
   [
     9_990,
-    [Kind.RATE_START_DELAYED, "crawl", 60_000, 9_900, "a.test"],
+    [Kind.QUEUE_PAUSED, "crawl", 10_000, "", "", "c.test"],
     [Kind.QUEUE_PAUSED, "crawl", 70_000, "429", "", "a.test"],
     [Kind.QUEUE_PAUSED, "crawl", 0, "", "ada", "b.test"],
     [Kind.QUEUE_RESUMED, "crawl", 0, "b.test"],
