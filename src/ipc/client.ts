@@ -40,11 +40,6 @@ export interface CallOptions {
 export interface StreamOptions {
   /** The maximum number of unread items. Default: 256. */
   readonly window?: number;
-  /**
-   * Picks out the items that the server wants to hear back about. Once the consumer is done with one, and asks for the
-   * next, credit is granted right away. See `IpcStream.unacknowledgedCount`.
-   */
-  readonly needsAck?: (item: unknown) => boolean;
   readonly signal?: AbortSignal;
 }
 
@@ -128,10 +123,10 @@ export class IpcClient {
    * the request.
    */
   stream(method: string, params: unknown = null, options: StreamOptions = {}): AsyncIterableIterator<unknown> {
-    const { window = defaultWindow, needsAck, signal } = options;
+    const { window = defaultWindow, signal } = options;
     const { requests } = this.#session;
     let removeAbortListener: () => void = () => undefined;
-    const stream = new ClientStream(requests, { method, params, window, needsAck }, () => removeAbortListener());
+    const stream = new ClientStream(requests, { method, params, window }, () => removeAbortListener());
 
     if (signal !== undefined) {
       const cancel = (): void => stream.cancel(cancellationError(signal));
@@ -306,7 +301,6 @@ interface StreamRequest {
   readonly method: string;
   readonly params: unknown;
   readonly window: number;
-  readonly needsAck?: StreamOptions["needsAck"];
 }
 
 interface Reader {
@@ -326,7 +320,6 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   deadlineAtMs = Number.POSITIVE_INFINITY;
   seq = 0;
   readonly #source: StreamSource;
-  readonly #needsAck: StreamOptions["needsAck"];
   readonly #onDone: () => void;
   #items: unknown[] = [];
   #from = 0;
@@ -334,12 +327,10 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   #credit: number;
   /** Items consumed since credit was last granted. */
   #consumed = 0;
-  #isAckDue = false;
   #end: "open" | "ended" | { readonly error: KronError } = "open";
 
-  constructor(source: StreamSource, { method, params, window, needsAck }: StreamRequest, onDone: () => void) {
+  constructor(source: StreamSource, { method, params, window }: StreamRequest, onDone: () => void) {
     this.#source = source;
-    this.#needsAck = needsAck;
     this.#onDone = onDone;
     this.method = method;
     this.params = params;
@@ -352,8 +343,6 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
   }
 
   next(): Promise<IteratorResult<unknown>> {
-    if (this.#isAckDue) this.#grantCredit();
-
     if (this.#from < this.#items.length) return Promise.resolve({ done: false, value: this.#take() });
     if (this.#end === "open") return new Promise((resolve, reject) => this.#readers.push({ resolve, reject }));
     if (this.#end === "ended") return Promise.resolve(done);
@@ -390,7 +379,7 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
       const reader = this.#readers.shift();
       if (reader === undefined) this.#items.push(item);
       else {
-        this.#countConsumed(item);
+        this.#countConsumed();
         reader.resolve({ done: false, value: item });
       }
     }
@@ -427,19 +416,17 @@ export class ClientStream implements AsyncIterableIterator<unknown>, StreamExcha
       this.#from = 0;
     }
 
-    this.#countConsumed(item);
+    this.#countConsumed();
     return item;
   }
 
   /** Grants credit half a window at a time, so that one frame covers many items. */
-  #countConsumed(item: unknown): void {
+  #countConsumed(): void {
     this.#consumed += 1;
-    if (this.#needsAck?.(item)) this.#isAckDue = true;
-    else if (this.#consumed * 2 >= this.window) this.#grantCredit();
+    if (this.#consumed * 2 >= this.window) this.#grantCredit();
   }
 
   #grantCredit(): void {
-    this.#isAckDue = false;
     if (this.#end !== "open") return;
 
     this.#source.grant(this.seq, this.#consumed);

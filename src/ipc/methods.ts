@@ -32,8 +32,6 @@ export interface IpcCall {
 export interface IpcStream {
   /** Aborted in the same cases as a call's signal, and also when the method ends the stream. */
   readonly signal: AbortSignal;
-  /** How many of the latest items the client hasn't granted credit for yet. It has read all the earlier ones. */
-  readonly unacknowledgedCount: number;
   /**
    * Sends an item. Returns false without sending if there is no credit, the connection is congested, or the stream has
    * ended. Throws `KRON_PAYLOAD_INVALID`.

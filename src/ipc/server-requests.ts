@@ -460,7 +460,6 @@ interface StreamCarrier {
 class ServerStream extends ServerCall implements IpcStream {
   readonly #carrier: StreamCarrier;
   readonly #seq: number;
-  readonly #window: number;
   readonly #maxWindow: number;
   #granted: number;
   #isClosed = false;
@@ -480,13 +479,8 @@ class ServerStream extends ServerCall implements IpcStream {
     super(peer, deadlineAtMs);
     this.#carrier = carrier;
     this.#seq = seq;
-    this.#window = window;
     this.#granted = window;
     this.#maxWindow = maxWindow;
-  }
-
-  get unacknowledgedCount(): number {
-    return this.#window - this.#granted;
   }
 
   get #hasCredit(): boolean {

@@ -228,13 +228,10 @@ export class PostgresJournal implements RuntimeJournal {
   #watchLoad(): void {
     if (this.#cancelQuietCheck !== undefined || this.#isDrained) return;
 
-    // If this process dies, a subscriber that's behind needs the entries that a snapshot would delete.
-    if (this.#snapshots?.hasLaggingSubscriber === false) this.#snapshots.sendPositions();
-
     const before = this.writtenBytes;
     const check = (): void => {
       this.#cancelQuietCheck = undefined;
-      const isBusy = this.writtenBytes - before >= busyBytes || this.#snapshots?.hasLaggingSubscriber === true;
+      const isBusy = this.writtenBytes - before >= busyBytes;
       this.#isQuiet = !isBusy && this.#excessBytes >= 0;
       this.#snapshots?.onApplied();
     };

@@ -149,15 +149,6 @@ export class StoreNode {
   }
 
   /**
-   * The log's location, for CLI commands. Undefined if the store was given as a pool, which only the application can
-   * use.
-   */
-  get logLocation(): { readonly url: string; readonly schema: string } | undefined {
-    const { connection, schema } = this.#settings;
-    return typeof connection === "string" ? { url: connection, schema } : undefined;
-  }
-
-  /**
    * Acquires the log if there's no leader, or if `dial` found that the leader has exited. Rejects like
    * `PostgresJournal.lock`, or with `KRON_DIR_UNUSABLE`.
    */

@@ -44,12 +44,10 @@ export interface CheckpointedJournal {
   isCompactionDue?(): boolean;
 }
 
-/** An event subscriber in another process, which replays the journal from its last position if it has to reconnect. */
+/** An event subscriber such as `kron events -f`, which replays the journal from its last position after a reconnect. */
 export interface ResumableSubscriber {
   /** Moves its position up to the last applied entry, after any unsent events. Only call this between entries. */
   sendPosition(): void;
-  /** Whether it has unsent events, or has yet to acknowledge the last position that it was sent. */
-  isLagging(): boolean;
 }
 
 export interface CheckpointerContext {
@@ -135,16 +133,6 @@ export class Checkpointer {
   /** The newest snapshot's index, or 0 if there is none. */
   get snapshotIndex(): number {
     return this.#lastIndex;
-  }
-
-  /** See `ResumableSubscriber.isLagging`. */
-  get hasLaggingSubscriber(): boolean {
-    return [...this.#subscribers].some((subscriber) => subscriber.isLagging());
-  }
-
-  /** See `ResumableSubscriber.sendPosition`. */
-  sendPositions(): void {
-    for (const subscriber of this.#subscribers) subscriber.sendPosition();
   }
 
   /** Returns a function that removes the subscriber. */
@@ -380,7 +368,7 @@ export class Checkpointer {
     this.#lastWrittenAtMs = meta.writtenAtMs;
     if (!isCompacting && !this.#mustReplaceOlderSnapshot) this.#resetBackoff();
     // This spares an idle subscriber from replaying entries that are about to be dropped.
-    this.sendPositions();
+    for (const subscriber of this.#subscribers) subscriber.sendPosition();
 
     const isCopyRequired = isCompacting || this.#mustReplaceOlderSnapshot || journal.isCompactionDue?.() === true;
     // Unless a copy is required, only make one if it frees at least as much space as it uses.

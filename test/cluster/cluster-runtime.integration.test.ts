@@ -237,7 +237,7 @@ test("a node that has fallen behind the compacted journal fetches a snapshot whe
   const replayed: JournalEvent[] = [];
   const { appliedIndex } = third.host.engine.state;
   const range = { types: ["timer"], firstIndex: firstMissedIndex, lastIndex: appliedIndex };
-  const replay = replayInChildProcess({ dataDir: third.directory });
+  const replay = replayInChildProcess(third.directory);
   await replay(range, (event) => void replayed.push(event), new AbortController().signal);
   const reportsGap = replayed.some((event) => event.kind === "dropped" && event.firstIndex === firstMissedIndex);
   ok(reportsGap, `a gap from entry ${firstMissedIndex}, in ${JSON.stringify(replayed)}`);

@@ -4,9 +4,7 @@ import { equal, is, match, ok } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import type { TaskView } from "../../src/api/contract/results.ts";
-import type { JournalEvent } from "../../src/api/telemetry/event-feeds.ts";
 import type { TimerView } from "../../src/core/views/views.ts";
-import { replayInChildProcess } from "../../src/runtime/storage/replay-events.ts";
 import { kron, kronJson } from "../bin/command-line.ts";
 import { KronProcess } from "../bin/kron-process.ts";
 import { createKron, freshDirectory } from "../support/runtimes.ts";
@@ -114,18 +112,6 @@ test("events shows all tenants in log order, including new ones with -f", async 
   equal(idsIn(kron(events).stdout), all);
   is(kron(["events", "--store", store]).stdout.match(/ALL_PAUSED/g)?.length, 1);
   equal(idsIn(kron([...events, "--after", "0"]).stdout), all);
-  // An app uses the same replay to catch up on events that it missed.
-  const missed: JournalEvent[] = [];
-  const replay = replayInChildProcess({ url: `${server.url}?kron_schema=overridden`, schema: "events" });
-  await replay(
-    { types: ["TIMER_CREATED"], firstIndex: 1, lastIndex: 1_000 },
-    (past) => void missed.push(past),
-    new AbortController().signal,
-  );
-  equal(
-    missed.map((past) => past.kind === "event" && idsIn(JSON.stringify(past.event))[0]),
-    all,
-  );
 });
 
 test("lists, updates and inspects tenants' timers, with and without a running app", async () => {

@@ -12,9 +12,7 @@ import { candidateMethod } from "../../src/postgres/succession.ts";
 import { readLog } from "../../src/postgres/tables/read-log.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { isLeader, stopAll } from "../support/modes.ts";
-import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";
-import { poolWith } from "./pools.ts";
 import { Stores } from "./stores.ts";
 
 const test = suite("postgres deploys");
@@ -84,24 +82,6 @@ test("a leader keeps the entries that its successor is loading", async () => {
   await client.close();
   await stopped;
   await successor.close();
-});
-
-test("a new leader's listeners hear of the jobs that died with the previous one", async () => {
-  stores.createFactory();
-  runInReplica(`await kron.task("crash", () => process.exit()).enqueue(undefined, { id: "last", retry: false });`);
-
-  // Events can't be replayed from the log through a pool.
-  const next = createKron({
-    dataDir: undefined,
-    store: { pool: poolWith("password", stores.url), schema: stores.schema },
-  });
-  const failedIds: unknown[] = [];
-  next.on("job:failed", ({ jobId }) => failedIds.push(jobId));
-  await next.start();
-  await until(() => failedIds.length > 0, "the event");
-
-  await next.shutdown();
-  equal(failedIds, ["last"]);
 });
 
 test.run();

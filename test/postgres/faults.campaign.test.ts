@@ -144,34 +144,6 @@ test("a failing start() rejects with KRON_STOPPED during shutdown, so the app do
   brokenServer.close();
 });
 
-test("a leader cut off from the database emits its successor's events after reconnecting", async () => {
-  const relay = await Relay.to(server.port);
-  const store = { schema: "cut_off", lease: "3s" };
-  const first = createKron({ dataDir: undefined, store: { ...store, url: urlThrough(relay) } });
-  const second = createKron({ dataDir: undefined, store: { ...store, url: server.url } });
-  const eventIds = [first, second].map((kron): string[] => {
-    const ids: string[] = [];
-    kron.on("timer", ({ timerId }) => void ids.push(timerId));
-    return ids;
-  });
-  await first.start();
-  await second.start();
-  const schedule = (id: string): Promise<unknown> => second.schedule(id, { after: "1h" }, () => undefined);
-  await schedule("before");
-  relay.link.cut();
-  await schedule("meanwhile");
-  await schedule("more");
-  relay.link.restore();
-  await until(() => eventIds.every(({ length }) => length === 3), "all events");
-  equal(eventIds, [
-    ["before", "meanwhile", "more"],
-    ["before", "meanwhile", "more"],
-  ]);
-  await first.shutdown();
-  await second.shutdown();
-  relay.close();
-});
-
 test("a follower on the leader's machine loses its run when it's cut off from the database", async () => {
   const relay = await Relay.to(server.port);
   const store = { schema: "cut_off_follower" };

@@ -1,6 +1,5 @@
 /** Several Kron instances sharing one database. */
 
-import { Readable } from "node:stream";
 import { setImmediate } from "node:timers/promises";
 import { promiseHooks, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -10,9 +9,7 @@ import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { parseStore } from "../../src/config/store-options.ts";
 import { parseRunId } from "../../src/core/model/run.ts";
-import { isPositionItem } from "../../src/engine/events/event-position.ts";
 import type { Kron, RunContext } from "../../src/index.ts";
-import { IpcClient } from "../../src/ipc/client.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
 import { startHeldJob } from "../runtime/held-job.ts";
@@ -269,48 +266,6 @@ test("waiting payloads aren't uploaded again until as much has been written", as
   await until(async () => (await readLatest()) !== afterLull, "the log has outgrown the payloads");
   await kron.shutdown();
   is(afterLull, latest);
-});
-
-for (const { situation, window, isLive } of [
-  { situation: "has events waiting to be sent", window: 1, isLive: true },
-  { situation: "hasn't read the events that it was sent", window: 256, isLive: true },
-  { situation: "is still replaying the events that it missed", window: 256, isLive: false },
-]) {
-  test(`a lull doesn't prune entries while a subscriber ${situation}`, async () => {
-    const kron = stores.createFactory()();
-    const { url, schema } = stores;
-    await kron.start();
-    const deps = { clock: systemClock(), random: systemRandom() };
-    const follower = await StoreNode.open(parseStore({ url, schema }), deps);
-    const client = await IpcClient.overSocket((await follower.dial()).socket, deps);
-    const events = client.stream("events", { begin: true }, { window, needsAck: isPositionItem });
-    await events.next();
-    await Promise.all([isLive && events.next(), fill(kron, 0.8)]);
-
-    // By the time that another store has been filled and pruned, this one has had its lull.
-    const control = stores.createFactory()();
-    await control.start();
-    await fill(control, 0.8);
-    await until(() => isPruned(stores.schema), "the store without a subscriber is pruned");
-    const wasPrunedEarly = await isPruned(schema);
-
-    const reading = Readable.from(events).toArray();
-    await until(() => isPruned(schema), "the store is pruned once its subscriber catches up");
-    await Promise.all([events.return?.(), reading]);
-    await client.close();
-    await Promise.all([follower.close(), kron.shutdown(), control.shutdown()]);
-    is(wasPrunedEarly, false);
-  });
-}
-
-test("replicas that keep up with their events don't postpone snapshots", async () => {
-  const make = stores.createFactory();
-  const [leader, follower] = [make(), make()];
-  for (const kron of [leader, follower]) await kron.on("timer", () => undefined).start();
-
-  await fill(leader, 0.8);
-  await until(() => isPruned(stores.schema), "the first entry is pruned");
-  await Promise.all([follower.shutdown(), leader.shutdown()]);
 });
 
 test("while a snapshot is overdue, a standby tails the log and uses that state when it becomes leader", async () => {

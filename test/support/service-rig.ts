@@ -19,7 +19,6 @@ const peer: IpcPeer = { id: 1, pid: undefined, close: () => undefined };
 /** A stream consumed by the test, which grants credit and inspects the items. */
 export class FakeStream implements IpcStream {
   readonly items: unknown[] = [];
-  readonly unacknowledgedCount = 0;
   credit: number;
   end: () => void;
   error: KronError | undefined;

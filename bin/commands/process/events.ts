@@ -3,7 +3,7 @@
 import { isGone } from "../../../src/admin/storage.ts";
 import type { FeedItem } from "../../../src/api/contract/results.ts";
 import { toJsonValue } from "../../../src/core/values/json.ts";
-import { endOfEntry, isPositionItem, nextPosition } from "../../../src/engine/events/event-position.ts";
+import { endOfEntry, nextPosition } from "../../../src/engine/events/event-position.ts";
 import { type EventType, eventTypes } from "../../../src/engine/events/event-types.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import type { ReplayQuery } from "../../../src/runtime/storage/replay-events.ts";
@@ -154,7 +154,7 @@ async function follow(
     const { client } = await waitForRuntime(context, { onAbsent });
     hasNotified = true;
     try {
-      for await (const item of client.stream("events", request, { window, needsAck: isPositionItem })) {
+      for await (const item of client.stream("events", request, { window })) {
         await onItem(item);
         output.flush();
       }

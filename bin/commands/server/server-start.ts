@@ -73,7 +73,7 @@ export async function serverStart(context: CommandContext, options: ConfigOption
     requestStop("failed");
   });
 
-  const replay = replayInChildProcess({ dataDir });
+  const replay = replayInChildProcess(dataDir);
   const onStopRequested = (drainMs: number): void => requestStop({ by: "a command", drainMs });
   const open = async (unavailable?: UnavailableServer): Promise<Incarnation> => {
     isOpen = false;

@@ -29,7 +29,6 @@ export function createLocalCaller(find: (name: string, params: unknown) => IpcMe
 /** An in-process stream. It never applies backpressure. */
 class LocalStream implements IpcStream {
   readonly signal: AbortSignal;
-  readonly unacknowledgedCount = 0;
   readonly #ended = new AbortController();
   readonly #items: unknown[] = [];
   #error: KronError | undefined;

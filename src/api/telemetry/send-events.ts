@@ -33,13 +33,7 @@ export function sendEvents(
   let droppedCount = 0;
   let isPositionPending = false;
   let isReplaced = false;
-  let itemsSincePosition = 0;
 
-  const push = (item: FeedItem): boolean => {
-    if (!stream.push(item)) return false;
-    itemsSincePosition = item.kind === "begin" ? 0 : itemsSincePosition + 1;
-    return true;
-  };
   const advancePast = ({ index }: RingEvent): void => {
     if (index !== undefined) position = nextPosition(position, index);
   };
@@ -50,11 +44,11 @@ export function sendEvents(
 
   /** Returns whether the client has been sent everything. */
   const flush = (): boolean => {
-    if (firstItem !== undefined && !push(firstItem)) return false;
+    if (firstItem !== undefined && !stream.push(firstItem)) return false;
     firstItem = undefined;
 
     for (;;) {
-      if (droppedCount > 0 && !push({ kind: "dropped", count: droppedCount, position })) return false;
+      if (droppedCount > 0 && !stream.push({ kind: "dropped", count: droppedCount, position })) return false;
       droppedCount = 0;
 
       const next = cursor.peek();
@@ -62,7 +56,7 @@ export function sendEvents(
 
       const { name, type, event, index } = next;
       try {
-        if (!push({ kind: "event", name, type, event, ...(index !== undefined && { index }) })) return false;
+        if (!stream.push({ kind: "event", name, type, event, ...(index !== undefined && { index }) })) return false;
         advancePast(next);
       } catch {
         // The event can't be encoded.
@@ -79,7 +73,7 @@ export function sendEvents(
   const flushBetweenEntries = (): void => {
     if (!flush() || !isPositionPending) return;
     const index = runtime.engine.state.appliedIndex;
-    if (!push({ kind: "begin", index })) return;
+    if (!stream.push({ kind: "begin", index })) return;
     isPositionPending = false;
     position = endOfEntry(index);
   };
@@ -94,8 +88,6 @@ export function sendEvents(
   });
 
   const subscriber: ResumableSubscriber = {
-    isLagging: () =>
-      isPositionPending || cursor.peek() !== undefined || stream.unacknowledgedCount > itemsSincePosition,
     sendPosition: () => {
       isPositionPending = true;
       flushBetweenEntries();

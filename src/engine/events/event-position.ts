@@ -43,8 +43,3 @@ export function createPositionCounter(): (index: number) => EventPosition {
     return position;
   };
 }
-
-/** Whether an item of the `events` stream gives a position. Subscribers acknowledge those, so entries can be pruned. */
-export function isPositionItem(item: unknown): boolean {
-  return Object(item).kind === "begin";
-}

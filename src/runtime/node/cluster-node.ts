@@ -22,7 +22,6 @@ import { EngineNode } from "./engine-node.ts";
 import type { ClusterNodeSpec, NodeContext } from "./node-messages.ts";
 import type { NodeThreadListener } from "./node-thread.ts";
 
-const catchUpTimeoutMs = 5_000;
 const promotionPollMs = 100;
 const ignore = (): undefined => undefined;
 
@@ -59,11 +58,6 @@ export class ClusterNode {
       // Don't wait for a response, because an unresponsive leader would hold up the heartbeats to its successor.
       if (isBlocked) this.#node?.log?.request("app.alive", app.id).catch(ignore);
     });
-  }
-
-  /** Resolves once the local journal has every committed entry. Rejects if that fails or times out. */
-  async catchUp(): Promise<void> {
-    await this.#node?.log?.catchUp(catchUpTimeoutMs);
   }
 
   /** Resolves to the node's metrics, which don't need a quorum. */

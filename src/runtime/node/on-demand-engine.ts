@@ -121,7 +121,6 @@ export class OnDemandEngine {
     const engine: EngineHandle = {
       declare: thread.method("declare"),
       lead: thread.method("lead"),
-      takeEarlyEvents: thread.method("takeEarlyEvents"),
       resume: thread.method("resume"),
       standBy: thread.method("standBy"),
       standDown: thread.method("standDown"),

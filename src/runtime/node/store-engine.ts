@@ -28,7 +28,6 @@ import { createLocalService, createOutputEmitter } from "../local/local-service.
 import { importMethods, serveRuntime } from "../local/serve.ts";
 import { databaseTimeoutMs, type OutboxReader } from "../outbox/outbox-reader.ts";
 import { FailureLog } from "../warnings.ts";
-import { type BufferedEvents, EarlyEvents, type EventInterest } from "./early-events.ts";
 import { createEngineOutbox } from "./engine-outbox.ts";
 import type { NodeContext, StoreEngineSpec } from "./node-messages.ts";
 import { publishQueueCounts } from "./publish-queue-counts.ts";
@@ -38,8 +37,6 @@ export interface LeadOptions {
   readonly exitedEpoch: number | undefined;
   /** Whether to hold back runs until `resume`. */
   readonly isPaused: boolean;
-  /** What to buffer for `takeEarlyEvents`. */
-  readonly interest: EventInterest;
 }
 
 /** One term as the leader. */
@@ -47,7 +44,6 @@ interface Term {
   readonly host: EngineHost;
   readonly server: IpcServer;
   readonly succession: Succession;
-  readonly earlyEvents: EarlyEvents;
 }
 
 const redialMs = 250;
@@ -104,26 +100,19 @@ export class StoreEngine {
   }
 
   /**
-   * Becomes the leader, unless it already is. Once the app can attach, resolves to the index of the last entry before
-   * this term. Rejects with `KRON_STORE_LOCKED` while another process leads, or like `StoreNode.lockJournal` and
-   * `EngineHost.open`.
+   * Becomes the leader, unless it already is, and resolves once the app can attach. Rejects with `KRON_STORE_LOCKED`
+   * while another process leads, or like `StoreNode.lockJournal` and `EngineHost.open`.
    */
-  lead(options: LeadOptions): Promise<number> {
+  lead(options: LeadOptions): Promise<void> {
     return this.#inTurn(async () => {
       if (this.#isClosing) throw stoppedError();
-      const { earlyEvents } = this.#term ?? (await this.#open(options));
-      return earlyEvents.replayedIndex;
+      if (this.#term === undefined) await this.#open(options);
     });
   }
 
   /** Trusts what this process's app has declared. See `TargetGuard.digests`. */
   async declare(digests: readonly string[]): Promise<void> {
     this.#guard.add(digests);
-  }
-
-  /** See `EarlyEvents.take`. */
-  async takeEarlyEvents(): Promise<BufferedEvents | undefined> {
-    return this.#term?.earlyEvents.take();
   }
 
   /** Lets runs start, now that the app has. */
@@ -223,12 +212,11 @@ export class StoreEngine {
     return result;
   }
 
-  async #open({ exitedEpoch, isPaused, interest }: LeadOptions): Promise<Term> {
+  async #open({ exitedEpoch, isPaused }: LeadOptions): Promise<void> {
     const node = this.#node;
     const { settings, isService } = this.#context;
     const succession = new Succession(this.#clock);
-    const earlyEvents = new EarlyEvents(interest);
-    const events = new EventHub(earlyEvents);
+    const events = new EventHub({ has: () => false, emit: ignore });
     if (!isService) new FailureLog(settings.logger).follow(events);
 
     node.ignoreLease(exitedEpoch);
@@ -238,7 +226,6 @@ export class StoreEngine {
       events,
       output: createOutputEmitter(events, settings.logger),
       lockJournal: (options) => node.lockJournal(options, { standby: this.#standby, succession }),
-      onReplay: earlyEvents.onReplay,
       isTemporary: true,
       startsPaused: isPaused,
       allowsRemoteApps: true,
@@ -252,13 +239,12 @@ export class StoreEngine {
       await host.closeNow().catch(ignore);
       throw error;
     });
-    const term = { host, server, succession, earlyEvents };
+    const term = { host, server, succession };
     this.#term = term;
 
     // The lease may already have been lost while the state was loading.
     node.onDeposed((reason) => this.#onDeposed(term, reason));
     void this.#reportLoss({ isLeader: true });
-    return term;
   }
 
   async #serve(host: EngineHost, events: EventHub, succession: Succession): Promise<IpcServer> {

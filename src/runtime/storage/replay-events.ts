@@ -1,8 +1,8 @@
 /**
  * Recreates past events from the journal: the same events, in the same order, that the runtime emitted.
  *
- * A replay needs its own copy of the state, which takes memory and time. `kron events` does it in process. Servers and
- * apps run that command in a child process instead, so their jobs aren't delayed.
+ * A replay needs its own copy of the state, which takes memory and time. `kron events` does it in process. A server
+ * runs that command in a child process instead, so its jobs aren't delayed.
  */
 
 import { spawn } from "node:child_process";
@@ -99,21 +99,17 @@ export async function replayEvents<ReadResult extends DirectoryReadResult>(
   return { readResult, pruned: isPruned ? { firstIndex: after.index + 1, lastIndex, prunedUntilMs } : undefined };
 }
 
-/** A log in a data directory, or in a schema of the database at `url`. */
-export type LogLocation = { readonly dataDir: string } | { readonly url: string; readonly schema: string };
-
 /** Matches a line from `kron events --jsonl`. Code that NODE_OPTIONS preloads may print too. */
 const eventLinePattern = /^\{"version":\d+,(?:"index":\d+,)?"type":"/;
 
 /**
  * Returns a `Replay` that runs `kron events`. It rejects if the command fails, or is missing because Kron was bundled.
  */
-export function replayInChildProcess(log: LogLocation): Replay {
-  const { flags, variables } = commandOptions(log);
+export function replayInChildProcess(dataDir: string): Replay {
   return async ({ types, firstIndex, lastIndex }, onEvent, signal) => {
     const range = ["--after", String(firstIndex - 1), "--to", String(lastIndex), "--type", types.join()];
-    const child = spawn(process.execPath, [programPath(), "events", "--jsonl", ...flags, ...range], {
-      env: { ...inheritableEnvironment(process.env), ...variables, KRON_REPLAY_JSON: "tagged" },
+    const child = spawn(process.execPath, [programPath(), "events", "--jsonl", "--data-dir", dataDir, ...range], {
+      env: { ...inheritableEnvironment(process.env), KRON_REPLAY_JSON: "tagged" },
       stdio: ["ignore", "pipe", "ignore"],
       signal,
     });
@@ -128,17 +124,6 @@ export function replayInChildProcess(log: LogLocation): Replay {
     const exitCode = await exited;
     if (exitCode !== 0) throw new KronError("KRON_STOPPED", `Replaying past events failed with exit code ${exitCode}`);
   };
-}
-
-function commandOptions(log: LogLocation): {
-  readonly flags: readonly string[];
-  readonly variables: NodeJS.ProcessEnv;
-} {
-  if ("dataDir" in log) return { flags: ["--data-dir", log.dataDir], variables: {} };
-  const url = new URL(log.url);
-  url.searchParams.set("kron_schema", log.schema);
-  // Other users on the machine can see a process's arguments, and the URL's parameters can hold secrets too.
-  return { flags: [], variables: { KRON_STORE: url.href } };
 }
 
 /** Finds the `kron` program, in the package or next to the sources. */

@@ -2,61 +2,22 @@
 
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { equal, is } from "uvu/assert";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { freePort } from "../../../scripts/harness/free-port.ts";
 import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
-import type { Kron, KronOptions } from "../../../src/index.ts";
+import type { Kron } from "../../../src/index.ts";
 import { programPath } from "../../bin/command-line.ts";
 import { codeOf, createKron, freshDirectory, removeDirectories } from "../../support/runtimes.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("failover with attached apps");
-const leaderPath = fileURLToPath(new URL("../event-leader.js", import.meta.url));
-/** More events than the leader can send while nobody is reading. */
-const count = 6_000;
+const leaderPath = fileURLToPath(new URL("../killed-leader.js", import.meta.url));
 
 test.after(removeDirectories);
-
-/**
- * Attaches two instances to a leader that creates timers and is killed before it has sent all the events. One instance
- * becomes the leader and the other attaches to it. Both must emit every event exactly once.
- */
-async function checkEventsDelivered(
-  options: KronOptions,
-  start: (kron: Kron, index: number) => Promise<void>,
-): Promise<void> {
-  const pipe = freshDirectory();
-  execFileSync("mkfifo", [pipe]);
-  const leader = spawn(process.execPath, [leaderPath, JSON.stringify(options), pipe, `${count}`], {
-    stdio: ["pipe", "pipe", "inherit"],
-  });
-  const exited = once(leader, "exit");
-  await once(leader.stdout, "data");
-  const others = [createKron(options), createKron(options)];
-  const received = others.map((): string[] => []);
-  for (const [index, kron] of others.entries()) {
-    kron.on("timer", ({ type, timerId }) => void received[index]?.push(`${type} ${timerId}`));
-    await start(kron, index);
-  }
-  leader.stdin.write("go\n");
-  // Block until the leader is dead, so this process reads no events in the meantime.
-  readFileSync(pipe);
-  await exited;
-  const expected = Array.from({ length: count }, (_, number) => `TIMER_CREATED t${number}`);
-  for (const events of received) {
-    await until(
-      () => events.length >= count,
-      () => `${events.length} of ${count} events`,
-    );
-    equal(events, expected);
-  }
-  is((await Promise.all(others.map((kron) => kron.list()))).flat().length, 2 * count);
-  for (const kron of others) await kron.shutdown();
-}
 
 /**
  * Suspends the leader just as a job finishes in `kron`, then kills it. Asserts that the job isn't repeated after
@@ -139,14 +100,6 @@ for (const [service, signal] of [
   });
 }
 
-test("listeners receive the events that a data directory's leader hadn't sent when it was killed", async () => {
-  await checkEventsDelivered({ dataDir: freshDirectory() }, async (kron, index) => {
-    // Only an instance that first found the directory locked can become its leader.
-    if (index === 0) is(await codeOf(() => kron.start()), "KRON_DIR_LOCKED");
-    await kron.start({ attach: true });
-  });
-});
-
 test("start() succeeds if the leader shuts down partway through, as during a deploy", async () => {
   const dataDir = freshDirectory();
   const [old, next] = [createKron({ dataDir }), createKron({ dataDir })];
@@ -174,12 +127,6 @@ else {
     await checkNotRepeated(kron, leader, () => Promise.resolve());
     await server.remove();
   });
-
-  test("listeners receive the events that a store's leader hadn't sent when it was killed", async () => {
-    const server = await PostgresServer.start("fsync=off");
-    await checkEventsDelivered({ dataDir: undefined, store: { url: server.url, lease: "1h" } }, (kron) => kron.start());
-    await server.remove();
-  });
 }
 
 test("an attached app's calls are rejected after 10 s without a leader", async () => {
@@ -198,7 +145,7 @@ test("a read whose response is lost reports that the leader is unreachable", asy
   const dataDir = freshDirectory();
   const pipe = freshDirectory();
   execFileSync("mkfifo", [pipe]);
-  const leader = spawn(process.execPath, [leaderPath, JSON.stringify({ dataDir }), pipe, "0"]);
+  const leader = spawn(process.execPath, [leaderPath, JSON.stringify({ dataDir }), pipe]);
   await once(leader.stdout, "data");
   const attached = createKron({ dataDir });
   await attached.start({ attach: true });
