@@ -36,6 +36,9 @@ export type {
 } from "./api/contract/queue-schemas.ts";
 export type { PausedTimer, PauseResult, RuntimeView } from "./api/contract/results.ts";
 export type { SearchQuery } from "./api/contract/search-query.ts";
+export type { DrainOptions, ShutdownOptions, StartOptions } from "./app/call-arguments.ts";
+export type { Transaction, WithinTransaction } from "./app/outbox/outbox.ts";
+export type { Task } from "./app/tasks.ts";
 export { Client, type ClientOptions } from "./client/client.ts";
 export type { ConnectionOptions, TokenSource } from "./client/connection-options.ts";
 export { Worker, type WorkerOptions } from "./client/worker.ts";
@@ -135,9 +138,6 @@ export type { Clock, Logger } from "./ports.ts";
 export { isKronError, KronError, type KronErrorCode } from "./primitives/errors.ts";
 export type { Middleware } from "./runners/middleware.ts";
 export type { Received } from "./runners/received.ts";
-export type { DrainOptions, ShutdownOptions, StartOptions } from "./runtime/call-arguments.ts";
-export type { Transaction, WithinTransaction } from "./runtime/outbox/outbox.ts";
-export type { Task } from "./runtime/tasks.ts";
 
 checkNodeVersion();
 

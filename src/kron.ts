@@ -57,6 +57,24 @@ import { readChangedTimer } from "./api/contract/read-changed-timer.ts";
 import type { PauseResult, RuntimeView } from "./api/contract/results.ts";
 import { fillPage, parseSearchQuery, type SearchQuery } from "./api/contract/search-query.ts";
 import type { HandlerName } from "./api/handlers/handlers.ts";
+import {
+  checkCallback,
+  type DrainOptions,
+  parseId,
+  parseShutdownOptions,
+  parseTrigger,
+  type ShutdownOptions,
+  type StartOptions,
+} from "./app/call-arguments.ts";
+import { readInstanceMetrics, readInstanceStats } from "./app/instance-stats.ts";
+import { registerInternals } from "./app/kron-internals.ts";
+import { Lifecycle, timerPipeline } from "./app/lifecycle.ts";
+import { createListenerSink } from "./app/listener-sink.ts";
+import { Outbox, type Transaction, type WithinTransaction } from "./app/outbox/outbox.ts";
+import { ScheduleWarnings } from "./app/schedule-warnings.ts";
+import { bindToTask, type Task, Tasks } from "./app/tasks.ts";
+import type { TimerCalls } from "./attach/runtime.ts";
+import { stoppedError } from "./attach/shutdown-errors.ts";
 import { type KronOptions, type KronSettings, parseKronOptions } from "./config/kron-options.ts";
 import { extractCallback, type TaskChoice, type WorkChoice, withDefaultZone } from "./config/schedule-call.ts";
 import type { Health } from "./core/health/health.ts";
@@ -96,24 +114,6 @@ import { isKronError } from "./primitives/errors.ts";
 import { lendSlotUntil } from "./runners/callback.ts";
 import type { Callback } from "./runners/callback-context.ts";
 import type { Received } from "./runners/received.ts";
-import {
-  checkCallback,
-  type DrainOptions,
-  parseId,
-  parseShutdownOptions,
-  parseTrigger,
-  type ShutdownOptions,
-  type StartOptions,
-  stoppedError,
-} from "./runtime/call-arguments.ts";
-import { readInstanceMetrics, readInstanceStats } from "./runtime/instance-stats.ts";
-import { registerInternals } from "./runtime/kron-internals.ts";
-import { Lifecycle, timerPipeline } from "./runtime/lifecycle.ts";
-import { createListenerSink } from "./runtime/listener-sink.ts";
-import { Outbox, type Transaction, type WithinTransaction } from "./runtime/outbox/outbox.ts";
-import type { TimerCalls } from "./runtime/runtime.ts";
-import { bindToTask, type Task, Tasks } from "./runtime/tasks.ts";
-import { ScheduleWarnings } from "./runtime/warnings.ts";
 import { withCallerStack, withCallerStacks } from "./system/caller-stack.ts";
 import { withLinkedSignal } from "./system/link-signals.ts";
 import { toDate } from "./system/system.ts";

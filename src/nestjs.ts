@@ -10,6 +10,7 @@
 import type { EventEmitter } from "node:events";
 import { type DynamicModule, type FactoryProvider, Global, Inject, Module, type ModuleMetadata } from "@nestjs/common";
 import { ModulesContainer } from "@nestjs/core";
+import { internalsOf } from "./app/kron-internals.ts";
 import type { KronOptions } from "./config/kron-options.ts";
 import { parseTags } from "./core/model/tags.ts";
 import {
@@ -27,7 +28,6 @@ import { createNestLogger } from "./nestjs/nest-logger.ts";
 import { watchStaleTimers } from "./nestjs/stale-timers.ts";
 import { describe } from "./primitives/describe.ts";
 import { isKronError, KronError } from "./primitives/errors.ts";
-import { internalsOf } from "./runtime/kron-internals.ts";
 import { systemClock } from "./system/system.ts";
 import { resolvesWithin } from "./system/waiting.ts";
 import { createTestKron, type TestKronOptions } from "./testing.ts";

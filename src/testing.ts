@@ -20,6 +20,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { internalsOf } from "./app/kron-internals.ts";
+import type { Task } from "./app/tasks.ts";
 import type { KronOptions } from "./config/kron-options.ts";
 import { optionError, parseBoolean, parseInteger, validateOptions } from "./core/options/option-parser.ts";
 import { type DurationInput, parseDuration } from "./core/time/duration.ts";
@@ -31,8 +33,6 @@ import { KronError } from "./primitives/errors.ts";
 import type { RunContext } from "./runners/callback-context.ts";
 import type { Received } from "./runners/received.ts";
 import { runStandalone } from "./runners/run-task.ts";
-import { internalsOf } from "./runtime/kron-internals.ts";
-import type { Task } from "./runtime/tasks.ts";
 import { withCallerStack, withCallerStacks } from "./system/caller-stack.ts";
 import { maxWaitMs, systemClock, yieldToEventLoop } from "./system/system.ts";
 

@@ -4,6 +4,7 @@
  */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
+import { internalsOf } from "./app/kron-internals.ts";
 import { parseName } from "./core/model/ids.ts";
 import {
   isPlainObject,
@@ -15,7 +16,6 @@ import {
 import type { Kron } from "./kron.ts";
 import { describe } from "./primitives/describe.ts";
 import { KronError, messageOf } from "./primitives/errors.ts";
-import { internalsOf } from "./runtime/kron-internals.ts";
 import { withCallerStack } from "./system/caller-stack.ts";
 import { systemClock } from "./system/system.ts";
 import { handleFetchRequest, handleNodeRequest } from "./ui/adapters.ts";

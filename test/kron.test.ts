@@ -3,6 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { quiet } from "../scripts/harness/quiet.ts";
+import { LocalRuntime } from "../src/app/runtimes/local-runtime.ts";
 import defaultExport, {
   kron as defaultKron,
   isKronError,
@@ -10,7 +11,6 @@ import defaultExport, {
   type KronOptions,
   type RunContext,
 } from "../src/index.ts";
-import { LocalRuntime } from "../src/runtime/local/local-runtime.ts";
 import { codeOf, freshDirectory, nextRun, noop, removeDirectories } from "./support/runtimes.ts";
 import { suite } from "./support/suite.ts";
 

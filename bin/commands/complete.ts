@@ -181,7 +181,7 @@ function runCandidate({
 }
 
 async function readWithDeadline({ dataDir }: CommandContext) {
-  const { readDirectory } = await import("../../src/runtime/storage/read-directory.ts");
+  const { readDirectory } = await import("../../src/host/storage/read-directory.ts");
   const { nodeDisk } = await import("../../src/journal/fs/node-disk.ts");
   const { systemClock } = await import("../../src/system/system.ts");
   const { snapshotPath, backendKinds } = await import("../../src/snapshot/backends/snapshot-files.ts");

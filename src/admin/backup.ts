@@ -13,19 +13,19 @@ import { type Block, deflateBlockSync } from "../history/block.ts";
 import type { History } from "../history/history.ts";
 import { removedRowsOf } from "../history/pruning.ts";
 import { seriesNames } from "../history/summary.ts";
-import { hex, type SkippedDamage } from "../journal/format/base.ts";
-import { nodeDisk } from "../journal/fs/node-disk.ts";
-import { withReadProgress } from "../journal/reader.ts";
-import type { Clock, Disk, Progress, SnapshotBackend, SnapshotBatch } from "../ports.ts";
-import { assert } from "../primitives/assert.ts";
-import { codeOf, isKronError, KronError } from "../primitives/errors.ts";
 import {
   type DirectoryReadResult,
   historyOfFiles,
   type ReadDirectoryOptions,
   readDirectory,
   readFromOlderSnapshot,
-} from "../runtime/storage/read-directory.ts";
+} from "../host/storage/read-directory.ts";
+import { hex, type SkippedDamage } from "../journal/format/base.ts";
+import { nodeDisk } from "../journal/fs/node-disk.ts";
+import { withReadProgress } from "../journal/reader.ts";
+import type { Clock, Disk, Progress, SnapshotBackend, SnapshotBatch } from "../ports.ts";
+import { assert } from "../primitives/assert.ts";
+import { codeOf, isKronError, KronError } from "../primitives/errors.ts";
 import { openFileBackend } from "../snapshot/backends/file-backend.ts";
 import { PagesWriter } from "../snapshot/backends/pages-file.ts";
 import { commitFile, nextPath } from "../snapshot/backends/snapshot-files.ts";

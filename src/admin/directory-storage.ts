@@ -6,9 +6,9 @@
 import { existsSync, realpathSync } from "node:fs";
 import type { RuntimeClient } from "../api/contract/operations.ts";
 import type { State } from "../core/state/state.ts";
+import type { ReadDirectoryOptions } from "../host/storage/read-directory.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
-import type { ReadDirectoryOptions } from "../runtime/storage/read-directory.ts";
 import { systemClock } from "../system/system.ts";
 import type { WrittenBackup } from "./backup.ts";
 import type { DoctorResult } from "./doctor/doctor.ts";

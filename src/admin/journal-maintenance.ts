@@ -13,6 +13,8 @@ import { inspectHistory } from "../history/archive.ts";
 import { deflateBlockSync } from "../history/block.ts";
 import { RecentBlocks } from "../history/recent-blocks.ts";
 import { SegmentFiles } from "../history/segment-files.ts";
+import { createCheckpointer } from "../host/storage/open-directory.ts";
+import { readFromOlderSnapshot, readReplayBase } from "../host/storage/read-directory.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import { readJournalInfo } from "../journal/inspect.ts";
 import {
@@ -24,8 +26,6 @@ import {
 } from "../journal/reader.ts";
 import { type RepairReport, repairJournal } from "../journal/repair.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
-import { createCheckpointer } from "../runtime/storage/open-directory.ts";
-import { readFromOlderSnapshot, readReplayBase } from "../runtime/storage/read-directory.ts";
 import { backendKinds, olderSnapshotPath, snapshotPath } from "../snapshot/backends/snapshot-files.ts";
 import { inspectSnapshots } from "../snapshot/inspect-snapshots.ts";
 import { systemClock } from "../system/system.ts";

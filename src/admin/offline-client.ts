@@ -8,11 +8,11 @@ import { createLocalCaller } from "../api/handlers/local-caller.ts";
 import { createServiceMethods } from "../api/handlers/service.ts";
 import { isPlainObject } from "../core/options/option-parser.ts";
 import type { Engine } from "../engine/engine.ts";
+import { createBacklogLimits } from "../host/backlog-limits.ts";
+import { createOfflineContext } from "../host/storage/offline-engine.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import { KronError } from "../primitives/errors.ts";
-import { createBacklogLimits } from "../runtime/local/backlog-limits.ts";
-import { createOfflineContext } from "../runtime/storage/offline-engine.ts";
 import { systemClock } from "../system/system.ts";
 import type { Offline } from "./offline.ts";
 

@@ -4,16 +4,16 @@ import { unlimitedRetention } from "../core/model/history.ts";
 import { State } from "../core/state/state.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import type { History } from "../history/history.ts";
-import { nodeDisk } from "../journal/fs/node-disk.ts";
-import type { Progress } from "../ports.ts";
-import { isKronError } from "../primitives/errors.ts";
 import {
   type DirectoryReadResult,
   historyOfFiles,
   type ReadDirectoryOptions,
   readDirectory,
   readFromOlderSnapshot,
-} from "../runtime/storage/read-directory.ts";
+} from "../host/storage/read-directory.ts";
+import { nodeDisk } from "../journal/fs/node-disk.ts";
+import type { Progress } from "../ports.ts";
+import { isKronError } from "../primitives/errors.ts";
 import { closeSnapshot } from "../snapshot/read-snapshot.ts";
 import { systemClock } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";

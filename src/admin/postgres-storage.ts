@@ -10,6 +10,7 @@ import { unlimitedRetention } from "../core/model/history.ts";
 import { checkEntry, rejectNewerVersion } from "../core/model/record-shape.ts";
 import type { State } from "../core/state/state.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
+import type { ReadDirectoryOptions } from "../host/storage/read-directory.ts";
 import { IpcClient } from "../ipc/client.ts";
 import type { IpcSocket } from "../ipc/connection.ts";
 import { PostgresLog } from "../postgres/postgres-log.ts";
@@ -17,7 +18,6 @@ import { historyOfStore, readStoreState, type StoreReadResult, scanStoreLog } fr
 import { StoreNode } from "../postgres/store-node.ts";
 import { LeaderLease } from "../postgres/tables/leader-lease.ts";
 import { KronError } from "../primitives/errors.ts";
-import type { ReadDirectoryOptions } from "../runtime/storage/read-directory.ts";
 import { closeSnapshot } from "../snapshot/read-snapshot.ts";
 import { systemClock, systemRandom } from "../system/system.ts";
 import { systemZones } from "../system/zone-source.ts";

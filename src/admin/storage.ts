@@ -6,9 +6,9 @@
 import type { RuntimeClient } from "../api/contract/operations.ts";
 import type { RuntimeStatus } from "../api/contract/results.ts";
 import type { State } from "../core/state/state.ts";
+import type { ReadDirectoryOptions } from "../host/storage/read-directory.ts";
 import type { JournalReadResult } from "../journal/reader.ts";
 import { isKronError, type KronError } from "../primitives/errors.ts";
-import type { ReadDirectoryOptions } from "../runtime/storage/read-directory.ts";
 import type { WrittenBackup } from "./backup.ts";
 import type { DoctorResult } from "./doctor/doctor.ts";
 import type { EntryVisitor, VerifiedJournal } from "./journal-maintenance.ts";

@@ -53,7 +53,7 @@ export async function sendTestNotifications(
   { runtime, baseDir }: Config,
   readState: () => Promise<State>,
 ): Promise<TestNotificationResult[]> {
-  const { LocalRuntime } = await import("../runtime/local/local-runtime.ts");
+  const { LocalRuntime } = await import("../app/runtimes/local-runtime.ts");
   const logger = { debug: noop, info: noop, warn: noop, error: noop };
   const settings = parseKronOptions({ notify: runtime.notify, baseDir, logger, ipc: false });
   const rules = settings.notify.rules ?? (await readState()).alerts.rules.map(([, rule]) => rule);

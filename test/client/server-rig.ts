@@ -5,8 +5,8 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseKronOptions } from "../../src/config/kron-options.ts";
-import { parseNodeFlags } from "../../src/runtime/modes/node-options.ts";
-import { ServerNode } from "../../src/runtime/modes/server-node.ts";
+import { parseNodeFlags } from "../../src/host/nodes/node-options.ts";
+import { ServerNode } from "../../src/host/nodes/server-node.ts";
 
 const ignore = (): void => undefined;
 

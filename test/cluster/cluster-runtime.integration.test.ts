@@ -20,10 +20,10 @@ import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { parseRegistration } from "../../src/engine/commands/registration.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
+import { EngineHost } from "../../src/host/engine-host.ts";
+import { replayInChildProcess } from "../../src/host/storage/replay-events.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
-import { EngineHost } from "../../src/runtime/local/engine-host.ts";
-import { replayInChildProcess } from "../../src/runtime/storage/replay-events.ts";
 import { systemClock, systemRandom, toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { readAll } from "../history/history-lab.ts";
@@ -286,7 +286,7 @@ test("an interrupted join resumes with the same node ID", async () => {
 });
 
 test("the leader upgrades the format only once all members support it, then rejects older nodes", async () => {
-  const paths = ["cluster/open-node.js", "runtime/local/engine-host.js", "cluster/clustered-journal.js"];
+  const paths = ["cluster/open-node.js", "host/engine-host.js", "cluster/clustered-journal.js"];
   const next: typeof thisVersion = Object.assign({}, ...(await Promise.all(paths.map((path) => importNext(path)))));
   const leader = await Node.create([]);
   await until(() => leader.host.engine.state.isRunning, "this version has started the log");

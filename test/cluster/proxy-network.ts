@@ -6,9 +6,9 @@
 import type { Server, Socket } from "node:net";
 import { connect, createServer } from "node:tls";
 import { freePort } from "../../scripts/harness/free-port.ts";
+import { deriveClusterKey } from "../../src/host/nodes/cluster-key.ts";
 import { unpackValue } from "../../src/journal/format/codec.ts";
 import { frameHeaderBytes } from "../../src/journal/format/frame.ts";
-import { deriveClusterKey } from "../../src/runtime/node/cluster-key.ts";
 import { pskClientOptions, pskServerOptions } from "../../src/system/net/pre-shared-key.ts";
 import { SlowLink } from "../support/link.ts";
 import { clusterSecret, type NodeEndpoints, type NodeNetwork } from "./node-network.ts";

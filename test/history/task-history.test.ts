@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
+import { readDirectory } from "../../src/host/storage/read-directory.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";
-import { readDirectory } from "../../src/runtime/storage/read-directory.ts";
 import { systemClock } from "../../src/system/system.ts";
 import { VirtualClock } from "../../src/testing.ts";
 import { createKron, freshDirectory } from "../support/runtimes.ts";

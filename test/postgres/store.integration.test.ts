@@ -12,7 +12,7 @@ import { parseRunId } from "../../src/core/model/run.ts";
 import type { Kron, RunContext } from "../../src/index.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";
-import { startHeldJob } from "../runtime/held-job.ts";
+import { startHeldJob } from "../app/held-job.ts";
 import { listAll } from "../support/list-all.ts";
 import { codeOf, createKron as makeLocal } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";

@@ -4,7 +4,7 @@ import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
 import { isAlive } from "../../scripts/harness/processes.ts";
-import { markAsCopy } from "../../src/runtime/storage/origin-file.ts";
+import { markAsCopy } from "../../src/host/storage/origin-file.ts";
 import { kron, kronJson, scratchDirectory } from "../bin/command-line.ts";
 import { createKron } from "../support/runtimes.ts";
 import { suite } from "../support/suite.ts";

@@ -5,7 +5,7 @@ import { syncBuiltinESMExports } from "node:module";
 import { PassThrough, Writable } from "node:stream";
 import * as assert from "uvu/assert";
 import { quiet } from "../../scripts/harness/quiet.ts";
-import { Reconnector, type ReconnectorOptions } from "../../src/runtime/attached/reconnector.ts";
+import { Reconnector, type ReconnectorOptions } from "../../src/app/runtimes/reconnector.ts";
 import { AppOutput, type AppOutputOptions, colorVariables } from "../../src/supervisor/app-output.ts";
 import { cooldownMs, MemoryGuard, minChecksOverLimit, residentBytes } from "../../src/supervisor/memory-guard.ts";
 import { supervisionVariable, takeSupervision } from "../../src/supervisor/supervision.ts";

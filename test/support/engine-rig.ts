@@ -3,6 +3,7 @@
  * `start` simulates a restart by creating a new engine on the same log.
  */
 
+import type { AppAttempts } from "../../src/attach/app-attempts.ts";
 import { definitionKey } from "../../src/core/model/definition-codec.ts";
 import { defaultRetention } from "../../src/core/model/history.ts";
 import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-options.ts";
@@ -25,13 +26,12 @@ import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { createTimerViewer } from "../../src/engine/timer-viewer.ts";
 import { timerStateOf, viewRow } from "../../src/engine/views.ts";
 import { History } from "../../src/history/history.ts";
+import { createOutputRecorder } from "../../src/host/output-recorder.ts";
 import type { CancelWait, Clock, Heartbeat, Logger } from "../../src/ports.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { CallbackRunner } from "../../src/runners/callback.ts";
 import type { Callback, OutputSink, RunContext } from "../../src/runners/callback-context.ts";
 import { RunnerSet } from "../../src/runners/target-runners.ts";
-import type { AppAttempts } from "../../src/runtime/attached/app-attempts.ts";
-import { createOutputRecorder } from "../../src/runtime/local/output-recorder.ts";
 import { toDate } from "../../src/system/system.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { VirtualClock } from "../../src/testing.ts";

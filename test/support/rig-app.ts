@@ -2,6 +2,7 @@
 
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { forwardOutput } from "../../src/api/workers/app-requests.ts";
+import { AppAttempts } from "../../src/attach/app-attempts.ts";
 import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options/queue-options.ts";
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import type { QueueDeclaration } from "../../src/core/policy/queue.ts";
@@ -10,7 +11,6 @@ import { FromApp, type Message } from "../../src/engine/execution/app-protocol.t
 import type { ProcessCondition } from "../../src/engine/execution/apps.ts";
 import type { Link } from "../../src/ports.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
-import { AppAttempts } from "../../src/runtime/attached/app-attempts.ts";
 import type { EngineRig } from "./engine-rig.ts";
 
 export interface RigAppOptions {

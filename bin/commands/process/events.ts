@@ -5,8 +5,8 @@ import type { FeedItem } from "../../../src/api/contract/results.ts";
 import { toJsonValue } from "../../../src/core/values/json.ts";
 import { endOfEntry, nextPosition } from "../../../src/engine/events/event-position.ts";
 import { type EventType, eventTypes } from "../../../src/engine/events/event-types.ts";
+import type { ReplayQuery } from "../../../src/host/storage/replay-events.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
-import type { ReplayQuery } from "../../../src/runtime/storage/replay-events.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { requireStorage, waitForRuntime, withStorage } from "../../connect/connect.ts";
 import { reportDamage, warnNotRunning } from "../../connect/notes.ts";
@@ -97,7 +97,7 @@ async function printPast(context: CommandContext, query: ReplayQuery, printEvent
 
 /** Prints past events and notes any entries that were pruned. Returns the data as it was read, already closed. */
 async function replay(context: CommandContext, query: ReplayQuery, printEvent: PrintEvent) {
-  const { replayEvents } = await import("../../../src/runtime/storage/replay-events.ts");
+  const { replayEvents } = await import("../../../src/host/storage/replay-events.ts");
   const { output } = context;
   const { readResult, pruned } = await withStorage(context, async (storage) => {
     const result = await replayEvents((watch) => storage.replay(watch), query, printEvent);

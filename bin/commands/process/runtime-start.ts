@@ -1,19 +1,19 @@
 /** `kron runtime start`: a standalone runtime, for timers that don't need an app. */
 
 import { timerStore, toStoredTimer } from "../../../src/admin/timer-store.ts";
+import { internalsOf } from "../../../src/app/kron-internals.ts";
+import type { Runtime } from "../../../src/attach/runtime.ts";
 import type { ConfigProblem } from "../../../src/config/config-timers.ts";
 import type { KronOptions } from "../../../src/config/kron-options.ts";
 import { type Config, readConfig } from "../../../src/config/read-config.ts";
 import { type SyncResult, syncTimers, type TimerStore } from "../../../src/config/sync.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
+import { reserveDirectory } from "../../../src/host/storage/service-files.ts";
 import { Kron } from "../../../src/kron.ts";
 import type { Clock, Logger } from "../../../src/ports.ts";
 import { assert } from "../../../src/primitives/assert.ts";
 import { isKronError, type KronError, messageOf } from "../../../src/primitives/errors.ts";
 import { omitUndefined } from "../../../src/primitives/omit-undefined.ts";
-import { internalsOf } from "../../../src/runtime/kron-internals.ts";
-import type { Runtime } from "../../../src/runtime/runtime.ts";
-import { reserveDirectory } from "../../../src/runtime/storage/service-files.ts";
 import { linkedDirectory } from "../../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
 import { preloadPackageFiles } from "../../../src/system/process/package-files.ts";

@@ -15,12 +15,12 @@ import {
   parseWorkerLease,
   toNumberIfNumeric,
 } from "../../../src/core/options/option-parser.ts";
+import { clusterTokenName, httpFileName } from "../../../src/host/storage/service-files.ts";
 import type { Clock, Logger } from "../../../src/ports.ts";
 import { describe } from "../../../src/primitives/describe.ts";
 import { isKronError, KronError, messageOf } from "../../../src/primitives/errors.ts";
 import type { Callback } from "../../../src/runners/callback-context.ts";
 import type { Middleware } from "../../../src/runners/middleware.ts";
-import { clusterTokenName, httpFileName } from "../../../src/runtime/storage/service-files.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
 import { systemClock } from "../../../src/system/system.ts";
 import { sleep } from "../../../src/system/waiting.ts";

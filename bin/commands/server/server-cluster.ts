@@ -4,7 +4,7 @@
  */
 
 import { type ClusterView, type NodeView, nodeLabel } from "../../../src/core/views/cluster-view.ts";
-import type { NodeStatus } from "../../../src/runtime/modes/server-node.ts";
+import type { NodeStatus } from "../../../src/host/nodes/server-node.ts";
 import { pluralize } from "../../../src/text/format.ts";
 import { withConnection } from "../../connect/connect.ts";
 import type { CommandContext } from "../../context.ts";

@@ -19,6 +19,7 @@ import { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import { type HistoryInspection, inspectHistory } from "../../history/archive.ts";
 import { listHistory } from "../../history/history-files.ts";
 import { SegmentFiles } from "../../history/segment-files.ts";
+import { historyOfFiles, readDirectory } from "../../host/storage/read-directory.ts";
 import { type Base, emptyBase, type JournalInfo, type SkippedDamage } from "../../journal/format/base.ts";
 import { profileLimits } from "../../journal/format/limits.ts";
 import { readSyncMarker } from "../../journal/format/sync-marker.ts";
@@ -30,7 +31,6 @@ import { beginJournalProgress, type JournalReadResult, readJournal, withReadProg
 import type { Disk } from "../../ports.ts";
 import { isKronError, messageOf } from "../../primitives/errors.ts";
 import { createPreflightCheck } from "../../runners/preflight.ts";
-import { historyOfFiles, readDirectory } from "../../runtime/storage/read-directory.ts";
 import { retryOnRotation, verifyAudit } from "../../server/audit/read-audit.ts";
 import { probeLmdb } from "../../snapshot/backends/lmdb-write.ts";
 import { maxPlainBytes } from "../../snapshot/backends/open-backend.ts";

@@ -12,7 +12,7 @@
  * Each pool of slots has its own buffer and depth, so a full or slow queue with a `concurrency` doesn't affect the
  * others.
  *
- * An attached app buffers its own jobs (`runtime/attached/app-slots.ts`), so that a freed slot doesn't wait for a round
+ * An attached app buffers its own jobs (`attach/app-slots.ts`), so that a freed slot doesn't wait for a round
  * trip either. We can only ask for those back, and a recalled job counts as running until it's released, because the
  * app may have started it.
  *

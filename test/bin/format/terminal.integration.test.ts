@@ -7,7 +7,7 @@ import * as assert from "uvu/assert";
 import { maxQueueBytes, OutputQueue } from "../../../bin/format/terminal.ts";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { isAlive } from "../../../scripts/harness/processes.ts";
-import { httpFileName } from "../../../src/runtime/storage/service-files.ts";
+import { httpFileName } from "../../../src/host/storage/service-files.ts";
 import { VirtualClock } from "../../../src/testing.ts";
 import { suite } from "../../support/suite.ts";
 import { programPath, scratchDirectory } from "../command-line.ts";

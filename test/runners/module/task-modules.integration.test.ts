@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { until } from "../../../scripts/harness/deadline.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Client, Worker } from "../../../src/client.ts";
-import { clusterTokenName, httpFileName } from "../../../src/runtime/storage/service-files.ts";
+import { clusterTokenName, httpFileName } from "../../../src/host/storage/service-files.ts";
 import { createTestKron, runTask } from "../../../src/testing.ts";
 import { KronProcess } from "../../bin/kron-process.ts";
 import { adminToken, ServerRig } from "../../client/server-rig.ts";

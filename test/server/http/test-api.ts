@@ -7,9 +7,9 @@ import { type ApiOptions, openApi, type ServerApi } from "../../../src/api/handl
 import { parseKronOptions } from "../../../src/config/kron-options.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
+import { EngineHost } from "../../../src/host/engine-host.ts";
+import { createLocalService, createOutputEmitter } from "../../../src/host/local-service.ts";
 import type { Logger } from "../../../src/ports.ts";
-import { EngineHost } from "../../../src/runtime/local/engine-host.ts";
-import { createLocalService, createOutputEmitter } from "../../../src/runtime/local/local-service.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 
 /** An open API. `close` also removes its directory. */

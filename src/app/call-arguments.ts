@@ -1,0 +1,141 @@
+/** Validates the arguments to `Kron`'s methods. */
+
+import { parseTimerId } from "../core/model/ids.ts";
+import { copyPayload } from "../core/model/payload.ts";
+import {
+  isPlainObject,
+  optionError,
+  parseBoolean,
+  parseDataDir,
+  parseDrain,
+  parseDrainOptions,
+  parseTriggerOptions,
+  validateOptions,
+} from "../core/options/option-parser.ts";
+import type { DurationInput } from "../core/time/duration.ts";
+import type { Registration } from "../engine/commands/registration.ts";
+import { dataDirectory } from "../journal/fs/ownership.ts";
+import { describe } from "../primitives/describe.ts";
+import { KronError } from "../primitives/errors.ts";
+import type { Callback } from "../runners/callback-context.ts";
+import type { Supervision } from "../supervisor/supervision.ts";
+
+/** Options for `start`. */
+export interface StartOptions {
+  /** The data directory. Defaults to the one passed to the constructor. */
+  readonly dataDir?: string | undefined;
+  /**
+   * Attach to the process that holds the data directory instead of opening it. Handlers still run in this process.
+   * Defaults to false, but an app run by `kron supervise` attaches to its supervisor regardless, unless it specifies a
+   * different data directory.
+   */
+  readonly attach?: boolean | undefined;
+  /**
+   * Shut down gracefully on SIGINT (Ctrl-C) and SIGTERM, then exit with code 0, or 1 if the shutdown failed. A SIGINT
+   * during the shutdown exits immediately, with code 130. If your app also listens for the signal, it's responsible for
+   * exiting. Pass `{ drain: "5m" }` instead of `true` to change the 10-second drain timeout. Defaults to false.
+   */
+  readonly signals?: boolean | DrainOptions | undefined;
+}
+
+/** Options for `kron.drain`, `task.stop`, and the `signals` option of `start`. */
+export interface DrainOptions {
+  /** How long running attempts get to finish before their signals are aborted. Defaults to 10 seconds. */
+  readonly drain?: DurationInput | undefined;
+}
+
+/** Options for `shutdown`. */
+export interface ShutdownOptions extends DrainOptions {
+  /** An alias of `drain` for compatibility with Kron for Python. A bare number here means seconds. */
+  readonly timeout?: DurationInput | undefined;
+}
+
+/** Validated `start` options. */
+export interface StartSettings {
+  readonly dataDir: string;
+  readonly shouldAttach: boolean;
+  readonly signals: { readonly drainMs: number } | false;
+}
+
+const startNames: ReadonlySet<string> = new Set(["dataDir", "attach", "signals"]);
+const shutdownNames: ReadonlySet<string> = new Set(["drain", "timeout"]);
+
+/** Accepts any string, since an invalid ID simply won't be found. Throws `KRON_ID_INVALID` for other types. */
+export function parseId(id: unknown): string {
+  return typeof id === "string" ? id : parseTimerId(id);
+}
+
+/**
+ * Validates `trigger`'s options and copies the payload. An undefined payload means the timer's own. Throws
+ * `KRON_OPTION_INVALID` or `KRON_PAYLOAD_INVALID`.
+ */
+export function parseTrigger(options: unknown): ReturnType<typeof parseTriggerOptions> {
+  const { payload, by } = parseTriggerOptions(options);
+  return { payload: copyPayload(payload), by };
+}
+
+/**
+ * Validates `start`'s options. `defaultDir` is the directory passed to the constructor. Throws `KRON_OPTION_INVALID`.
+ */
+export function parseStartOptions(
+  options: unknown,
+  defaultDir: string | undefined,
+  supervision: Supervision | undefined,
+): StartSettings {
+  const raw = validateOptions(options, "the start options", "", startNames);
+  const { dataDir, attach = false, signals: rawSignals = false } = raw;
+  const requestedDir = dataDir === undefined ? defaultDir : parseDataDir(dataDir, "dataDir");
+  const signals = parseSignals(rawSignals);
+  const shouldAttach = parseBoolean(attach, "attach");
+
+  // Attach to the supervisor even if its directory was named explicitly.
+  if (
+    supervision !== undefined &&
+    (requestedDir === undefined || dataDirectory(requestedDir) === supervision.dataDir)
+  ) {
+    return { dataDir: supervision.dataDir, shouldAttach: true, signals };
+  }
+  return { dataDir: dataDirectory(requestedDir), shouldAttach, signals };
+}
+
+function parseSignals(value: unknown): StartSettings["signals"] {
+  if (isPlainObject(value)) return { drainMs: parseDrainOptions(value) };
+  return parseBoolean(value, "signals") && { drainMs: parseDrainOptions({}) };
+}
+
+/** Returns `shutdown`'s drain timeout in milliseconds. Throws `KRON_OPTION_INVALID` or `KRON_DURATION_INVALID`. */
+export function parseShutdownOptions(options: unknown): number {
+  const { drain, timeout } = validateOptions(options, "the shutdown options", "", shutdownNames);
+  if (timeout === undefined) return parseDrain(drain, "drain");
+  if (drain !== undefined) throw optionError("timeout", "Pass either drain or timeout, not both", "Remove timeout");
+
+  // A numeric string, such as one from an environment variable, also means seconds.
+  const seconds = typeof timeout === "string" && /^[\d.]+$/.test(timeout.trim()) ? Number(timeout) : timeout;
+  const isSeconds = typeof seconds === "number" && Number.isFinite(seconds);
+  return parseDrain(isSeconds ? `${Math.round(seconds * 1_000) / 1_000}s` : seconds, "timeout");
+}
+
+/** Checks that a `callback` is passed if and only if the timer needs one. Throws `KRON_OPTION_INVALID`. */
+export function checkCallback({ definition }: Registration, callback: Callback | undefined): Callback | undefined {
+  const { kind } = definition.target;
+  if (kind === "callback" && typeof callback !== "function") {
+    throw new KronError("KRON_OPTION_INVALID", `Expected a function, got ${describe(callback)}`, {
+      hint: 'Pass a handler, as in schedule(id, { every: "10s" }, async (context) => { … }), or set module, command, http or task',
+    });
+  }
+
+  if (kind === "callback" || callback === undefined) return callback;
+  throw new KronError("KRON_OPTION_INVALID", `Pass either a handler or \`${kind}\`, not both`, {
+    hint: `Remove ${kind} or the function`,
+  });
+}
+
+/** The error for a call that can't be made before `start()`. */
+export function notStartedError(): KronError {
+  return new KronError("KRON_NOT_STARTED", "Kron hasn't been started", { hint: "Call await kron.start() first" });
+}
+
+/** The error for a start that was interrupted by a shutdown. */
+export function stoppedEarlyError(cause?: unknown): KronError {
+  return new KronError("KRON_STOPPED", "Kron was shut down before it finished starting", { cause });
+}

@@ -1,0 +1,296 @@
+/**
+ * Elects the process that holds the lease in a PostgreSQL store. When an app finds no leader, it starts an engine of
+ * its own, and attaches to that.
+ */
+
+import type { DialedLeader } from "../../attach/app-connection.ts";
+import { canStartHeartbeatThread, startAppHeartbeat, startLeaderHeartbeat } from "../../attach/heartbeat.ts";
+import type { StoreSettings } from "../../config/store-options.ts";
+import { isOneShot } from "../../core/plan/recurrence.ts";
+import type { ScheduleResult } from "../../engine/commands/commands.ts";
+import type { Registration } from "../../engine/commands/registration.ts";
+import type { IpcClient } from "../../ipc/client.ts";
+import { type Database, throwStoreError } from "../../postgres/database.ts";
+import { StoreClock } from "../../postgres/store-clock.ts";
+import { StoreNode, twoApplicationsHint } from "../../postgres/store-node.ts";
+import { findProblems } from "../../postgres/store-status.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
+import { systemClock } from "../../system/system.ts";
+import { ElectedRuntime } from "../runtimes/elected-runtime.ts";
+import type { LocalRuntimeDeps } from "../runtimes/local-runtime.ts";
+import { RemoteEvents } from "../runtimes/remote-events.ts";
+import type { RemoteRuntime } from "../runtimes/remote-runtime.ts";
+import { attachOrLead } from "./attach-or-lead.ts";
+import { Candidacy } from "./candidacy.ts";
+import type { AppHooks, NodeElection } from "./election.ts";
+import { OnDemandEngine } from "./on-demand-engine.ts";
+
+/** How long a new leader gets to load the state, on top of the lease period. */
+const stateLoadTimeoutMs = 20_000;
+/** How long after startup we assume that the application is still declaring its timers. */
+const startupMs = 60_000;
+/**
+ * Failover errors that aren't worth reporting: another process won, the database is unavailable, or this process is
+ * shutting down.
+ */
+const expectedFailoverCodes: readonly string[] = ["KRON_UNREACHABLE", "KRON_STORE_FAILED", "KRON_STOPPED"];
+const ignore = (): undefined => undefined;
+
+/**
+ * Connects to the database, then leads or joins the leader. `directory` is a worker's private temporary directory.
+ * Rejects like `StoreNode.open`, `StoreNode.lockJournal` and `ElectedRuntime.open`.
+ */
+export async function joinStore(
+  store: StoreSettings,
+  deps: LocalRuntimeDeps,
+  signal: AbortSignal,
+): Promise<{ readonly runtime: ElectedRuntime; readonly directory: string | undefined }> {
+  const { settings } = deps;
+  const { random, durability, logger } = settings;
+  const node = await StoreNode.open(store, {
+    clock: systemClock(),
+    random,
+    logger,
+    signal,
+    startHeartbeat: (lease, connection) => startLeaderHeartbeat(lease, connection, logger),
+  });
+  const { database } = node.table;
+  const clock = settings.clock.onIdle === undefined ? new StoreClock(settings.clock, database, logger) : undefined;
+
+  let election: StoreElection | undefined;
+  try {
+    const check = async (): Promise<void> => {
+      // Some poolers reject transactions. Find that out now, not when we first need one.
+      await database.transaction(() => Promise.resolve()).catch(throwStoreError);
+      if (durability.kind !== "everysec") await requireSafeCommits(database);
+      await clock?.measure();
+    };
+    await database.retryWhileUnavailable(check, signal);
+
+    const withClock = { ...deps, settings: { ...settings, clock: clock ?? settings.clock } };
+    election = new StoreElection(store, node, withClock);
+    const runtime = await ElectedRuntime.open(election, withClock, signal);
+    if (!runtime.hasEngine && store.application === undefined) election.watchForReplacedTimers();
+    return { runtime, directory: settings.role === "worker" ? node.directory : undefined };
+  } catch (error) {
+    clock?.close();
+    await (election?.close(0) ?? node.close()).catch(ignore);
+    throw error;
+  }
+}
+
+/** The `Election` for a store. Closing it closes the `StoreNode`. */
+export class StoreElection implements NodeElection, AppHooks {
+  readonly kind = "node";
+  readonly location = "the store";
+  readonly remoteEvents: RemoteEvents;
+  readonly callTimeoutMs: number;
+  readonly appHooks: AppHooks = this;
+  failure: KronError | undefined;
+  isLeading = false;
+  readonly #node: StoreNode;
+  readonly #deps: LocalRuntimeDeps;
+  readonly #engine: OnDemandEngine;
+  readonly #candidacy: Candidacy;
+  /** Undefined with a virtual clock. */
+  readonly #storeClock: StoreClock | undefined;
+  /** IDs that this process has scheduled during startup. Set only while the leader might be a different application. */
+  #startupTimerIds: Set<string> | undefined;
+  #phase: "joining" | "starting" | "ready" | "draining" = "joining";
+  /** Set while the most recent leader was another process. */
+  #followedJournalId: string | undefined;
+  /** The code of the last error that prevented this process from becoming the leader. */
+  #lastFailoverCode: string | undefined;
+  #isOutageLogged = false;
+  #onFailed: (() => void) | undefined;
+
+  constructor(store: StoreSettings, node: StoreNode, deps: LocalRuntimeDeps) {
+    const { clock, logger } = deps.settings;
+    this.#node = node;
+    this.#deps = deps;
+    this.#engine = new OnDemandEngine({ ...deps, store, node, onFailed: (error) => this.#fail(error) });
+    this.#candidacy = new Candidacy(this.#engine);
+    this.#storeClock = clock instanceof StoreClock ? clock : undefined;
+    this.remoteEvents = new RemoteEvents(deps.events.primary, logger);
+    this.callTimeoutMs = node.table.leaseMs + stateLoadTimeoutMs;
+  }
+
+  get unreachable(): KronError {
+    return this.#node.unreachableError;
+  }
+
+  async join(attach: () => Promise<RemoteRuntime>, signal: AbortSignal): Promise<RemoteRuntime> {
+    const open = () => attachOrLead({ attach }, signal, this.callTimeoutMs);
+    const runtime = await this.#node.table.database.retryWhileUnavailable(open, signal);
+    this.#phase = "starting";
+    return runtime;
+  }
+
+  readonly dial = async (): Promise<DialedLeader> => {
+    try {
+      return await this.#dialOtherProcess();
+    } catch (error) {
+      if (isKronError(error, "KRON_STORE_FAILED")) this.#logOutage(error);
+      if (!isKronError(error, "KRON_UNREACHABLE") || !this.#canLead) throw error;
+    }
+
+    try {
+      return await this.#lead();
+    } catch (error) {
+      if (isKronError(error, "KRON_STORE_LOCKED")) throw this.unreachable;
+      if (isKronError(error) && this.#phase !== "joining") this.#reportFailedFailover(error);
+      throw error;
+    }
+  };
+
+  get #isWorker(): boolean {
+    return this.#deps.settings.role === "worker";
+  }
+
+  get #canLead(): boolean {
+    return this.#isWorker && !this.#candidacy.isDeferring && this.failure === undefined;
+  }
+
+  async #dialOtherProcess(): Promise<DialedLeader> {
+    const { logger } = this.#deps.settings;
+    const { socket, route } = await this.#node.dial();
+    return {
+      endpoint: socket,
+      // Without a reliable heartbeat, only the OS can tell the leader that this process is just busy.
+      isNetworked: route !== undefined && !this.#node.table.database.hasHooks && canStartHeartbeatThread(),
+      startHeartbeat: route && ((appId) => startAppHeartbeat(appId, { kind: "store", ...route }, logger)),
+      onAttached: (client) => {
+        this.#followedJournalId = client.server.uuid;
+        this.#lastFailoverCode = undefined;
+        this.#isOutageLogged = false;
+        return this.#isWorker ? this.#candidacy.offerTo(client) : Promise.resolve();
+      },
+    };
+  }
+
+  /** Makes this process's engine the leader, unless it already is. */
+  async #lead(): Promise<DialedLeader> {
+    const vacancy = await this.#node.findVacancy();
+    if (vacancy === undefined) throw this.unreachable;
+    const { journalId, exitedEpoch } = vacancy;
+    if (journalId !== (this.#followedJournalId ?? journalId)) throw differentJournalError();
+
+    const { directory } = this.#node;
+    const engine = await this.#engine.acquire();
+    await engine.lead({ exitedEpoch, isPaused: this.#phase !== "ready" });
+
+    // The engine may be new, or the phase may have changed while it was opening.
+    if (this.#phase === "ready") await engine.resume();
+    else if (this.#phase === "draining") engine.drain().catch(ignore);
+
+    if (this.#phase !== "joining") this.#deps.settings.logger.warn({}, "This process is now the leader of the store");
+    return { endpoint: directory, onAttached: async (client) => this.#onAttachedToOwnEngine(client) };
+  }
+
+  #onAttachedToOwnEngine(client: IpcClient): void {
+    this.#followedJournalId = undefined;
+    this.#lastFailoverCode = undefined;
+    this.#isOutageLogged = false;
+    this.isLeading = true;
+    client.onClose(() => {
+      this.isLeading = false;
+    });
+  }
+
+  /** Logs once per outage. While the process is joining, `start()` reports the error instead. */
+  #logOutage(err: KronError): void {
+    if (this.#phase === "joining" || this.#isOutageLogged) return;
+
+    this.#isOutageLogged = true;
+    this.#deps.settings.logger.warn({ err }, "The store is unavailable. Kron will keep retrying");
+  }
+
+  /** Reports each distinct failure once. */
+  #reportFailedFailover(error: KronError): void {
+    const { code, hint, message } = error;
+    if (expectedFailoverCodes.includes(code) || code === this.#lastFailoverCode) return;
+
+    this.#lastFailoverCode = code;
+    this.#deps.settings.logger.error({ code, hint }, message);
+    this.#deps.events.emit("warning", error);
+  }
+
+  async onReady(): Promise<void> {
+    if (this.#phase !== "starting") return;
+    this.#phase = "ready";
+    await (await this.#engine.current)?.resume();
+  }
+
+  async onDrain(appDrained: Promise<void>): Promise<boolean> {
+    this.#phase = "draining";
+    this.#candidacy.withdraw();
+
+    const engine = await this.#engine.current;
+    await Promise.all([appDrained, engine?.drain().catch(ignore)]);
+    return (await engine?.isDrained().catch(ignore)) === true;
+  }
+
+  onFailed(listener: () => void): void {
+    this.#onFailed = listener;
+  }
+
+  #fail(error: KronError): void {
+    this.failure = error;
+    // During the start, `dial` reports the failure instead.
+    if (this.#onFailed === undefined) return;
+    this.#onFailed();
+    this.#deps.events.emit("error", error);
+  }
+
+  /** The caller took its timestamp from this machine's clock, but a store uses the database's. */
+  toLeaderTime(registration: Registration): Registration {
+    const aheadMs = this.#storeClock?.aheadMs ?? 0;
+    return aheadMs === 0 ? registration : { ...registration, requestedAtMs: registration.requestedAtMs - aheadMs };
+  }
+
+  /**
+   * A process that redefines a running leader's timer at startup may be a second application that shares the schema by
+   * accident.
+   */
+  watchForReplacedTimers(): void {
+    this.#startupTimerIds = new Set();
+    const stop = (): void => {
+      this.#startupTimerIds = undefined;
+    };
+    systemClock().wakeAfter(startupMs, stop, false);
+  }
+
+  onCallbackScheduled({ id: timerId, definition }: Registration, { action }: ScheduleResult): void {
+    if (this.#startupTimerIds?.has(timerId) !== false || isOneShot(definition)) return;
+    this.#startupTimerIds.add(timerId);
+    if (action !== "updated") return;
+
+    this.#startupTimerIds = undefined;
+    const message = `This process replaced timer "${timerId}", which a running process had defined. Unless this is a deploy, two apps are sharing schema ${this.#node.table.schema}`;
+    this.#deps.settings.logger.warn({ timerId, hint: twoApplicationsHint }, message);
+  }
+
+  async close(timeoutMs: number): Promise<void> {
+    try {
+      await this.#engine.close(timeoutMs);
+    } finally {
+      this.#storeClock?.close();
+      await this.#node.close();
+    }
+  }
+}
+
+function differentJournalError(): KronError {
+  return new KronError("KRON_STORE_UNUSABLE", "Timers have stopped because there's a different journal in the store", {
+    hint: "Put the original journal back and this process will resume automatically. To start over without those timers, restart the process",
+  });
+}
+
+/**
+ * Throws `KRON_STORE_UNUSABLE` if `synchronous_commit` is off. Other unsafe settings, such as `fsync = off`, don't
+ * block startup.
+ */
+async function requireSafeCommits(database: Database): Promise<void> {
+  const problem = (await findProblems(database)).find(({ name }) => name === "synchronous_commit");
+  if (problem !== undefined) throw new KronError("KRON_STORE_UNUSABLE", problem.message, { hint: problem.hint });
+}

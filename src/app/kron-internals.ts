@@ -1,0 +1,48 @@
+/**
+ * How the package's other entry points (the dashboard, the test helpers, the NestJS module, and the CLI) reach the
+ * runtime behind a `Kron`.
+ */
+
+import type { Runtime } from "../attach/runtime.ts";
+import { optionError } from "../core/options/option-parser.ts";
+import type { Clock, Logger } from "../ports.ts";
+import { describe } from "../primitives/describe.ts";
+import type { Lifecycle } from "./lifecycle.ts";
+
+/** What they need beyond the public API. */
+export interface KronInternals
+  extends Pick<Runtime, "execute">,
+    Pick<Lifecycle, "configureAsService" | "deferSupervisedReady" | "disableHotReload" | "guard" | "ready"> {
+  /** Describes where the data is stored. */
+  readonly source: string | undefined;
+  readonly logger: Logger;
+  readonly clock: Clock;
+}
+
+/** A global symbol, so that it works across copies of this package, which Next.js creates. */
+const internalsKey = Symbol.for("kron.watch");
+
+/** Makes `internalsOf` work for a new instance. */
+export function registerInternals(kron: object, lifecycle: Lifecycle): void {
+  const getInternals = (): KronInternals => ({
+    execute: (name, input, callerTenant) => lifecycle.call((runtime) => runtime.execute(name, input, callerTenant)),
+    ready: () => lifecycle.ready(),
+    deferSupervisedReady: () => lifecycle.deferSupervisedReady(),
+    configureAsService: (drainMs) => lifecycle.configureAsService(drainMs),
+    disableHotReload: () => lifecycle.disableHotReload(),
+    guard: lifecycle.guard,
+    source: lifecycle.settings.store === undefined ? lifecycle.dataDir : "PostgreSQL",
+    logger: lifecycle.settings.logger,
+    clock: lifecycle.settings.clock,
+  });
+
+  // Configurable, or a proxy that binds the instance's methods would throw.
+  Object.defineProperty(kron, internalsKey, { value: getInternals, configurable: true });
+}
+
+/** Returns an instance's internals. Throws `KRON_OPTION_INVALID` if `kron` isn't a `Kron`. */
+export function internalsOf(kron: unknown): KronInternals {
+  const method: unknown = Object(kron)[internalsKey];
+  if (typeof method !== "function") throw optionError("kron", `Expected a Kron instance, got ${describe(kron)}`);
+  return method.call(kron);
+}

@@ -1,0 +1,103 @@
+/**
+ * Chooses an app's deployment mode, and opens its runtime. Only the embedded mode's code is loaded up front.
+ *
+ * | mode      | chosen by                                 | the engine runs in       | when the leader exits, the app |
+ * | --------- | ----------------------------------------- | ------------------------ | ------------------------------ |
+ * | embedded  | default                                   | this app                 | (is the leader)                |
+ * | attached  | `attach`, a supervisor, or a producer     | another process          | waits for the next one         |
+ * | directory | `attach`, after finding the lock was held | the lock holder          | competes for the lock          |
+ * | store     | `store`                                   | a thread of the leader's | competes for the lease         |
+ * | cluster   | `cluster`                                 | a thread on every node   | follows Raft's election        |
+ *
+ * `server-node.ts` and `supervisor.ts` are the two modes whose process has no app.
+ */
+
+import type { Runtime } from "../../attach/runtime.ts";
+import type { EmbeddedNodeSettings } from "../../config/cluster-options.ts";
+import type { StoreSettings } from "../../config/store-options.ts";
+import { optionError } from "../../core/options/option-parser.ts";
+import type { ClusterNode } from "../../host/nodes/cluster-node.ts";
+import { checkNotReserved } from "../../host/storage/service-files.ts";
+import type { Supervision } from "../../supervisor/supervision.ts";
+import { type HotReloadContext, openWithHotReload } from "../hot-reload.ts";
+import { LocalRuntime, type LocalRuntimeDeps } from "./local-runtime.ts";
+
+/** What the modes need to know about a start. */
+export interface StartContext {
+  readonly dataDir: string;
+  readonly deps: LocalRuntimeDeps;
+  readonly shouldAttach: boolean;
+  /** Whether an earlier start found the directory locked by another process. */
+  readonly canLead: boolean;
+  /** Undefined unless a supervisor started this process. */
+  readonly supervision: Supervision | undefined;
+  readonly hotReload: HotReloadContext;
+  /** Aborted by a shutdown during the start. */
+  readonly signal: AbortSignal;
+  /** Called as soon as this process's cluster node exists, which may be long before there's a quorum. */
+  readonly onClusterNode: (node: Pick<ClusterNode, "metrics">) => Promise<void>;
+  /** Called with the private directory that replaces `dataDir` on a store. A producer has none. */
+  readonly onStoreDirectory: (directory: string | undefined) => void;
+}
+
+/** Opens the runtime for the mode that the options select. Rejects like `kron.start()`. */
+export function openRuntime(context: StartContext): Promise<Runtime> {
+  const { store, cluster, role } = context.deps.settings;
+  if (store !== undefined) return openStore(store, context);
+  if (cluster !== undefined) return openCluster(cluster, context);
+  if (!context.shouldAttach && role !== "producer") return openEmbedded(context);
+
+  const isSupervised = context.dataDir === context.supervision?.dataDir;
+  return context.canLead && !isSupervised ? openSharedDirectory(context) : openAttached(context);
+}
+
+async function openEmbedded(
+  { dataDir, deps, hotReload }: StartContext,
+  handover?: Pick<LocalRuntimeDeps, "successor">,
+): Promise<LocalRuntime> {
+  if (!deps.isService) checkNotReserved(dataDir);
+  return openWithHotReload(dataDir, hotReload, () => LocalRuntime.open(dataDir, { ...deps, ...handover }));
+}
+
+async function openAttached({ dataDir, deps: { settings, events }, supervision }: StartContext): Promise<Runtime> {
+  const [{ RemoteRuntime }, { RemoteEvents }] = await Promise.all([
+    import("./remote-runtime.ts"),
+    import("./remote-events.ts"),
+  ]);
+
+  const remoteEvents = new RemoteEvents(events.primary, settings.logger);
+  return RemoteRuntime.open(dataDir, { settings, events, remoteEvents, supervision });
+}
+
+async function openSharedDirectory(context: StartContext): Promise<Runtime> {
+  const { dataDir, deps, signal } = context;
+  const { joinDirectory } = await import("../election/directory-election.ts");
+  return joinDirectory(dataDir, deps, signal, (handover) => openEmbedded(context, handover));
+}
+
+async function openStore(store: StoreSettings, context: StartContext): Promise<Runtime> {
+  if (context.supervision !== undefined) {
+    const message = "The store option can't be used with kron supervise, which stores timers in a data directory";
+    const hint = "Remove the store option, or run the app under systemd or another process manager";
+    throw optionError("store", message, hint);
+  }
+
+  const { joinStore } = await import("../election/store-election.ts");
+  const { runtime, directory } = await joinStore(store, context.deps, context.signal);
+  context.onStoreDirectory(directory);
+  return runtime;
+}
+
+async function openCluster(cluster: EmbeddedNodeSettings, context: StartContext): Promise<Runtime> {
+  const { dataDir, deps, hotReload, signal, onClusterNode } = context;
+  if (context.supervision !== undefined) {
+    const message =
+      "The cluster option can't be used with kron supervise, whose reloads run two copies of the app at once";
+    throw optionError("cluster", message, "Run the app under systemd instead: kron install-service --node app.js");
+  }
+  if (context.shouldAttach) throw optionError("attach", "Pass either cluster or attach, not both");
+  checkNotReserved(dataDir);
+
+  const { joinCluster } = await import("../election/raft-election.ts");
+  return openWithHotReload(dataDir, hotReload, () => joinCluster(dataDir, cluster, deps, signal, onClusterNode));
+}

@@ -1,0 +1,41 @@
+/** Drains some or all of this process's handlers while Kron keeps running. It escalates just as a shutdown does. */
+
+import type { Runtime } from "../attach/runtime.ts";
+import { isHandlerTarget } from "../core/model/definition.ts";
+import { abortGraceMs, hasFinished, killTimeoutMs } from "../engine/execution/attempt.ts";
+import type { Clock } from "../ports.ts";
+import { pollUntil, resolvesWithin, withRealTime } from "../system/waiting.ts";
+
+interface StopRequest {
+  /** Undefined means all tasks and callbacks. */
+  readonly task: string | undefined;
+  readonly drainMs: number;
+  readonly clock: Clock;
+}
+
+/**
+ * Resolves once the handlers have stopped or been abandoned. This is usually the first step of an app's shutdown, so a
+ * rejection would skip the rest.
+ */
+export async function stopHandlers(runtime: Runtime, request: StopRequest): Promise<void> {
+  const { task, drainMs } = request;
+  const clock = withRealTime(request.clock);
+  const deadlineMs = clock.monotonicMs() + drainMs;
+  await resolvesWithin(clock, runtime.removeHandlers(task), Math.max(drainMs, abortGraceMs));
+
+  const attempts = runtime.executing.filter(({ spec }) =>
+    task === undefined ? isHandlerTarget(spec.target) : spec.task === task,
+  );
+  const remaining = () => attempts.filter((attempt) => !hasFinished(attempt));
+  await pollUntil(clock, () => attempts.every(hasFinished), deadlineMs - clock.monotonicMs());
+
+  const aborted = remaining();
+  for (const attempt of aborted) attempt.owner.abort(attempt, "shutdown");
+  await pollUntil(clock, () => aborted.every(hasFinished), abortGraceMs);
+
+  for (const attempt of remaining()) attempt.owner.terminate(attempt);
+  await pollUntil(clock, () => aborted.every(({ phase }) => phase !== "terminating"), killTimeoutMs);
+
+  for (const attempt of remaining()) attempt.owner.abandon(attempt);
+  await resolvesWithin(clock, runtime.whenRecorded(), abortGraceMs);
+}

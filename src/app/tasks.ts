@@ -1,0 +1,364 @@
+/** Queues, tasks, and their jobs: the implementation behind `kron.queue`, `kron.task`, and `kron.enqueue`. */
+
+import { withValidationTimeout } from "../api/contract/call-order.ts";
+import type {
+  EnqueueArguments,
+  JobInput,
+  TaskDefinition,
+  TaskJobInput,
+  TaskTimerOptions,
+} from "../api/contract/define-task.ts";
+import type { EnqueuedJob, FinishedOptions, RunResult } from "../api/contract/finished.ts";
+import type { Jobs } from "../api/contract/job-handle.ts";
+import type { Queue } from "../api/contract/queue-handle.ts";
+import type { Runtime, TaskHandler } from "../attach/runtime.ts";
+import type { KronSettings } from "../config/kron-options.ts";
+import type { ModuleTarget } from "../core/model/definition.ts";
+import { parsePayload, type StandardSchema } from "../core/model/payload-schema.ts";
+import {
+  type EnqueueCall,
+  parseEnqueueCall,
+  parseTaskArguments,
+  parseTaskOptions,
+  schemaOfJob,
+  type TaskSettings,
+} from "../core/options/job-options.ts";
+import { isPlainObject, optionError, rejectOptions } from "../core/options/option-parser.ts";
+import { parseScheduleOptions } from "../core/options/options.ts";
+import { parseQueueName, parseQueueOptions, QueueDefinitions } from "../core/options/queue-options.ts";
+import { decodeValue } from "../core/values/encoded-value.ts";
+import type { ScheduleResult } from "../engine/commands/commands.ts";
+import { parseJobRegistration } from "../engine/commands/jobs.ts";
+import { type Registration, taskOf } from "../engine/commands/registration.ts";
+import type { Recurrences } from "../engine/scheduling/recurrences.ts";
+import { isKronError, KronError } from "../primitives/errors.ts";
+import { withDependencies, withSchema } from "../runners/callback.ts";
+import type { Callback } from "../runners/callback-context.ts";
+import type { DependencyReader } from "../runners/dependencies.ts";
+import { withMiddleware } from "../runners/middleware.ts";
+import { TaskModules } from "../runners/module/task-modules.ts";
+import type { Received } from "../runners/received.ts";
+import { extractRetryWhen } from "../runners/retry-when.ts";
+import { type StandaloneTask, standaloneTasks } from "../runners/run-task.ts";
+import { systemClock } from "../system/system.ts";
+import { isThenable } from "../system/waiting.ts";
+import type { DrainOptions } from "./call-arguments.ts";
+import type { Transaction, WithinTransaction } from "./outbox/outbox.ts";
+
+/** A task returned by `kron.task`. Use it to enqueue jobs and schedule timers with a typed payload and result. */
+export interface Task<Payload = unknown, Result = unknown> extends TaskDefinition<Payload, Result> {
+  /** Like `kron.jobs`, for this task's jobs only, with typed payloads and results. */
+  readonly jobs: Jobs<Received<Payload>, Result>;
+  /** The queue that the task's jobs wait in. Pausing or clearing it also affects any other tasks that share it. */
+  readonly queue: Queue;
+  /** Enqueues a job, and resolves once it's durable: `await remind.enqueue({ to: "ada" }, { id: "remind:ada" })`. */
+  readonly enqueue: (...args: EnqueueArguments<Payload>) => Promise<EnqueuedJob<Result>>;
+  /**
+   * Enqueues up to 10,000 jobs atomically, and returns them in order:
+   * `await remind.enqueueMany([{ payload: { to: "ada" } }])`.
+   */
+  enqueueMany(jobs: readonly TaskJobInput<Payload>[]): Promise<readonly EnqueuedJob<Result>[]>;
+  /** Like `kron.schedule`, for this task. The timer's ID defaults to the task's name. */
+  schedule(options: TaskTimerOptions<Payload>): Promise<ScheduleResult>;
+  schedule(id: string, options: TaskTimerOptions<Payload>): Promise<ScheduleResult>;
+  /** Like `kron.finished`, with a typed result. */
+  finished(id: string, options?: FinishedOptions): Promise<RunResult<Result>>;
+  /**
+   * Stops running the task in this process, and resolves once its running jobs have finished. You can then define it
+   * again. Enqueuing keeps working, and other processes aren't affected. Jobs that outlast `drain` are interrupted, as
+   * in `kron.shutdown()`. A handler that ignores its signal is abandoned with a warning, and may still be running when
+   * this resolves. Don't await this from the task's own handler.
+   */
+  stop(options?: DrainOptions): Promise<void>;
+  /** Like `kron.within`: `await remind.within(tx).enqueue({ to: "ada" })`. */
+  within(transaction: Transaction): Pick<Task<Payload, Result>, "enqueue" | "enqueueMany" | "schedule">;
+}
+
+/** Returns the methods of a task's handle that create jobs and timers, through a `Kron` or a transaction. */
+export function bindToTask(target: WithinTransaction, task: string): ReturnType<Task["within"]> {
+  // Malformed arguments are passed along for `target` to reject.
+  const withTask = <Options>(options: Options) => {
+    if (!isPlainObject(options)) return options as never;
+    if ((options.task ?? task) === task) return { ...options, task };
+    throw optionError("task", `The handle for task "${task}" can't be used for another task`, "Remove the task option");
+  };
+
+  return {
+    enqueue: (payload, options) => target.enqueue(task, payload, options),
+    enqueueMany: async (jobs, options?: unknown) => {
+      rejectOptions(options);
+      return target.enqueueMany((Array.isArray(jobs) ? jobs.map(withTask) : jobs) as JobInput[]);
+    },
+    schedule: async (first: string | TaskTimerOptions<unknown>, second?: TaskTimerOptions<unknown>) => {
+      const [id, options] = second === undefined ? [task, first] : [first, second];
+      return target.schedule(id as string, withTask(options as TaskTimerOptions<unknown>));
+    },
+  };
+}
+
+interface AddedTask {
+  readonly task: string;
+  readonly schema: StandardSchema | undefined;
+  readonly queue: string;
+}
+
+type TaskRuntime = Pick<Runtime, "queue" | "task">;
+
+type TasksSettings = Pick<
+  KronSettings,
+  "role" | "clock" | "random" | "middleware" | "logger" | "baseDir" | "threads" | "hostModules"
+>;
+
+/** A task whose module has yet to load. Until it does, this process doesn't take its jobs. */
+interface UnloadedTask {
+  readonly module: ModuleTarget;
+  /** Resolves once the first load after the start has succeeded or failed. */
+  firstLoad?: Promise<void> | undefined;
+  hasFailed?: boolean;
+}
+
+/** How often a broken module is checked. The runner only loads it again after a backoff, or if the file has changed. */
+const reloadIntervalMs = 1_000;
+
+/** An app's queues and tasks. */
+export class Tasks {
+  readonly queues = new QueueDefinitions();
+  readonly #tasks = new Map<string, TaskHandler & TaskSettings>();
+  /** A stopped task keeps its schema and its queue until it's defined again. */
+  readonly #stopped = new Map<string, TaskSettings>();
+  readonly #standalone = new Map<string, StandaloneTask>();
+  readonly #unloaded = new Map<string, UnloadedTask>();
+  readonly #modules: TaskModules;
+  readonly #settings: TasksSettings;
+  readonly #recurrences: Recurrences;
+  readonly #readDependencies: DependencyReader;
+
+  constructor(settings: TasksSettings, recurrences: Recurrences, readDependencies: DependencyReader) {
+    this.#readDependencies = readDependencies;
+    this.#settings = settings;
+    this.#modules = new TaskModules(settings);
+    this.#recurrences = recurrences;
+  }
+
+  /** Registers all queues and tasks with a runtime. */
+  registerWith(runtime: TaskRuntime): void {
+    for (const declaration of this.queues.declarations) runtime.queue(declaration);
+    for (const [name, task] of this.#tasks) this.#register(name, task, runtime);
+  }
+
+  /** Whether any task's module has yet to load. */
+  get hasUnloadedModules(): boolean {
+    return this.#unloaded.size > 0;
+  }
+
+  /**
+   * Call before the start. Loads the modules one at a time, so that they can share a thread. Rejects with
+   * `KRON_MODULE_UNUSABLE`.
+   */
+  async loadModules(): Promise<void> {
+    for (const [name, { module }] of this.#unloaded) {
+      await this.#modules.load(name, module);
+      this.#unloaded.delete(name);
+    }
+  }
+
+  /** Stops the modules' threads and processes. Call it when the runtime has closed or failed to open. */
+  closeModules(): Promise<void> {
+    // Replacing an entry cancels its pending registration.
+    for (const [name, { module }] of this.#unloaded) this.#unloaded.set(name, { module });
+    return this.#modules.close();
+  }
+
+  #register(name: string, task: TaskHandler, runtime: TaskRuntime): void {
+    const unloaded = this.#unloaded.get(name);
+    if (unloaded === undefined) runtime.task(name, task);
+    else unloaded.firstLoad = this.#keepLoading(name, unloaded, () => runtime.task(name, task));
+  }
+
+  /** Tries to load a module, and keeps trying in the background if that fails. */
+  async #keepLoading(name: string, unloaded: UnloadedTask, onLoaded: () => void): Promise<void> {
+    const isWanted = (): boolean => this.#unloaded.get(name) === unloaded;
+    if (!isWanted()) return;
+
+    try {
+      await this.#modules.load(name, unloaded.module);
+    } catch (err) {
+      if (!isWanted()) return;
+      if (!unloaded.hasFailed)
+        this.#settings.logger.error({ err, task: name }, "A task's module failed to load, so its jobs are waiting");
+      unloaded.hasFailed = true;
+      systemClock().wakeAfter(reloadIntervalMs, () => void this.#keepLoading(name, unloaded, onLoaded), false);
+      return;
+    }
+
+    if (!isWanted()) return;
+    this.#unloaded.delete(name);
+    onLoaded();
+  }
+
+  /**
+   * Returns a queue's validated name. With `options`, also defines the queue, and declares it to `runtime` if there is
+   * one. Throws as `add` does.
+   */
+  addQueue(name: unknown, options: unknown, runtime: TaskRuntime | undefined): string {
+    const queue = parseQueueName(name);
+    if (options === undefined) {
+      this.queues.ensureRegistered(queue);
+      return queue;
+    }
+
+    const settings = parseQueueOptions(options);
+    const { options: defaults } = extractRetryWhen(settings.defaults, () => undefined);
+    parseScheduleOptions("queue", { ...defaults, task: queue, after: 0 }, () => undefined);
+
+    const declaration = this.queues.define(queue, settings);
+    runtime?.queue(declaration);
+    return queue;
+  }
+
+  /**
+   * Adds a task from `[callback]`, `[options, callback]`, or `[options]`, and registers it with `runtime` if there is
+   * one. Throws `KRON_OPTION_INVALID`, or any error that a timer's options can cause.
+   */
+  add(name: unknown, args: readonly unknown[], runtime: TaskRuntime | undefined): AddedTask {
+    try {
+      return this.#add(name, args, runtime);
+    } catch (error) {
+      throw withHint(error, 'Define each task once, as in kron.task("remind", async ({ payload }) => { … })');
+    }
+  }
+
+  #add(name: unknown, args: readonly unknown[], runtime: TaskRuntime | undefined): AddedTask {
+    const { task, options, callback } = parseTaskArguments(name, args, this.#tasks);
+    const settings = parseTaskOptions(options);
+    const withDefaults = this.queues.withDefaults(task, settings.placement, settings.attempts);
+
+    // A producer never calls the handler, so its module doesn't have to be deployed there.
+    const module = this.#settings.role === "producer" ? undefined : settings.module;
+    const inner = module === undefined ? (callback as Callback) : this.#modules.createHandler(task, module);
+    const handler = withMiddleware(this.#settings.middleware, inner);
+    const { options: defaults, callback: withRetry } = extractRetryWhen(withDefaults, handler);
+
+    // Validate them as timer options now, so that errors point at this call.
+    const { definition } = parseScheduleOptions("task", { ...defaults, task, after: 0 }, () => undefined);
+    const validating = withSchema(settings.schema, task, withRetry);
+    const entry = { ...settings, defaults, callback: withDependencies(this.#readDependencies, validating) };
+
+    const previous = this.#stopped.get(task);
+    const vacated = previous && this.queues.removeTask(task, previous.placement);
+    const declaration = this.queues.addTask(task, settings.placement, module && this.#settings.threads);
+    if (module !== undefined) this.#unloaded.set(task, { module });
+    this.#stopped.delete(task);
+    this.#tasks.set(task, entry);
+    this.#standalone.set(task, {
+      task,
+      queue: settings.placement.queue ?? task,
+      handler: withSchema(settings.schema, task, handler),
+      maxAttempts: definition.retry.maxAttempts,
+    });
+
+    if (declaration !== undefined) runtime?.queue(declaration);
+    if (vacated !== undefined && vacated[0] !== declaration?.[0]) runtime?.queue(vacated);
+    if (runtime !== undefined) this.#register(task, entry, runtime);
+    return { task, schema: settings.schema, queue: settings.placement.queue ?? task };
+  }
+
+  /**
+   * Removes a task or, without one, all tasks, once `drain` settles. Ignores the handle of a task that has since been
+   * defined again.
+   */
+  async stop(handle: Task | undefined, drain: () => Promise<void>): Promise<void> {
+    if (
+      handle !== undefined &&
+      !(this.#tasks.has(handle.name) && standaloneTasks.get(handle) === this.#standalone.get(handle.name))
+    )
+      return;
+
+    const stopping = [...this.#tasks].filter(([name]) => handle === undefined || name === handle.name);
+    for (const [name] of stopping) this.#unloaded.delete(name);
+
+    try {
+      await drain();
+    } finally {
+      for (const [name, entry] of stopping) {
+        if (this.#tasks.get(name) !== entry) continue;
+        this.#tasks.delete(name);
+        this.#stopped.set(name, entry);
+      }
+    }
+  }
+
+  /** Lets `runTask` find the handler behind a task's handle. */
+  registerHandle(handle: { readonly name: string }): void {
+    standaloneTasks.set(handle, this.#standalone.get(handle.name) as StandaloneTask);
+  }
+
+  /**
+   * Returns the queue that all of the jobs go to. Undefined if there are several, or if this process doesn't define
+   * their task.
+   */
+  queueOf(jobs: readonly Registration[]): string | undefined {
+    let shared: string | undefined;
+    for (const { definition } of jobs) {
+      const queue = this.#standalone.get(taskOf(definition) ?? "")?.queue;
+      if (queue === undefined || queue !== (shared ?? queue)) return undefined;
+      shared = queue;
+    }
+    return shared;
+  }
+
+  /** Whether any task has a payload schema. */
+  get hasSchemas(): boolean {
+    return [...this.#tasks.values(), ...this.#stopped.values()].some(({ schema }) => schema !== undefined);
+  }
+
+  /**
+   * Validates a payload against its task's schema, returning a promise only if it has to wait. Throws or rejects with
+   * `KRON_PAYLOAD_INVALID`. The parsed value may not be plain data, so it's discarded, and each run parses the payload
+   * again. `definedSchema` comes from a `TaskDefinition`, for a task that may have no handler in this process.
+   */
+  check(
+    { definition: { target }, payload }: Pick<Registration, "definition" | "payload">,
+    definedSchema?: StandardSchema,
+  ): Promise<unknown> | undefined {
+    if (target.kind !== "task") return undefined;
+
+    // As with any other task, a job that's enqueued after the definition finds the task registered.
+    const loading = this.#unloaded.get(target.task)?.firstLoad;
+    const schema = (this.#tasks.get(target.task) ?? this.#stopped.get(target.task))?.schema ?? definedSchema;
+    if (schema === undefined) return loading;
+
+    const parsed = parsePayload(schema, decodeValue(payload), target.task);
+    return isThenable(parsed) ? withValidationTimeout(Promise.resolve(parsed).then(() => loading)) : loading;
+  }
+
+  /** Calls `check` for each job in turn, starting at index `from`. */
+  checkAll(jobs: readonly Registration[], call: EnqueueCall, from = 0): Promise<unknown> | undefined {
+    for (let index = from; index < jobs.length; index++) {
+      const checking = this.check(jobs[index] as Registration, schemaOfJob(call, index));
+      if (checking !== undefined) return checking.then(() => this.checkAll(jobs, call, index + 1));
+    }
+    return undefined;
+  }
+
+  /** Validates `enqueue`'s arguments. Throws the same errors as `schedule`. */
+  parseJobs(call: EnqueueCall): Registration[] {
+    const { clock, random } = this.#settings;
+    try {
+      const jobs = parseEnqueueCall(call, random);
+      return jobs.map((job) => parseJobRegistration(job.id, job.options, this.#recurrences, clock.nowMs()));
+    } catch (error) {
+      const example =
+        "jobs" in call
+          ? 'enqueueMany([{ task: "remind", payload: { to: "ada" } }])'
+          : 'enqueue("remind", { to: "ada" })';
+      throw withHint(error, `For example: kron.${example}`);
+    }
+  }
+}
+
+/** Adds a hint to a `KronError` that doesn't have one. */
+function withHint(error: unknown, hint: string): unknown {
+  if (!isKronError(error) || error.hint !== undefined) return error;
+  return new KronError(error.code, error.message, { hint, details: error.details, cause: error.cause });
+}

@@ -1,0 +1,535 @@
+/**
+ * The attempts that this process runs for an engine in another process (see `engine/execution/apps.ts`). They outlive
+ * any one connection: they keep running, and timing out, while disconnected. Each result is retained until an engine
+ * confirms that it's in the log, so finished work isn't repeated.
+ */
+
+import { forwardOutput } from "../api/workers/app-requests.ts";
+import type { AbortReason } from "../core/model/abort-reasons.ts";
+import { staleCursorError } from "../core/model/cursor.ts";
+import { fromLoggedError } from "../core/model/logged-error.ts";
+import { formatProcess } from "../core/model/run-details.ts";
+import { appLeaseMs } from "../core/state/worker-table.ts";
+import type { EncodedValue } from "../core/values/encoded-value.ts";
+import {
+  FromApp,
+  type Message,
+  MessageSender,
+  malformedMessageError,
+  parseAbortReason,
+  parseErrorField,
+  parseIntegerField,
+  parsePoolsField,
+  parseStringField,
+  ReceivedAttemptSpec,
+  resultMessage,
+  ToApp,
+} from "../engine/execution/app-protocol.ts";
+import type { Apps } from "../engine/execution/apps.ts";
+import {
+  type Attempt,
+  AttemptTimeouts,
+  abortGraceMs,
+  nameOf,
+  type StoppableSpec,
+} from "../engine/execution/attempt.ts";
+import type { ResultReport } from "../engine/execution/result-recorder.ts";
+import type { CancelWait, Clock, ContextSpec, Link, Logger, Runner } from "../ports.ts";
+import { ChurnMap } from "../primitives/churn-map.ts";
+import { inMicrotask } from "../primitives/microtask.ts";
+import { executeCallback } from "../runners/callback.ts";
+import {
+  type Callback,
+  CallbackContext,
+  type OutputSink,
+  plainFields,
+  plainText,
+} from "../runners/callback-context.ts";
+import { processName } from "../system/process/process-name.ts";
+import { systemClock, toDate } from "../system/system.ts";
+import { Conditions, type Deferred, deferred, resolvesWithin } from "../system/waiting.ts";
+import { createAppId } from "./app-processes.ts";
+import { AppSlots } from "./app-slots.ts";
+
+/** The longest that shutdown waits for an engine to record the final results. */
+const recordTimeoutMs = 10_000;
+/** The longest delay that a timeout supports. */
+const maxTimeoutMs = 2 ** 31 - 1;
+
+/** Looks up handlers for the attempts that arrive over a connection. */
+export interface AttemptSource {
+  /** Returns the handler for an attempt, or undefined if this process doesn't have it. */
+  callbackOf(spec: StoppableSpec): Callback | undefined;
+  /** Called when timers have finished, so that their callbacks can be dropped. */
+  free(timerIds: readonly string[]): void;
+}
+
+interface AppAttemptsDeps {
+  /** The timers' clock, which may be virtual. */
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/** A connection to an engine. */
+interface EngineLink {
+  readonly sender: MessageSender;
+  readonly source: AttemptSource;
+  readonly runner: Pick<Runner, "start">;
+  /** When messages were last read, on the monotonic clock. */
+  lastReadMs: number;
+  /** Messages held back until the engine confirms that our lease is still valid. */
+  unconfirmed: Message[] | undefined;
+}
+
+/** This process's attempts, across all of its connections. */
+export class AppAttempts {
+  /** This process's ID in the log. */
+  readonly id: string;
+  /** Called with results that can't be sent because there's no connection. */
+  onUnsentResults: (results: readonly Message[]) => void = () => undefined;
+  readonly #clock: Clock;
+  readonly #realClock: Clock;
+  readonly #timeouts: AttemptTimeouts;
+  readonly #slots: AppSlots;
+  /** Keyed by fencing token. */
+  readonly #executing = new ChurnMap<number, Attempt>();
+  /** Results that aren't in the log yet, keyed by fencing token. */
+  readonly #results = new ChurnMap<number, Message>();
+  /** Abandoned attempts that are still running. */
+  readonly #abandoned = new Set<Attempt>();
+  /** The ID that each handler blocked in `finished()` is waiting for. Resent on every new connection. */
+  readonly #awaitedIds = new Map<StoppableSpec, string>();
+  /** Cursors that no engine has confirmed yet, keyed by fencing token. Resent on every new connection. */
+  readonly #cursorSaves = new Map<number, { readonly message: Message; readonly saved: Deferred }>();
+  /**
+   * For each earlier engine in this process, the function that closes its runners and the attempts that still need
+   * them.
+   */
+  readonly #retiredRunners = new Map<() => void, readonly Attempt[]>();
+  #engineLink: EngineLink | undefined;
+  #droppedLineCount = 0;
+  #cancelWake: CancelWait | undefined;
+  #wakeAtMs = Number.POSITIVE_INFINITY;
+  readonly #conditions = new Conditions();
+
+  constructor({ clock, logger }: AppAttemptsDeps, realClock = systemClock(), id = createAppId()) {
+    this.id = id;
+    this.#clock = clock;
+    this.#realClock = realClock;
+
+    this.#slots = new AppSlots({
+      clock: realClock,
+      start: (spec) => {
+        this.#report(FromApp.STARTED, spec);
+        this.#start(spec);
+        this.#arm();
+      },
+      onExpired: (spec) => this.#report(FromApp.EXPIRED, spec),
+    });
+
+    this.#timeouts = new AttemptTimeouts({
+      clock,
+      logger,
+      onResult: (attempt, report) => this.#onResult(attempt, report),
+      onOverdue: ({ spec }) => {
+        this.#report(FromApp.OVERDUE, spec);
+        this.#updateSharedSlot(spec);
+      },
+      onLateResult: (attempt) => {
+        if (this.#abandoned.delete(attempt)) this.#reportAbandoned(attempt, { isExecuting: false });
+      },
+    });
+  }
+
+  /** Stands in for an app that exited with these results unrecorded. */
+  static fromResults(deps: AppAttemptsDeps, id: string, results: readonly Message[]): AppAttempts {
+    const attempts = new AppAttempts(deps, systemClock(), id);
+    for (const result of results) attempts.#results.set(parseIntegerField(result[2]), result);
+    return attempts;
+  }
+
+  /** The fencing tokens of attempts that are running or have an unrecorded result. */
+  get tokens(): number[] {
+    return [...this.#executing.keys(), ...this.#results.keys()];
+  }
+
+  get executing(): Attempt[] {
+    return [...this.#executing.values()];
+  }
+
+  /** The unrecorded results. */
+  get results(): Message[] {
+    return [...this.#results.values()];
+  }
+
+  /**
+   * Runs the attempts that arrive over `link`, and reports their results on it. The engine must already have received
+   * `tokens`.
+   */
+  connect(link: Link, source: AttemptSource): void {
+    const start: Runner["start"] = (spec, done) => {
+      const context = new CallbackContext(spec, this.#clock, this.#output);
+      executeCallback(source.callbackOf(spec as StoppableSpec), context, done, spec.span);
+      return context;
+    };
+
+    const sender = new MessageSender(link, this.#realClock);
+    const lastReadMs = this.#realClock.monotonicMs();
+    const engineLink: EngineLink = { sender, source, runner: { start }, lastReadMs, unconfirmed: undefined };
+    this.#releasePrefetched();
+    this.#engineLink = engineLink;
+    for (const attempt of this.#abandoned) this.#reportAbandoned(attempt, { isExecuting: true });
+    for (const result of this.#results.values()) sender.send(result);
+    for (const attempt of this.#executing.values())
+      if (attempt.phase === "overdue") this.#report(FromApp.OVERDUE, attempt.spec);
+    for (const [spec, id] of this.#awaitedIds) this.#reportAwaiting(spec, id);
+    for (const { message } of this.#cursorSaves.values()) sender.send(message);
+
+    // A batch may recall a job that an earlier message in it would start.
+    link.onMessages((messages) => this.#slots.whilePaused(() => this.#onMessages(engineLink, messages)));
+    link.onClose(() => {
+      if (this.#engineLink !== engineLink) return;
+      this.#engineLink = undefined;
+      this.#releasePrefetched();
+      this.onUnsentResults(this.results);
+      this.#checkWaiters();
+    });
+  }
+
+  /** Reports to this process's own engine after it has become the leader. New runs start directly in that engine. */
+  connectLocally(apps: Apps, output: OutputSink): void {
+    const [near, far] = linkPair();
+    apps.connect(this.id, this.tokens, {
+      link: far,
+      pid: process.pid,
+      process: formatProcess(processName()),
+      isOwn: true,
+      output: (spec, message) => forwardOutput(output, spec, message),
+      close: () => far.close(),
+    });
+    this.connect(near, { callbackOf: () => undefined, free: () => undefined });
+  }
+
+  /** Continues attempts started by this process's own engine, after that engine has stopped leading. */
+  adopt(attempts: readonly Attempt[]): void {
+    for (const attempt of attempts) {
+      this.#timeouts.adopt(attempt);
+      if (attempt.report === undefined) this.#executing.set(attempt.spec.fencingToken, attempt);
+      else this.#onResult(attempt, attempt.report);
+    }
+    this.#arm();
+  }
+
+  /** Saves a running attempt's cursor, waiting for a leader if there's none. */
+  saveCursor({ fencingToken }: ContextSpec, cursor: EncodedValue): Promise<void> {
+    const attempt = this.#executing.get(fencingToken);
+    if (attempt === undefined) return Promise.reject(staleCursorError());
+
+    const message = [FromApp.SAVE_CURSOR, attempt.spec.runNumber, fencingToken, cursor];
+    const saved = deferred();
+    this.#cursorSaves.set(fencingToken, { message, saved });
+    this.#engineLink?.sender.send(message);
+    return saved.promise.finally(() => this.#cursorSaves.delete(fencingToken));
+  }
+
+  /** Calls `close` once none of these adopted attempts is still running. */
+  closeAfter(attempts: readonly Attempt[], close: () => void): void {
+    this.#retiredRunners.set(close, attempts);
+    this.#checkWaiters();
+  }
+
+  /** Aborts every attempt. If one succeeds without reading its signal, its result still counts. */
+  abortAll(reason: AbortReason): void {
+    this.#releasePrefetched();
+    for (const attempt of [...this.#executing.values()]) this.#timeouts.abort(attempt, reason);
+    this.#arm();
+  }
+
+  /**
+   * Waits up to `timeoutMs` for attempts to finish, then aborts them. Abandons any that still don't stop, and returns
+   * their runs' names. If `mayBeRecorded`, also waits briefly for the results to reach the log, since unrecorded work
+   * would run again.
+   */
+  async finish(timeoutMs: number, mayBeRecorded: () => boolean): Promise<readonly string[]> {
+    const deadlineMs = this.#realClock.monotonicMs() + timeoutMs;
+    const abandoned = await this.#stopAfter(timeoutMs);
+
+    const waitMs = Math.min(Math.max(deadlineMs - this.#realClock.monotonicMs(), abortGraceMs), recordTimeoutMs);
+    if (mayBeRecorded()) await resolvesWithin(this.#realClock, this.whenRecorded(), waitMs);
+    return abandoned;
+  }
+
+  async #stopAfter(timeoutMs: number): Promise<readonly string[]> {
+    this.#releasePrefetched();
+    if (await resolvesWithin(this.#realClock, this.whenIdle(), timeoutMs)) return [];
+
+    const aborted = [...this.#executing.values()];
+    this.abortAll("shutdown");
+    await resolvesWithin(this.#realClock, this.whenIdle(), abortGraceMs);
+
+    const terminated = [...this.#executing.values()].filter((attempt) => this.#timeouts.terminate(attempt));
+    if (terminated.length > 0) await resolvesWithin(this.#realClock, this.whenIdle(), abortGraceMs);
+
+    for (const attempt of [...this.#executing.values()]) this.#timeouts.abandon(attempt);
+    return aborted.filter(({ phase }) => phase === "abandoned").map(nameOf);
+  }
+
+  /**
+   * Abandons the remaining attempts and tells the engine that no more reports are coming. Ignores any further attempts
+   * it sends.
+   */
+  leave(): void {
+    this.abortAll("shutdown");
+    for (const attempt of [...this.#executing.values()]) this.#timeouts.abandon(attempt);
+    this.#engineLink?.sender.send([FromApp.LEAVE]);
+    this.#engineLink = undefined;
+    this.#cancelWake?.();
+  }
+
+  /** Drops all attempts and results, because no engine will ever request them. */
+  dropAll(): void {
+    for (const token of this.tokens) this.#drop(token);
+    this.#checkWaiters();
+  }
+
+  /** Resolves once no attempts are running, apart from abandoned ones. */
+  whenIdle(): Promise<void> {
+    return this.#conditions.when(() => this.#executing.size === 0 && this.#engineLink?.unconfirmed === undefined);
+  }
+
+  /** Resolves once every result so far has been recorded or dropped. */
+  whenRecorded(): Promise<void> {
+    const tokens = [...this.#results.keys()];
+    return this.#conditions.when(() => !tokens.some((token) => this.#results.has(token)));
+  }
+
+  /**
+   * After being suspended, a process may find attempts in its socket buffer that have since been reassigned. After a
+   * long gap between messages, we therefore confirm our lease with the engine first. The gap is measured from the last
+   * read, because a resumed process runs its timers before it reads.
+   */
+  #onMessages(engineLink: EngineLink, messages: readonly Message[]): void {
+    const nowMs = this.#realClock.monotonicMs();
+    if (nowMs - engineLink.lastReadMs > appLeaseMs / 2 && engineLink.unconfirmed === undefined) {
+      engineLink.unconfirmed = [];
+      engineLink.sender.send([FromApp.CONFIRM]);
+    }
+    engineLink.lastReadMs = nowMs;
+
+    for (const message of messages) {
+      const { unconfirmed } = engineLink;
+      if (unconfirmed === undefined) this.#receive(engineLink, message);
+      else if (message[0] !== ToApp.CONFIRMED) unconfirmed.push(message);
+      else {
+        engineLink.unconfirmed = undefined;
+        for (const held of unconfirmed) this.#receive(engineLink, held);
+      }
+    }
+
+    this.#arm();
+    this.#checkWaiters();
+  }
+
+  #receive(engineLink: EngineLink, message: Message): void {
+    if (this.#engineLink !== engineLink) return;
+    switch (message[0]) {
+      case ToApp.START: {
+        const spec = new ReceivedAttemptSpec(message);
+        if (spec.isPrefetched) this.#slots.add(spec, engineLink.lastReadMs);
+        else {
+          this.#slots.startJobsAhead(spec.pools);
+          this.#start(spec);
+        }
+        break;
+      }
+      case ToApp.RECALL:
+        this.#releasePrefetched(message.slice(1).map(parseIntegerField));
+        break;
+      case ToApp.POOLS: {
+        const token = parseIntegerField(message[1]);
+        if (this.#executing.has(token)) this.#slots.occupy(token, parsePoolsField(message[2]));
+        break;
+      }
+      case ToApp.STOP: {
+        const [, token, reason] = message;
+        const attempt = this.#executing.get(parseIntegerField(token));
+        if (attempt !== undefined) this.#timeouts.abort(attempt, parseAbortReason(reason));
+        break;
+      }
+      case ToApp.CURSOR_SAVED:
+        this.#onCursorSaved(message);
+        break;
+      case ToApp.ACK:
+        for (let index = 1; index < message.length; index++) this.#drop(parseIntegerField(message[index]));
+        break;
+      case ToApp.FREE:
+        engineLink.source.free(message.slice(1).map(parseStringField));
+        break;
+      case ToApp.PING:
+        engineLink.sender.send([FromApp.PONG]);
+        break;
+      default:
+        throw malformedMessageError("a known kind");
+    }
+  }
+
+  #onCursorSaved([, token, error]: Message): void {
+    const saved = this.#cursorSaves.get(parseIntegerField(token))?.saved;
+    if (error === undefined) saved?.resolve();
+    else saved?.reject(fromLoggedError(parseErrorField(error)));
+  }
+
+  #start(spec: ReceivedAttemptSpec): void {
+    if (this.#engineLink === undefined) return;
+
+    const attempt = this.#timeouts.create(spec);
+    this.#executing.set(spec.fencingToken, attempt);
+    this.#slots.occupy(spec.fencingToken, spec.pools);
+    this.#timeouts.execute(attempt, this.#engineLink.runner);
+  }
+
+  /**
+   * Gives back the jobs that haven't started. If there's no connection, the next engine releases them because they
+   * aren't in `tokens`.
+   */
+  #releasePrefetched(tokens = this.#slots.bufferedTokens): void {
+    for (const token of tokens) {
+      const spec = this.#slots.take(token);
+      if (spec !== undefined) this.#report(FromApp.RELEASED, spec);
+    }
+  }
+
+  #updateSharedSlot(spec: StoppableSpec): void {
+    const attempt = this.#executing.get(spec.fencingToken);
+    if (attempt === undefined) return;
+
+    this.#slots.setSharedSlotReleased(spec.fencingToken, attempt.phase === "overdue" || this.#awaitedIds.has(spec));
+    // Don't start a handler from inside another one's call to `finished()`.
+    inMicrotask(() => this.#slots.dispatch());
+  }
+
+  #drop(token: number): void {
+    if (this.#results.delete(token) || this.#slots.take(token) !== undefined) return;
+
+    const attempt = this.#executing.get(token);
+    if (attempt === undefined) return;
+
+    this.#executing.delete(token);
+    this.#cursorSaves.get(token)?.saved.reject(staleCursorError());
+    this.#slots.free(token);
+    this.#timeouts.drop(attempt, "lost");
+  }
+
+  #onResult(attempt: Attempt, report: ResultReport): void {
+    const { spec } = attempt;
+    if (attempt.phase === "abandoned") {
+      this.#abandoned.add(attempt);
+      this.#reportAbandoned(attempt, { isExecuting: true });
+    }
+
+    const result = resultMessage(spec, report);
+    this.#executing.delete(spec.fencingToken);
+    this.#cursorSaves.get(spec.fencingToken)?.saved.reject(staleCursorError());
+    this.#results.set(spec.fencingToken, result);
+    if (this.#engineLink === undefined) this.onUnsentResults([result]);
+    else this.#engineLink.sender.send(result);
+
+    this.#slots.free(spec.fencingToken);
+    this.#slots.dispatch();
+    this.#checkWaiters();
+  }
+
+  #reportAwaiting({ runNumber, fencingToken }: StoppableSpec, id: string | undefined): void {
+    this.#engineLink?.sender.send([FromApp.AWAITING, runNumber, fencingToken, id ?? null]);
+  }
+
+  #report(kind: number, { runNumber, fencingToken }: StoppableSpec): void {
+    this.#engineLink?.sender.send([kind, runNumber, fencingToken]);
+  }
+
+  #reportAbandoned({ spec }: Attempt, { isExecuting }: { readonly isExecuting: boolean }): void {
+    this.#engineLink?.sender.send([FromApp.ABANDONED, spec.fencingToken, isExecuting]);
+  }
+
+  #checkWaiters(): void {
+    for (const [close, attempts] of this.#retiredRunners) {
+      if (attempts.some(({ spec }) => this.#executing.has(spec.fencingToken))) continue;
+      this.#retiredRunners.delete(close);
+      close();
+    }
+    this.#conditions.check();
+  }
+
+  #arm(): void {
+    const atMs = this.#timeouts.nextDeadlineMs();
+    // Waking too early is harmless: nothing is due, and we re-arm.
+    if (atMs >= this.#wakeAtMs) return;
+
+    this.#cancelWake?.();
+    this.#wakeAtMs = atMs;
+    const wake = (): void => {
+      this.#wakeAtMs = Number.POSITIVE_INFINITY;
+      this.#timeouts.expire(this.#clock.monotonicMs());
+      this.#arm();
+    };
+    const delayMs = Math.min(maxTimeoutMs, Math.max(0, Math.ceil(atMs - this.#clock.monotonicMs())));
+    this.#cancelWake = this.#clock.wakeAfter(delayMs, wake, false);
+  }
+
+  /** Sends log lines and progress to the engine. They're dropped while disconnected. */
+  readonly #output: OutputSink = {
+    toDate,
+    line: (spec, level, text, fields, atMs) => {
+      const dropped = this.#droppedLineCount;
+      const notice = [
+        "warn",
+        `Dropped ${dropped} ${dropped === 1 ? "line" : "lines"} of output that arrived too fast`,
+        null,
+      ];
+      if (dropped > 0 && this.#sendOutput(FromApp.LINE, spec, atMs, notice)) this.#droppedLineCount = 0;
+
+      const extraFields = fields === undefined ? null : plainFields(fields);
+      const wasSent = this.#sendOutput(FromApp.LINE, spec, atMs, [level, plainText(String(text)), extraFields]);
+      if (!wasSent && this.#engineLink !== undefined) this.#droppedLineCount += 1;
+    },
+    awaiting: (spec, id) => {
+      if (!(spec instanceof ReceivedAttemptSpec)) return;
+
+      if (id === undefined) this.#awaitedIds.delete(spec);
+      else this.#awaitedIds.set(spec, id);
+      this.#reportAwaiting(spec, id);
+      this.#updateSharedSlot(spec);
+    },
+    saveCursor: (spec, cursor) => this.saveCursor(spec, cursor),
+    progress: (spec, progress, atMs) => {
+      this.#sendOutput(FromApp.PROGRESS, spec, atMs, [progress]);
+    },
+  };
+
+  #sendOutput(kind: number, spec: ContextSpec, atMs: number, fields: Message): boolean {
+    const sender = this.#engineLink?.sender;
+    if (sender === undefined || sender.isCongested || !(spec instanceof ReceivedAttemptSpec)) return false;
+    sender.send([kind, spec.runNumber, spec.fencingToken, atMs, ...fields]);
+    return true;
+  }
+}
+
+/** Creates both ends of an in-process link. Messages are delivered in order, in a microtask. */
+function linkPair(): [Link, Link] {
+  const readers: ((messages: readonly Message[]) => void)[] = [];
+  const closeListeners: ((error: undefined) => void)[] = [];
+  const createEnd = (side: 0 | 1): Link => ({
+    queuedBytes: 0,
+    send: (message) => inMicrotask(() => readers[1 - side]?.([message])),
+    onMessages: (listener) => {
+      readers[side] = listener;
+    },
+    onClose: (listener) => void closeListeners.push(listener),
+    close: () =>
+      inMicrotask(() => {
+        readers.length = 0;
+        for (const listener of closeListeners.splice(0)) listener(undefined);
+      }),
+  });
+  return [createEnd(0), createEnd(1)];
+}

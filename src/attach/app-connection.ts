@@ -1,0 +1,296 @@
+/**
+ * An attached app's connection to the leader. The app makes calls over it, and receives runs for its callbacks and
+ * tasks.
+ */
+
+import { callOperation } from "../api/contract/call-operation.ts";
+import { type FinishedOptions, type RunResult, toRunResult } from "../api/contract/finished.ts";
+import type { InputOf, ResponseOf, RuntimeClient } from "../api/contract/operations.ts";
+import { callParams } from "../api/contract/params.ts";
+import type { HandlerName } from "../api/handlers/handlers.ts";
+import { maxIdsPerRequest, packRegistration } from "../api/workers/app-requests.ts";
+import type { KronSettings } from "../config/kron-options.ts";
+import { maxFormat } from "../core/model/format.ts";
+import type { Tenant } from "../core/model/ids.ts";
+import type { RequestIdSource } from "../core/model/request-id.ts";
+import { formatProcess } from "../core/model/run-details.ts";
+import { isPlainObject } from "../core/options/option-parser.ts";
+import type { QueueDeclaration } from "../core/policy/queue.ts";
+import type { ScheduleResult } from "../engine/commands/commands.ts";
+import { type Registration, withCurrentClock } from "../engine/commands/registration.ts";
+import type { StoppableSpec } from "../engine/execution/attempt.ts";
+import { IpcClient, type IpcClientOptions } from "../ipc/client.ts";
+import type { IpcSocket } from "../ipc/connection.ts";
+import { ChurnMap } from "../primitives/churn-map.ts";
+import { KronError } from "../primitives/errors.ts";
+import type { Callback } from "../runners/callback-context.ts";
+import type { Supervision } from "../supervisor/supervision.ts";
+import { processName } from "../system/process/process-name.ts";
+import { systemClock } from "../system/system.ts";
+import type { AppAttempts } from "./app-attempts.ts";
+import { startAppHeartbeat } from "./heartbeat.ts";
+import type { Runtime, RuntimeStats, TaskHandler } from "./runtime.ts";
+
+/** A way to reach a leader. */
+export interface DialedLeader {
+  /** An open socket, or the directory that the leader listens in. */
+  readonly endpoint: IpcSocket | string;
+  /** See `AppLink.isNetworked`. Requires `startHeartbeat`. */
+  readonly isNetworked?: boolean;
+  /** Keeps the app's lease alive while its event loop is blocked. Returns a function that stops the heartbeat. */
+  readonly startHeartbeat?: ((appId: string) => () => void) | undefined;
+  /** Called once the app has attached. Must not reject. */
+  readonly onAttached?: (client: IpcClient) => Promise<void>;
+}
+
+export interface AppConnectionOptions {
+  readonly dataDir: string;
+  /** Connects to a store's or cluster's leader instead of the process that holds `dataDir`. */
+  readonly dial?: (() => Promise<DialedLeader>) | undefined;
+  readonly supervision: Supervision | undefined;
+  readonly settings: KronSettings;
+  /** These two outlive the connection. */
+  readonly handlers: AppHandlers;
+  readonly attempts: AppAttempts;
+}
+
+/** The calls that go to the engine, whichever process it's in. */
+export type AppCalls = Pick<Runtime, "schedule" | "execute" | "enqueue" | "finished" | "checkpoint" | "stats">;
+
+/** An app's callbacks and task handlers. */
+export class AppHandlers {
+  /** Keyed by timer ID. `isScheduling` is true while the `schedule` call is in flight. */
+  readonly callbacks = new ChurnMap<string, { readonly callback: Callback; isScheduling: boolean }>();
+  readonly tasks = new Map<string, TaskHandler>();
+  readonly queues = new Map<string, QueueDeclaration>();
+  /** Removed handlers stay available to the attempts that were already on their way. */
+  readonly #removedTasks = new Map<string, Callback>();
+  readonly #removedCallbacks = new Map<string, Callback>();
+
+  /** Returns the handler for an attempt. */
+  handlerFor({ timerId, target }: StoppableSpec): Callback | undefined {
+    if (target.kind === "task") return this.tasks.get(target.task)?.callback ?? this.#removedTasks.get(target.task);
+    return this.callbacks.get(timerId)?.callback ?? this.#removedCallbacks.get(timerId);
+  }
+
+  /** Removes a task or, without one, all tasks and callbacks. */
+  remove(task?: string): void {
+    for (const [name, { callback }] of this.tasks) {
+      if (name !== (task ?? name)) continue;
+      this.#removedTasks.set(name, callback);
+      this.tasks.delete(name);
+    }
+    if (task !== undefined) return;
+
+    for (const [id, { callback }] of [...this.callbacks]) {
+      this.#removedCallbacks.set(id, callback);
+      this.callbacks.delete(id);
+    }
+  }
+
+  /** Drops the callbacks of finished timers, except those that are being rescheduled. */
+  free(timerIds: readonly string[]): void {
+    for (const id of timerIds) if (this.callbacks.get(id)?.isScheduling === false) this.callbacks.delete(id);
+  }
+}
+
+/** One connection, from handshake to close. */
+export class AppConnection implements AppCalls {
+  readonly client: IpcClient;
+  readonly #options: AppConnectionOptions;
+  /** Undefined if the leader doesn't need heartbeats, or once they've started. */
+  #startHeartbeat: (() => () => void) | undefined;
+
+  private constructor(client: IpcClient, options: AppConnectionOptions) {
+    this.client = client;
+    this.#options = options;
+  }
+
+  /** Connects to the leader and reports which attempts this process holds. Rejects like `IpcClient.connect`. */
+  static async open(options: AppConnectionOptions): Promise<AppConnection> {
+    const { dataDir, dial, supervision, settings, handlers, attempts } = options;
+    const { logger, keepAlive } = settings;
+    const session: IpcClientOptions = {
+      clock: systemClock(),
+      keepAlive,
+      report: (err, message) => logger.error({ err }, message),
+    };
+
+    const { endpoint, isNetworked, startHeartbeat, onAttached }: DialedLeader = (await dial?.()) ?? {
+      endpoint: dataDir,
+      startHeartbeat: (appId) => startAppHeartbeat(appId, { kind: "directory", dataDir }, logger),
+    };
+    const client = await (typeof endpoint === "string"
+      ? IpcClient.connect(endpoint, session)
+      : IpcClient.overSocket(endpoint, session));
+
+    try {
+      const { id, tokens } = attempts;
+      const params = {
+        id,
+        tokens,
+        maxFormat,
+        process: formatProcess(processName()),
+        ...(isNetworked && { isNetworked }),
+        ...(supervision && { key: supervision.key, instance: supervision.instance }),
+      };
+      const { link, reply } = await client.link("app.attach", params);
+
+      const connection = new AppConnection(client, options);
+      const isRemote = isPlainObject(reply) && reply.isRemote === true;
+      if (isRemote && startHeartbeat !== undefined) connection.#startHeartbeat = () => startHeartbeat(id);
+      if (attempts.executing.length > 0) connection.#ensureHeartbeat();
+
+      attempts.connect(link, {
+        callbackOf: (spec) => handlers.handlerFor(spec),
+        free: (timerIds) => handlers.free(timerIds),
+      });
+
+      await onAttached?.(client);
+      return connection;
+    } catch (error) {
+      await client.close();
+      throw error;
+    }
+  }
+
+  async schedule(
+    registration: Registration,
+    callback: Callback | undefined,
+    requestId?: RequestIdSource,
+  ): Promise<ScheduleResult> {
+    const { callbacks } = this.#options.handlers;
+    const { id } = registration;
+    const previous = callbacks.get(id);
+
+    // Store the callback first, because the first run can arrive before the response.
+    const entry = callback === undefined ? undefined : { callback, isScheduling: true };
+    if (entry !== undefined) {
+      callbacks.set(id, entry);
+      this.#ensureHeartbeat();
+    }
+
+    try {
+      const params = { timer: this.#pack(registration), requestId: requestId?.() };
+      return (await this.client.call("app.schedule", params)) as ScheduleResult;
+    } catch (error) {
+      if (entry === undefined || callbacks.get(id) !== entry) throw error;
+      if (previous === undefined) callbacks.delete(id);
+      else callbacks.set(id, previous);
+      throw error;
+    } finally {
+      if (entry !== undefined) entry.isScheduling = false;
+    }
+  }
+
+  execute<Name extends HandlerName>(
+    name: Name,
+    input: InputOf<Name>,
+    callerTenant: Tenant,
+    requestId?: RequestIdSource,
+  ): Promise<ResponseOf<Name>> {
+    const params = callParams(requestId ? { ...input, requestId: requestId() } : input, callerTenant);
+    return callOperation(this.client as RuntimeClient, name, params);
+  }
+
+  enqueue(
+    jobs: readonly Registration[],
+    _areIdsNew?: boolean,
+    requestId?: RequestIdSource,
+  ): Promise<readonly ScheduleResult[]> {
+    // Read the clock once. Otherwise the jobs that are packed later would seem older, and start first.
+    const nowMs = this.#options.settings.clock.nowMs();
+    const params = { jobs: jobs.map((job) => this.#pack(job, nowMs)), requestId: requestId?.() };
+    return this.client.call("app.enqueue", params) as Promise<ScheduleResult[]>;
+  }
+
+  async finished(id: string, { runId, signal }: FinishedOptions): Promise<RunResult> {
+    const callOptions = { deadlineMs: 0, ...(signal && { signal }) };
+    return toRunResult(await callOperation(this.client as RuntimeClient, "run.wait", { id, runId }, callOptions));
+  }
+
+  async checkpoint(): Promise<void> {
+    await this.client.call("journal.compact", null);
+  }
+
+  async stats(): Promise<RuntimeStats> {
+    const status = await (this.client as RuntimeClient).call("runtime.status");
+    const { timers, running, concurrency, waiting, due, abandoned, isWritable } = status;
+    return { timers, running, concurrency, waiting, due, abandoned, isWritable };
+  }
+
+  /**
+   * Registers this process's callbacks for existing timers. Drops the callbacks of timers that don't exist, and returns
+   * their IDs.
+   */
+  async register(ids: readonly string[]): Promise<readonly string[]> {
+    if (ids.length > 0) this.#ensureHeartbeat();
+
+    const unknownIds: string[] = [];
+    for (let from = 0; from < ids.length; from += maxIdsPerRequest) {
+      const reply = await this.client.call("app.register", { ids: ids.slice(from, from + maxIdsPerRequest) });
+      unknownIds.push(...parseUnknownIds(reply));
+    }
+
+    for (const id of unknownIds) this.#options.handlers.callbacks.delete(id);
+    return unknownIds;
+  }
+
+  /**
+   * Registers this process as an executor for `tasks`, and declares `queues`. They default to all of its tasks and
+   * queues.
+   */
+  async registerTasks(
+    tasks = [...this.#options.handlers.tasks],
+    queues = [...this.#options.handlers.queues.values()],
+  ): Promise<void> {
+    if (tasks.length + queues.length === 0) return;
+    if (tasks.length > 0) this.#ensureHeartbeat();
+
+    const options = tasks.map(([, task]) => task.defaults);
+    await this.client.call("app.tasks", { tasks: tasks.map(([name]) => name), queues, options });
+  }
+
+  /** See `Runtime.removeHandlers`. If the connection drops instead, the leader forgets the handlers anyway. */
+  async removeHandlers(task?: string): Promise<void> {
+    await this.client.call("app.remove", { tasks: task === undefined ? [] : [task] }).catch(() => undefined);
+  }
+
+  /** Sends a worker's `notify` option to the leader, if it's set. */
+  async declareRules(): Promise<void> {
+    const { notify, role } = this.#options.settings;
+    if (notify.rules !== undefined && role === "worker") await this.client.call("app.notify", notify);
+  }
+
+  /** Starts accepting runs. */
+  async ready(): Promise<void> {
+    const { concurrency, isConcurrencyCeiling: isCeiling } = this.#options.settings;
+    await this.client.call("app.ready", { concurrency, isCeiling });
+  }
+
+  /** Stops accepting runs. Never rejects, since an unresponsive leader won't be sending any. */
+  async drain(): Promise<void> {
+    await this.client.call("app.drain", null, { deadlineMs: 2_000 }).catch(() => undefined);
+  }
+
+  close(): Promise<void> {
+    return this.client.close();
+  }
+
+  /** Call before telling the leader about a handler, because its first run may arrive while this thread is blocked. */
+  #ensureHeartbeat(): void {
+    const stop = this.#startHeartbeat?.();
+    this.#startHeartbeat = undefined;
+    if (stop !== undefined) this.client.onClose(stop);
+  }
+
+  #pack(registration: Registration, nowMs = this.#options.settings.clock.nowMs()): readonly unknown[] {
+    return packRegistration(withCurrentClock(registration, this.#options.settings.clock), nowMs);
+  }
+}
+
+function parseUnknownIds(reply: unknown): readonly string[] {
+  const { unknown } = (reply ?? {}) as { unknown?: unknown };
+  if (Array.isArray(unknown)) return unknown.filter((id) => typeof id === "string");
+  throw new KronError("KRON_IPC_PROTOCOL", "The response to app.register has no list of unknown IDs");
+}

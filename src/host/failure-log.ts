@@ -1,0 +1,61 @@
+import { logFieldsOf } from "../core/model/attempt-info.ts";
+import { formatDuration } from "../core/time/duration.ts";
+import type { EventHub } from "../engine/events/event-hub.ts";
+import type { RunEvent } from "../engine/events/events.ts";
+import type { Logger } from "../ports.ts";
+
+/** Log lines are written synchronously, so too many would block other work. */
+const maxLinesPerSecond = 10;
+const maxErrorChars = 2_000;
+
+/** A rate-limited log of failed attempts. */
+export class FailureLog {
+  readonly #logger: Logger;
+  #second = 0;
+  /** Failures so far in `#second`. */
+  #count = 0;
+
+  constructor(logger: Logger) {
+    this.#logger = logger;
+  }
+
+  /**
+   * Logs the failures that this process's engine records, until the returned function is called. Events from another
+   * process bypass a hub's subscribers, so each failure is logged once, however many apps listen for it.
+   */
+  follow(events: EventHub): () => void {
+    return events.subscribe(new Set(["run"]), (_, event) => this.onRunEvent(event as RunEvent), {
+      wantsRoutine: false,
+    });
+  }
+
+  /** Logs a failed or timed-out attempt, and ignores other events. */
+  onRunEvent(event: RunEvent): void {
+    const { type, atMs, error } = event;
+    if (type !== "RUN_FAILED" && type !== "RUN_TIMED_OUT") return;
+
+    const second = Math.floor(atMs / 1_000);
+    if (second !== this.#second) this.#count = 0;
+    this.#second = second;
+    this.#count += 1;
+
+    if (this.#count <= maxLinesPerSecond) {
+      const text = (error?.stack ?? error?.message)?.slice(0, maxErrorChars);
+      this.#logger.warn({ type, ...logFieldsOf(event), error: text }, formatFailure(event));
+    } else if (this.#count === maxLinesPerSecond + 1) {
+      this.#logger.warn({}, "Too many failed attempts to log them all. See the run history for the rest");
+    }
+  }
+}
+
+/** Formats a line such as `charge: attempt 1 of 3 failed, retrying in 30s`. */
+function formatFailure({ type, timerId, attempt, maxAttempts = 0, atMs, retryAtMs }: RunEvent): string {
+  // Interrupted attempts don't count toward `maxAttempts`.
+  const attemptLabel = attempt <= maxAttempts ? `attempt ${attempt} of ${maxAttempts}` : `attempt ${attempt}`;
+  const verb = type === "RUN_TIMED_OUT" ? "timed out" : "failed";
+  if (retryAtMs === undefined) return `${timerId}: ${attemptLabel} ${verb}, giving up`;
+
+  const delayMs = Math.max(0, retryAtMs - atMs);
+  const roundedMs = delayMs < 1_000 ? delayMs : Math.round(delayMs / 1_000) * 1_000;
+  return `${timerId}: ${attemptLabel} ${verb}, retrying in ${formatDuration(roundedMs)}`;
+}

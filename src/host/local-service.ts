@@ -1,0 +1,105 @@
+/** Adapts an engine in this process to the interface that the IPC service expects. */
+
+import type { ProcessView } from "../api/contract/results.ts";
+import type { AppListener, AttachOptions, RuntimePhase, ServedRuntime } from "../api/handlers/served-runtime.ts";
+import type { AppService } from "../api/workers/app-service.ts";
+import { logFieldsOf, subjectOf } from "../core/model/attempt-info.ts";
+import type { EventHub } from "../engine/events/event-hub.ts";
+import { type EventSink, emitProgress } from "../engine/events/events.ts";
+import type { HealthOutlook } from "../engine/maintenance/health-schedule.ts";
+import { nodeDisk } from "../journal/fs/node-disk.ts";
+import type { Disk, Logger } from "../ports.ts";
+import type { OutputSink } from "../runners/callback-context.ts";
+import { lazily } from "../system/process/package-files.ts";
+import { systemClock, toDate } from "../system/system.ts";
+import type { EngineHost } from "./engine-host.ts";
+
+const importHealth = lazily(() => import("../api/health/health-monitor.ts"));
+
+/** What the engine's mode (embedded, supervisor or server) provides. */
+export interface LocalServiceOptions extends Pick<AttachOptions, AppListener> {
+  readonly dataDir: string;
+  readonly mode: ServedRuntime["mode"];
+  readonly events: EventHub;
+  readonly disk: Disk | undefined;
+  /** Set if the log is in PostgreSQL. */
+  readonly store?: object | undefined;
+  phase(): RuntimePhase;
+  drainMs(): number;
+  /** Shuts down at a client's request. */
+  shutdown(timeoutMs: number): void;
+  /** Overrides the list of attached apps, for a mode that knows more about them. */
+  readonly apps?: () => readonly ProcessView[];
+  /** Called with the service for attached apps once it's created. */
+  readonly onServing?: (apps: AppService) => void;
+}
+
+/** Creates the `ServedRuntime` for an engine host, and schedules its health checks. */
+export function createLocalService(host: EngineHost, options: LocalServiceOptions): Required<ServedRuntime> {
+  const { engine, commands, history, snapshots, uuid, output } = host;
+  const { dataDir, mode, events, isOwn, onReady, onBlocked } = options;
+  let appService: AppService | undefined;
+  const service: Required<ServedRuntime> = {
+    dataDir,
+    uuid,
+    mode,
+    startedAtMs: engine.clock.nowMs(),
+    engine,
+    commands,
+    history,
+    snapshots,
+    events,
+    disk: options.disk ?? nodeDisk,
+    realClock: systemClock(),
+    phase: () => options.phase(),
+    drainMs: () => options.drainMs(),
+    shutdown: (timeoutMs) => {
+      const drained = host.whenDrained();
+      options.shutdown(timeoutMs);
+      return drained;
+    },
+    apps: options.apps ?? (() => appService?.apps() ?? []),
+    taskProcesses: () => [{ pid: process.pid, tasks: host.tasks }, ...(appService?.taskProcesses() ?? [])],
+    hosts: () => host.hosts?.views() ?? [],
+    cluster: () => host.cluster,
+    hasStore: options.store !== undefined,
+    isRunningElsewhere: false,
+    attaching: {
+      output,
+      isOwn,
+      onReady,
+      onBlocked,
+      onServiceCreated: (apps) => {
+        appService = apps;
+        options.onServing?.(apps);
+      },
+    },
+  };
+
+  engine.healthSchedule.start(() => runHealthChecks(service));
+  return service;
+}
+
+async function runHealthChecks(service: ServedRuntime): Promise<HealthOutlook> {
+  try {
+    return await (await importHealth()).watchHealth(service);
+  } catch (err) {
+    // A shutdown or failover closes the history, even if the checks are reading it.
+    if (service.engine.isInService)
+      service.engine.logger.warn({ err }, "Cannot run the health checks. Kron will retry");
+    return { isIdle: false, nextDueMs: Number.POSITIVE_INFINITY };
+  }
+}
+
+/** Creates a sink that emits handlers' log lines and progress as events, and also writes the lines to `logger`. */
+export function createOutputEmitter(events: EventSink, logger: Logger): OutputSink {
+  return {
+    toDate,
+    line: (spec, level, message, fields, atMs) => {
+      const extra = fields === undefined ? undefined : { fields };
+      events.emit("log", { ...subjectOf(spec), atMs, level, message, ...extra });
+      logger[level]({ ...logFieldsOf(spec), ...fields }, message);
+    },
+    progress: (spec, progress, atMs) => emitProgress(events, spec, progress, atMs),
+  };
+}

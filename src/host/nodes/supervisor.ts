@@ -1,0 +1,400 @@
+/**
+ * The supervisor hosts the engine, serves its socket, and keeps an app's instances running. Handlers run in those
+ * instances.
+ */
+
+import { join } from "node:path";
+import type { Writable } from "node:stream";
+import type { ProcessView } from "../../api/contract/results.ts";
+import type { AppService } from "../../api/workers/app-service.ts";
+import type { KronSettings } from "../../config/kron-options.ts";
+import { EventHub } from "../../engine/events/event-hub.ts";
+import type { RunEvent } from "../../engine/events/events.ts";
+import { Recurrences } from "../../engine/scheduling/recurrences.ts";
+import type { IpcMethod } from "../../ipc/methods.ts";
+import type { IpcServer } from "../../ipc/server.ts";
+import { lockName } from "../../journal/fs/files.ts";
+import { readHolder } from "../../journal/fs/lock.ts";
+import { RotatingLog } from "../../logs/rotating-log.ts";
+import type { Logger } from "../../ports.ts";
+import { messageOf } from "../../primitives/errors.ts";
+import { AppChannel } from "../../supervisor/app-channel.ts";
+import { AppInstances, ReloadWatcher } from "../../supervisor/app-instances.ts";
+import { AppOutput, colorVariables } from "../../supervisor/app-output.ts";
+import { type AppProcess, AppProcesses, Preload } from "../../supervisor/app-process.ts";
+import { AppSockets } from "../../supervisor/app-sockets.ts";
+import type { ChildReport } from "../../supervisor/child/child.ts";
+import { formatReport, reportLevel } from "../../supervisor/child/child-driver.ts";
+import type { SuperviseSettings } from "../../supervisor/supervise-options.ts";
+import { formatFields, type LogFormat } from "../../system/logger.ts";
+import { preloadPackageFiles } from "../../system/process/package-files.ts";
+import { hasOrphans, maxOrphanLifetimeMs, poll, type Reaper } from "../../system/process/reaper.ts";
+import { resolvesWithin } from "../../system/waiting.ts";
+import { systemZones } from "../../system/zone-source.ts";
+import type { ColorDepth } from "../../text/palette.ts";
+import { EngineHost } from "../engine-host.ts";
+import { FailureLog } from "../failure-log.ts";
+import { createLocalService, createOutputEmitter } from "../local-service.ts";
+import { serveRuntimeMetrics } from "../metrics-server.ts";
+import { serveRuntime } from "../serve.ts";
+
+/** The phases reported to a service manager. */
+export type SupervisorPhase = "ready" | "reloading" | "stopping";
+
+export interface SupervisorDeps {
+  readonly dataDir: string;
+  readonly app: SuperviseSettings;
+  readonly runtime: KronSettings;
+  readonly stdout: Writable;
+  readonly stderr: Writable;
+  /** The color depth that both streams support. */
+  readonly colorDepth: ColorDepth;
+  /** The log format for both the supervisor and the app. */
+  readonly logFormat: LogFormat;
+  /** Prints a line for the operator. The level defaults to `info`. */
+  readonly print: (line: string, level?: "info" | "warn" | "error") => void;
+  /**
+   * Called with `ready` once the first instance is ready, `reloading` and then `ready` around a reload, and `stopping`
+   * at shutdown.
+   */
+  readonly onPhase?: ((phase: SupervisorPhase) => void) | undefined;
+}
+
+/** How a supervisor exited: normally, because the app or engine failed, or with interrupted runs. */
+export type SupervisorExit = "clean" | "failed" | "interrupted";
+
+type Phase = "running" | "draining" | "stopped";
+
+const maxLogBytes = 10 * 1024 * 1024;
+const maxRotatedLogs = 5;
+
+/** A running supervisor. */
+export class Supervisor {
+  readonly #deps: SupervisorDeps;
+  readonly #host: EngineHost;
+  readonly #log: RotatingLog;
+  readonly #output: AppOutput;
+  readonly #instances: AppInstances;
+  readonly #processes: readonly AppProcesses[];
+  readonly #watcher: ReloadWatcher;
+  readonly #sockets: AppSockets;
+  readonly #channel: AppChannel;
+  readonly #preload = new Preload();
+  #service: AppService | undefined;
+  #server: IpcServer | undefined;
+  #stopMetrics: (() => void) | undefined;
+  #phase: Phase = "running";
+  /** Whether any runs were interrupted. */
+  #hasInterruptedRuns = false;
+  #wasReady = false;
+  #stopping: Promise<SupervisorExit> | undefined;
+  /** The exit result or, until there is one, the callers waiting for it. */
+  #exit: SupervisorExit | ((exit: SupervisorExit) => void)[] = [];
+
+  private constructor(deps: SupervisorDeps, host: EngineHost, reaper: Reaper) {
+    const { dataDir, runtime, app, print } = deps;
+    this.#deps = deps;
+    this.#host = host;
+    this.#sockets = new AppSockets(runtime.clock, () => this.#instances.isStarting);
+    this.#channel = new AppChannel(runtime.clock, runtime.random, (key, peer) =>
+      this.#processOf(String(key))?.accept(peer),
+    );
+
+    this.#log = new RotatingLog({
+      path: join(dataDir, "logs", "app.log"),
+      maxBytes: maxLogBytes,
+      maxRotatedFiles: maxRotatedLogs,
+      clock: runtime.clock,
+      onError: (error) => print(`cannot save the app's output: ${error.message}`, "warn"),
+    });
+    this.#output = new AppOutput({
+      ...deps,
+      clock: runtime.clock,
+      useColor: deps.colorDepth !== "none",
+      isJournal: deps.logFormat === "journal",
+      writeToLog: (bytes) => this.#log.write(bytes),
+    });
+
+    this.#processes = Array.from({ length: app.instances }, (_, instance) => {
+      return new AppProcesses({
+        app,
+        preload: this.#preload,
+        channelPath: this.#channel.path,
+        sockets: this.#sockets,
+        environment: {
+          ...process.env,
+          ...colorVariables(deps.colorDepth, process.env),
+          KRON_HOME: dataDir,
+          KRON_LOG_FORMAT: deps.logFormat,
+          // For compatibility with pm2.
+          NODE_APP_INSTANCE: String(instance),
+        },
+        dataDir,
+        instance,
+        random: runtime.random,
+        clock: runtime.clock,
+        prepareSpawn: () => reaper.prepareSpawn("app"),
+        output: (stream, readable) => this.#output.consume(instance, stream, readable),
+        drain: (key) => this.#service?.drain(key) ?? Promise.resolve(),
+        gone: (key) => this.#service?.onProcessExit(key),
+        isStopping: () => this.#phase !== "running",
+        warn: (line) => print(line, "warn"),
+      });
+    });
+
+    this.#instances = new AppInstances({
+      processes: this.#processes,
+      policy: app.policy,
+      clock: runtime.clock,
+      report: (instance, report, pid) => this.#report(instance, report, pid),
+      onAwaitedChange: (isAwaited) => host.engine.suspendOrphaning(isAwaited),
+    });
+    this.#watcher = new ReloadWatcher(this.#instances, { ...deps, reload: () => this.#autoReload() });
+  }
+
+  /** Opens the directory, serves it, and starts the app. Rejects if the directory can't be opened or served. */
+  static async start(deps: SupervisorDeps): Promise<Supervisor> {
+    const { runtime, dataDir } = deps;
+    const { logger, random } = runtime;
+    const previousPid = readHolder(join(dataDir, lockName));
+    // Don't retry a command while a killed supervisor's attempt is still running.
+    await poll(runtime.clock, maxOrphanLifetimeMs, () => !hasOrphans(previousPid, "target"));
+
+    const recurrences = new Recurrences(systemZones());
+    const failures = new FailureLog(logger);
+    const events = new EventHub({
+      has: (name, isRoutine) => name === "error" || name === "writable" || (name === "run" && isRoutine === false),
+      emit: (name, event) => {
+        if (name === "run") failures.onRunEvent(event as RunEvent);
+        else reportEngineEvent(deps, name, event);
+      },
+    });
+    const output = createOutputEmitter(events, logger);
+    const logLifecycle: Logger["info"] = (fields, message) =>
+      deps.print(`${message.toLowerCase()}: ${formatFields({ ...fields, dataDir: undefined })}`);
+
+    const host = await EngineHost.open(dataDir, {
+      // Run modules in separate processes, so that they can't crash the supervisor.
+      settings: { ...runtime, hostModules: true },
+      recurrences,
+      events,
+      output,
+      logLifecycle,
+      waitsForApps: true,
+    });
+
+    try {
+      const started = new Supervisor(deps, host, await host.reaper());
+      const service = createLocalService(host, {
+        dataDir,
+        mode: "supervised",
+        events,
+        disk: runtime.disk,
+        phase: () => (host.engine.phase === "failed" ? "failed" : started.#phase),
+        drainMs: () => deps.app.policy.stopTimeoutMs,
+        shutdown: (timeoutMs) => void started.stop(timeoutMs),
+        isOwn: (key) => started.#processOf(key) !== undefined,
+        onReady: (key) => started.#processOf(key)?.ready(),
+        onBlocked: (key) => started.#processOf(key)?.signal("kill"),
+        onServing: (apps) => {
+          started.#service = apps;
+        },
+        apps: () => started.#apps(),
+      });
+
+      if (runtime.metrics !== undefined) {
+        const log = { info: logLifecycle, warn: logger.warn.bind(logger) };
+        started.#stopMetrics = await serveRuntimeMetrics(runtime.metrics, service, log);
+      }
+      started.#server = await serveRuntime(service, logger, random, started.#methods());
+      host.beforeClosing(() => started.#closeApps());
+
+      void started.#startApp(previousPid);
+      void started.#instances.whenFinished().then(() => started.#onAppFinished());
+      return started;
+    } catch (error) {
+      await host.closeNow();
+      throw error;
+    }
+  }
+
+  /** Resolves once everything is closed. */
+  whenExited(): Promise<SupervisorExit> {
+    const exit = this.#exit;
+    return Array.isArray(exit) ? new Promise((resolve) => exit.push(resolve)) : Promise.resolve(exit);
+  }
+
+  /**
+   * Replaces the app's processes. If a new one doesn't become ready, the old one keeps running and this rejects with
+   * `KRON_APP_FAILED`. See `AppInstances` for `mayRestart`.
+   */
+  async reload(mayRestart = false): Promise<void> {
+    // Until the app has been ready once, the service is still starting, and `#report` announces its readiness.
+    const onPhase = this.#wasReady ? this.#deps.onPhase : undefined;
+    onPhase?.("reloading");
+
+    try {
+      await this.#instances.reload(mayRestart);
+      this.#host.hosts?.recycle();
+    } finally {
+      // We're ready again, with either the new app or the old one.
+      if (this.#phase === "running") onPhase?.("ready");
+    }
+  }
+
+  /** Stops starting runs, drains for up to `timeoutMs`, stops the app, and closes the directory. Never rejects. */
+  stop(timeoutMs: number = this.#deps.app.policy.stopTimeoutMs): Promise<SupervisorExit> {
+    this.#stopping ??= this.#shutDown(timeoutMs);
+    return this.#stopping;
+  }
+
+  /** Kills the app and all runs immediately. The runs are recorded as interrupted. */
+  force(): void {
+    const { engine } = this.#host;
+    this.#hasInterruptedRuns = true;
+    void this.stop(0);
+
+    this.#instances.force();
+    for (const processes of this.#processes) processes.force();
+    engine.interruptAll();
+    engine.terminateAll();
+  }
+
+  /**
+   * A killed supervisor's app may still hold its ports and have runs in progress. While we wait for it to exit, it can
+   * report their results.
+   */
+  async #startApp(previousPid: number | undefined): Promise<void> {
+    // A deploy could replace our files as soon as the app is ready.
+    await preloadPackageFiles(this.#deps.app.workingDirectory);
+
+    const isDoneWaiting = (): boolean => this.#phase !== "running" || !hasOrphans(previousPid, "app");
+    if (!isDoneWaiting()) {
+      this.#deps.print("waiting for the previous supervisor's app to exit");
+      this.#host.engine.suspendOrphaning(true);
+      await poll(this.#deps.runtime.clock, maxOrphanLifetimeMs, isDoneWaiting);
+    }
+
+    // Start watching first, so that we don't miss a change to a file that the app has already read.
+    if (this.#phase === "running") await this.#watcher.start();
+    if (this.#phase === "running") this.#instances.start();
+  }
+
+  async #shutDown(timeoutMs: number): Promise<SupervisorExit> {
+    const { print } = this.#deps;
+    this.#phase = "draining";
+    this.#deps.onPhase?.("stopping");
+    this.#watcher.stop();
+    this.#instances.prepareStop();
+
+    const { engine } = this.#host;
+    const hasFailed = engine.phase === "failed";
+    const { runningCount } = engine;
+    if (runningCount > 0)
+      print(
+        `waiting up to ${timeoutMs} ms for ${runningCount} running ${runningCount === 1 ? "attempt" : "attempts"} to finish`,
+      );
+    if (!(await resolvesWithin(engine.clock, this.#host.drain(), timeoutMs))) {
+      print(`drain timed out; stopping ${engine.runningCount} ${engine.runningCount === 1 ? "run" : "runs"}`, "warn");
+      this.#hasInterruptedRuns = true;
+    }
+
+    try {
+      await this.#host.close(0);
+    } catch (error) {
+      print(messageOf(error), "error");
+      this.#hasInterruptedRuns = true;
+    }
+
+    await this.#output.close();
+    for (const { timerId, runId } of engine.interruptedRuns)
+      print(`run ${runId} of ${timerId} was interrupted`, "warn");
+    this.#log.close();
+    this.#phase = "stopped";
+
+    let exit: SupervisorExit = "clean";
+    if (this.#instances.hasFailed || hasFailed) exit = "failed";
+    else if (this.#hasInterruptedRuns) exit = "interrupted";
+    if (Array.isArray(this.#exit)) for (const resolve of this.#exit) resolve(exit);
+    this.#exit = exit;
+    return exit;
+  }
+
+  /** Called before the directory is closed, so that interrupted runs can still be recorded. */
+  async #closeApps(): Promise<void> {
+    await this.#instances.stop();
+    await Promise.all(this.#processes.map((processes) => processes.whenGone()));
+
+    this.#channel.close();
+    this.#preload.close();
+    this.#sockets.close();
+    this.#stopMetrics?.();
+    await this.#server?.close();
+  }
+
+  /** The app has exited or crashed too often. If we're watching its files, the next change restarts it. */
+  #onAppFinished(): void {
+    if (this.#phase !== "running") return;
+    if (this.#deps.app.watchPaths === undefined) {
+      void this.stop();
+      return;
+    }
+    this.#deps.print("the app isn't running; it will restart when a file changes");
+  }
+
+  #processOf(key: string): AppProcess | undefined {
+    return this.#processes.map((processes) => processes.find(key)).find(Boolean);
+  }
+
+  #autoReload(): void {
+    this.reload(true).catch((error: unknown) => {
+      this.#deps.print(messageOf(error), "warn");
+    });
+  }
+
+  #report(instance: number, report: ChildReport, pid: number | undefined): void {
+    // The process itself exited in time. Its children have their own timeout.
+    if (report.kind === "killed" && this.#processes[instance]?.findByPid(pid)?.hasExited === true) return;
+    this.#deps.print(formatReport(instance, report, pid), reportLevel(report));
+
+    if (report.kind !== "ready" || this.#wasReady) return;
+    this.#wasReady = true;
+    this.#deps.onPhase?.("ready");
+  }
+
+  /** Lists the instances, merged with their connection details, followed by any other attached apps. */
+  #apps(): ProcessView[] {
+    const attached = this.#service?.apps() ?? [];
+    const pids = new Set<number | undefined>();
+    const instances = this.#instances.views().map((view) => {
+      pids.add(view.pid);
+      const app = attached.find(({ pid }) => pid !== null && pid === view.pid);
+      const startedAtMs = this.#processes[view.instance]?.findByPid(view.pid)?.startedAtMs ?? null;
+      return { ...app, ...view, pid: view.pid ?? null, startedAtMs };
+    });
+
+    return [...instances, ...attached.filter(({ pid }) => !pids.has(pid ?? undefined))];
+  }
+
+  #methods(): [name: string, method: IpcMethod][] {
+    const createMethod = (name: string, call: () => Promise<void>): [string, IpcMethod] => [
+      name,
+      { kind: "unary", call: () => call().then(() => ({ instances: this.#deps.app.instances })) },
+    ];
+    return [
+      createMethod("supervisor.reload", () => this.reload()),
+      createMethod("supervisor.restart", () => this.#instances.restart().then(() => this.#host.hosts?.recycle())),
+    ];
+  }
+}
+
+/** Reports disk and engine failures, which can happen while the directory is still being opened. */
+function reportEngineEvent({ print }: SupervisorDeps, name: string, event: unknown): void {
+  if (name === "writable" && event === true) print("the disk is accepting writes again");
+  else if (name === "writable")
+    print("the disk is rejecting writes, so timers are on hold; the app keeps running", "error");
+  if (name !== "error") return;
+  // The engine can't acknowledge anything more, but the app may still be able to serve requests.
+  print(`the scheduler has failed: ${messageOf(event)}`, "error");
+  print("no timers will run until the supervisor is restarted; the app keeps running", "error");
+}

@@ -1,0 +1,52 @@
+/** Passes attempts' log lines, progress, and cursors to the engine, which stores them with their runs. */
+
+import type { AppAttempts } from "../attach/app-attempts.ts";
+import { staleCursorError } from "../core/model/cursor.ts";
+import { parseRunId, type Run } from "../core/model/run.ts";
+import { toStoredLine } from "../core/model/run-details.ts";
+import type { Engine } from "../engine/engine.ts";
+import type { ContextSpec } from "../ports.ts";
+import type { OutputSink } from "../runners/callback-context.ts";
+
+/**
+ * Creates a sink that records output and then forwards it to `next`. Debug lines and output from finished attempts are
+ * only forwarded.
+ */
+export function createOutputRecorder(next: OutputSink, getEngine: () => Engine, adopter?: AppAttempts): OutputSink {
+  const runOf = ({ runId, fencingToken }: ContextSpec): Run | undefined => {
+    const run = getEngine().state.runs.get(parseRunId(runId) ?? 0);
+    return run?.state === "running" && run.token === fencingToken ? run : undefined;
+  };
+
+  return {
+    toDate: next.toDate,
+    line(spec, level, message, fields, atMs) {
+      const run = level === "debug" ? undefined : runOf(spec);
+      if (run !== undefined) {
+        const line = toStoredLine({ atMs, attempt: spec.attempt, level, message, fields });
+        getEngine().output.addLines(run, { lines: [line], droppedCount: 0 });
+      }
+      next.line(spec, level, message, fields, atMs);
+    },
+    async saveCursor(spec, cursor) {
+      try {
+        const run = runOf(spec);
+        if (run === undefined) throw staleCursorError();
+        await getEngine().saveCursor(run, spec.fencingToken, cursor);
+      } catch (error) {
+        // An attempt can outlive the engine that started it.
+        if (!adopter?.tokens.includes(spec.fencingToken)) throw error;
+        await adopter.saveCursor(spec, cursor);
+      }
+    },
+    awaiting(spec, id) {
+      const run = runOf(spec);
+      if (run !== undefined) getEngine().onAwaiting(run, id);
+    },
+    progress(spec, progress, atMs) {
+      const run = runOf(spec);
+      if (run !== undefined) getEngine().output.setProgress(run, progress);
+      next.progress(spec, progress, atMs);
+    },
+  };
+}

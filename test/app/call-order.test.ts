@@ -1,0 +1,130 @@
+/** Calls that aren't awaited. `call-pairs.integration.test.ts` tries every pair in every mode. */
+
+import assert from "node:assert/strict";
+import { setImmediate } from "node:timers/promises";
+import { z } from "zod";
+import { ResendQueue } from "../../src/app/runtimes/resend-queue.ts";
+import { createKron, freshDirectory, noop } from "../support/runtimes.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("call order");
+
+const slowSchema = z.unknown().refine(() => setImmediate(true));
+
+test("no job runs between a pause and a clear", async () => {
+  const kron = createKron();
+  const ran: unknown[] = [];
+  const { queue, enqueue } = kron.task("mail", ({ payload }) => void ran.push(payload));
+  await kron.start();
+
+  const calls = [queue.pause(), enqueue("cleared"), queue.clear(), queue.resume()];
+  await Promise.all([...calls, enqueue("kept").then((job) => job.result())]);
+  assert.deepEqual(ran, ["kept"]);
+  await kron.shutdown();
+});
+
+test("calls keep their order through validation, the start, and the shutdown", async () => {
+  const kron = createKron();
+  const mail = kron.task("mail", { schema: slowSchema }, noop);
+
+  const early = [mail.schedule("a", { after: 0 }), kron.pause("a"), kron.start()];
+  await Promise.all([...early, mail.enqueue(1, { id: "b", after: "1h" }), kron.cancel("b")]);
+  assert.deepEqual([(await kron.status("a"))?.state, (await kron.status("b"))?.state], ["paused", "cancelled"]);
+
+  const [, cleared] = await Promise.all([mail.enqueue(1, { after: "1h" }), mail.queue.clear(), kron.shutdown()]);
+  assert.equal(cleared.changedCount, 2);
+});
+
+test("a stalled call doesn't hold up other queues or tenants", async () => {
+  const kron = createKron();
+  let validate: (isValid: boolean) => void = noop;
+  const validated = new Promise<boolean>((resolve) => (validate = resolve));
+  const mail = kron.task("mail", { schema: z.unknown().refine(() => validated) }, noop);
+  const print = kron.task("print", noop);
+  await kron.start();
+
+  const stalled = [mail.enqueue(1), mail.queue.clear()];
+  await print.enqueue();
+  stalled.push(kron.jobs.cancel({ all: true }));
+  await kron.tenant("acme").enqueue(print);
+
+  validate(true);
+  await Promise.all(stalled);
+  await kron.shutdown();
+});
+
+test("a handler can await changes that conflict with its own job", async () => {
+  const kron = createKron();
+  const queue = kron.queue("mail");
+  const mail = kron.task("mail", async () => {
+    await Promise.all([queue.pause(), kron.update("a", { priority: 1 }), queue.clear(), kron.pauseAll()]);
+    return "done";
+  });
+  await kron.start();
+
+  const [job] = await Promise.all([mail.enqueue(1, { id: "a" }), queue.resume()]);
+  assert.equal(await job.result(), "done");
+  await kron.shutdown();
+});
+
+test("a job that moves to a full group doesn't start on its old group's slot", async () => {
+  const kron = createKron();
+  const finishers = new Map<unknown, () => void>();
+  const queue = kron.queue("sync", { groupConcurrency: 1 });
+  const work = kron.task("work", { queue: "sync" }, ({ payload }) =>
+    payload === "moved" ? undefined : new Promise<void>((resolve) => finishers.set(payload, resolve)),
+  );
+  await kron.start();
+  for (const group of ["ada", "bob"]) await work.enqueue(group, { id: group, group });
+  await work.enqueue("moved", { id: "a", group: "bob" });
+
+  finishers.get("bob")?.();
+  await Promise.all([work.enqueue("moved", { id: "a", group: "ada", unique: "waiting" }), work.finished("bob")]);
+  assert.deepEqual([(await queue.counts()).running, await kron.history("a")], [1, []]);
+
+  finishers.get("ada")?.();
+  await work.finished("a");
+  await kron.shutdown();
+});
+
+test("calls are resent oldest first, whatever order they fail in", async () => {
+  const queue = new ResendQueue();
+  const failures: (() => void)[] = [];
+  const received: string[] = [];
+  const call = (name: string) =>
+    queue.run({
+      send: async () => (failures.length < 2 ? new Promise((_, reject) => failures.push(reject)) : received.push(name)),
+      recover: async () => undefined,
+    });
+
+  const calls = [call("first"), call("second")];
+  failures[1]?.();
+  await setImmediate();
+  calls.push(call("third"));
+  failures[0]?.();
+
+  await Promise.all(calls);
+  assert.deepEqual(received, ["first", "second", "third"]);
+});
+
+test("calls keep their order while their process takes over as the leader", async () => {
+  const dataDir = freshDirectory();
+  const [leader, kron] = [createKron({ dataDir }), createKron({ dataDir })];
+  await leader.start();
+  await kron.start().catch(() => kron.start({ attach: true }));
+  await leader.shutdown();
+
+  const calls: Promise<unknown>[] = [];
+  let hasSettled = false;
+  while (!hasSettled) {
+    const call = kron.enqueue("mail", calls.length, { id: "b", unique: "waiting" });
+    calls.push(call.then(({ action }) => action).finally(() => (hasSettled = true)));
+    await setImmediate();
+  }
+
+  assert.equal((await Promise.all(calls)).lastIndexOf("created"), 0);
+  assert.equal((await kron.status("b"))?.payload, calls.length - 1);
+  await kron.shutdown();
+});
+
+test.run();

@@ -1,0 +1,39 @@
+import assert from "node:assert/strict";
+import { type LifecycleAction, type LifecycleState, lifecycleTable } from "../../src/app/lifecycle-table.ts";
+import { Kron } from "../support/shipped.ts";
+import { suite } from "../support/suite.ts";
+
+const test = suite("runtime lifecycle");
+
+/** Returns every state and action that's reachable from `first`. */
+function reachableFrom(first: LifecycleState) {
+  const states = new Set([first]);
+  const actions = new Set<LifecycleAction | undefined>();
+  for (const state of states) {
+    for (const [next, action] of Object.values(lifecycleTable[state])) {
+      states.add(next);
+      actions.add(action);
+    }
+  }
+  return { states, actions };
+}
+
+test("every state is reachable, and can lead to stopped", () => {
+  const { states } = reachableFrom("new");
+  assert.deepEqual(states, new Set(Object.keys(lifecycleTable)));
+  for (const state of states) assert.ok(reachableFrom(state).states.has("stopped"), state);
+});
+
+test("once a shutdown has started, no event reopens the runtime or closes it twice", () => {
+  const { actions } = reachableFrom("draining");
+  for (const action of ["open", "cleanUp", "close"] as const) assert.ok(!actions.has(action), action);
+});
+
+test("start() with invalid options leaves the instance ready for another start", async () => {
+  const kron = new Kron({ logger: false });
+  const rejected = kron.start({ attach: "maybe" as never });
+  assert.equal(kron.state, "new");
+  await assert.rejects(rejected, { code: "KRON_OPTION_INVALID" });
+});
+
+test.run();
