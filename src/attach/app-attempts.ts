@@ -24,8 +24,8 @@ import {
   ReceivedAttemptSpec,
   resultMessage,
   ToApp,
-} from "../engine/execution/app-protocol.ts";
-import type { Apps } from "../engine/execution/apps.ts";
+} from "../engine/apps/app-protocol.ts";
+import type { Apps } from "../engine/apps/apps.ts";
 import {
   type Attempt,
   AttemptTimeouts,

@@ -7,7 +7,7 @@
  * our hearing. It blocks the jobs behind it until the engine has recalled them all, which keeps them in order.
  */
 
-import type { AttemptPools, ReceivedAttemptSpec } from "../engine/execution/app-protocol.ts";
+import type { AttemptPools, ReceivedAttemptSpec } from "../engine/apps/app-protocol.ts";
 import { maxPrefetchWaitMs, TimeSlice } from "../engine/scheduling/prefetch.ts";
 import type { CancelWait, Clock } from "../ports.ts";
 import { ChurnMap } from "../primitives/churn-map.ts";

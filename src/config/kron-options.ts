@@ -25,7 +25,7 @@ import { parseRetention } from "../core/options/policy-options.ts";
 import { builtInTargets } from "../core/options/target-options.ts";
 import type { HistoryOptions, ScheduleOptions } from "../core/options/timer-options.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
-import type { DeclaredRules } from "../engine/maintenance/alert-scheduler.ts";
+import type { DeclaredRules } from "../engine/alerts/alert-scheduler.ts";
 import type { CheckpointTriggers, Clock, Disk, Durability, Logger, OutputLimits, Random } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
 import { type Middleware, parseMiddleware } from "../runners/middleware.ts";

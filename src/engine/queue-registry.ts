@@ -24,7 +24,7 @@ import {
 } from "../core/policy/queue.ts";
 import type { State } from "../core/state/state.ts";
 import type { Runner } from "../ports.ts";
-import type { AppRoster } from "./execution/app.ts";
+import type { AppRoster } from "./apps/app.ts";
 import type { LogWriter } from "./log-writer.ts";
 
 export interface QueueRegistryDeps {

@@ -5,7 +5,7 @@ import type { Retention } from "../../src/core/model/definition.ts";
 import { type HistoryFilter, unlimitedRetention } from "../../src/core/model/history.ts";
 import { tenantOf, tenantSeparator } from "../../src/core/model/ids.ts";
 import { State } from "../../src/core/state/state.ts";
-import { readEvictedTimer } from "../../src/engine/maintenance/evicted-timers.ts";
+import { readEvictedTimer } from "../../src/engine/retention/evicted-timers.ts";
 import { inspectHistory } from "../../src/history/archive.ts";
 import { History } from "../../src/history/history.ts";
 import { HistoryWriter } from "../../src/history/history-writer.ts";

@@ -12,6 +12,8 @@ import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
 import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views/views.ts";
+import type { Message } from "../../src/engine/apps/app-protocol.ts";
+import type { ProcessCondition } from "../../src/engine/apps/apps.ts";
 import type { BacklogLimits } from "../../src/engine/commands/back-pressure.ts";
 import { Commands, type ScheduleResult } from "../../src/engine/commands/commands.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
@@ -20,8 +22,6 @@ import type { Call } from "../../src/engine/commands/sessions.ts";
 import { Engine } from "../../src/engine/engine.ts";
 import type { EventName } from "../../src/engine/events/event-hub.ts";
 import type { EventSink, KronEvents, RunEvent } from "../../src/engine/events/events.ts";
-import type { Message } from "../../src/engine/execution/app-protocol.ts";
-import type { ProcessCondition } from "../../src/engine/execution/apps.ts";
 import { Recurrences } from "../../src/engine/scheduling/recurrences.ts";
 import { createTimerViewer } from "../../src/engine/timer-viewer.ts";
 import { timerStateOf, viewRow } from "../../src/engine/views.ts";

@@ -26,7 +26,7 @@ import {
   lastRowOf,
   lastRowsOf,
   readEvictedTimer,
-} from "../../engine/maintenance/evicted-timers.ts";
+} from "../../engine/retention/evicted-timers.ts";
 import { createTimerViewer } from "../../engine/timer-viewer.ts";
 import { timerStateOf, viewRow, viewRun } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";

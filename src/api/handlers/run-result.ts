@@ -10,7 +10,7 @@ import type { HistoryEntry } from "../../core/views/views.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import type { RunEvent } from "../../engine/events/events.ts";
-import { lastRowOf } from "../../engine/maintenance/evicted-timers.ts";
+import { lastRowOf } from "../../engine/retention/evicted-timers.ts";
 import { viewRow } from "../../engine/views.ts";
 import { KronError } from "../../primitives/errors.ts";
 import type { QueryContext } from "./query-context.ts";

@@ -7,7 +7,7 @@ import { formatPause } from "../../core/state/pauses.ts";
 import type { State } from "../../core/state/state.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import { runStatusOf } from "../../core/views/timer-status.ts";
-import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
+import { lastRowsOf } from "../../engine/retention/evicted-timers.ts";
 import { describeTaskDelay } from "../../engine/scheduling/delay-reasons.ts";
 import type { IpcMethod, IpcStream } from "../../ipc/methods.ts";
 import { KronError } from "../../primitives/errors.ts";

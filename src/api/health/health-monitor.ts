@@ -16,8 +16,8 @@ import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { decodeTenantScope, lookupId, type Tenant, type TenantScope, tenantOf } from "../../core/model/ids.ts";
 import { queueKey } from "../../core/policy/queue.ts";
 import { parseDuration } from "../../core/time/duration.ts";
+import type { HealthOutlook } from "../../engine/alerts/health-schedule.ts";
 import type { Engine } from "../../engine/engine.ts";
-import type { HealthOutlook } from "../../engine/maintenance/health-schedule.ts";
 import type { Scheduler } from "../../engine/scheduling/scheduler.ts";
 import type { InputOf } from "../contract/operations.ts";
 import {

@@ -16,7 +16,7 @@ import { type TimerState, timerStates } from "../../core/views/views.ts";
 import type { TimerPlan } from "../../engine/commands/commands.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
 import type { Engine } from "../../engine/engine.ts";
-import { evictedTimerOf } from "../../engine/maintenance/evicted-timers.ts";
+import { evictedTimerOf } from "../../engine/retention/evicted-timers.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { yieldToEventLoop } from "../../system/system.ts";
 import { type BulkItem, type BulkResult, requireCondition } from "../contract/job-handle.ts";

@@ -8,7 +8,7 @@ import { optionError } from "../../core/options/option-parser.ts";
 import { stateOfTombstone } from "../../core/state/tombstones.ts";
 import { isFinishedState, type TimerStatus } from "../../core/views/timer-status.ts";
 import type { TimerState } from "../../core/views/views.ts";
-import { lastRowOf } from "../../engine/maintenance/evicted-timers.ts";
+import { lastRowOf } from "../../engine/retention/evicted-timers.ts";
 import { liveStatusOf } from "../../engine/views.ts";
 import {
   type JobList,

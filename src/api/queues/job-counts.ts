@@ -13,7 +13,7 @@ import { queueKey } from "../../core/policy/queue.ts";
 import { byteColumn, wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import { isFinishedState, statusOf } from "../../core/views/timer-status.ts";
-import { lastRowsOf } from "../../engine/maintenance/evicted-timers.ts";
+import { lastRowsOf } from "../../engine/retention/evicted-timers.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
 import { yieldToEventLoop } from "../../system/system.ts";
 import { scanTimers } from "../handlers/scan-timers.ts";

@@ -23,15 +23,15 @@ import { parseScheduleOptions } from "../../core/options/options.ts";
 import { isQueueDeclaration, type QueueDeclaration } from "../../core/policy/queue.ts";
 import { isAppId } from "../../core/state/worker-table.ts";
 import { parseEncodedValue } from "../../core/values/encoded-value.ts";
-import type { Registration } from "../../engine/commands/registration.ts";
-import type { KeyedDefinition } from "../../engine/commands/task-defaults.ts";
 import {
   FromApp,
   type Message,
   parseChoiceField,
   parseIntegerField,
   parseStringField,
-} from "../../engine/execution/app-protocol.ts";
+} from "../../engine/apps/app-protocol.ts";
+import type { Registration } from "../../engine/commands/registration.ts";
+import type { KeyedDefinition } from "../../engine/commands/task-defaults.ts";
 import { parseTraceparent } from "../../engine/execution/tracing.ts";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import type { ContextSpec } from "../../ports.ts";

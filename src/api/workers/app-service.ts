@@ -18,12 +18,12 @@
 
 import { type ProcessName, parseProcess } from "../../core/model/run-details.ts";
 import type { RawOptions } from "../../core/options/option-parser.ts";
+import { declareRules } from "../../engine/alerts/alert-scheduler.ts";
+import type { App } from "../../engine/apps/app.ts";
 import type { Commands, ScheduleResult } from "../../engine/commands/commands.ts";
 import { Jobs } from "../../engine/commands/jobs.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { Engine } from "../../engine/engine.ts";
-import type { App } from "../../engine/execution/app.ts";
-import { declareRules } from "../../engine/maintenance/alert-scheduler.ts";
 import type { IpcCall, IpcMethod, IpcPeer } from "../../ipc/methods.ts";
 import type { Link, Logger } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";

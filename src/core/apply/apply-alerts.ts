@@ -6,7 +6,7 @@
  *
  * No record tells us directly that a timer is late, a run is slow, or a problem has cleared. Those are deadlines
  * derived from the state. The leader writes `DEADLINES_PASSED` when one expires
- * (`engine/maintenance/alert-scheduler.ts`), and `apply` rechecks it.
+ * (`engine/alerts/alert-scheduler.ts`), and `apply` rechecks it.
  *
  * This file detects problems. `apply-notifications.ts` groups them into messages.
  */

@@ -12,10 +12,10 @@ import type { NotificationContext } from "../../core/model/notification.ts";
 import type { Run } from "../../core/model/run.ts";
 import type { Clock, Logger, Runner } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
+import type { Apps } from "../apps/apps.ts";
 import type { LogWriter } from "../log-writer.ts";
 import { canPrefetch, PrefetchBuffer } from "../scheduling/prefetch.ts";
 import type { Slots } from "../scheduling/slots.ts";
-import type { Apps } from "./apps.ts";
 import { type Attempt, AttemptTimeouts, hasFinished, RunAttemptSpec } from "./attempt.ts";
 import type { ResultRecorder, ResultReport } from "./result-recorder.ts";
 

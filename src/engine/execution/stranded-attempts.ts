@@ -10,10 +10,10 @@ import { defaultDrainMs } from "../../core/options/option-parser.ts";
 import type { State } from "../../core/state/state.ts";
 import { runStatusOf, statusOf } from "../../core/views/timer-status.ts";
 import type { Runner } from "../../ports.ts";
+import type { Apps } from "../apps/apps.ts";
 import type { QueueRegistry } from "../queue-registry.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import type { Slot } from "../scheduling/slot.ts";
-import type { Apps } from "./apps.ts";
 
 interface EngineView {
   readonly state: State;

@@ -5,8 +5,8 @@
  * costs one pass over the routes and one over the processes, rather than a pass over every route of every process.
  */
 
-import type { App } from "../execution/app.ts";
-import type { Apps } from "../execution/apps.ts";
+import type { App } from "../apps/app.ts";
+import type { Apps } from "../apps/apps.ts";
 import type { QueueState } from "./lanes.ts";
 import type { Pools } from "./slot.ts";
 import type { Slots } from "./slots.ts";

@@ -30,7 +30,7 @@ import type { TimerDefinition } from "../../core/model/timer-definition.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
-import type { App, AppRoster } from "../execution/app.ts";
+import type { App, AppRoster } from "../apps/app.ts";
 import type { LogWriter } from "../log-writer.ts";
 import { maxPrefetchDepth, type Pool, type Pools, type Slot } from "./slot.ts";
 import type { Slots } from "./slots.ts";

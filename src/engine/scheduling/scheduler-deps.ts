@@ -1,5 +1,5 @@
 import type { Logger } from "../../ports.ts";
-import type { Apps } from "../execution/apps.ts";
+import type { Apps } from "../apps/apps.ts";
 import type { PayloadRejections } from "../execution/payload-rejections.ts";
 import type { Lanes } from "./lanes.ts";
 import type { OccurrenceDeps, Occurrences } from "./occurrences.ts";

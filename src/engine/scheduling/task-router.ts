@@ -13,8 +13,8 @@ import { bypassesConcurrencyLimit } from "../../core/model/timer-definition.ts";
 import type { Queue, QueuePause } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";
+import type { AppRoster } from "../apps/app.ts";
 import type { TaskDefaults } from "../commands/task-defaults.ts";
-import type { AppRoster } from "../execution/app.ts";
 import type { Settle } from "../log-writer.ts";
 import type { QueueRegistry } from "../queue-registry.ts";
 

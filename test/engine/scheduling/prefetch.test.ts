@@ -4,10 +4,10 @@ import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { kindName } from "../../../src/core/model/record.ts";
 import { formatRunId, type Run } from "../../../src/core/model/run.ts";
+import type { Apps } from "../../../src/engine/apps/apps.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
-import type { Apps } from "../../../src/engine/execution/apps.ts";
 import type { LogWriter } from "../../../src/engine/log-writer.ts";
 import {
   dispatchBudgetMs,

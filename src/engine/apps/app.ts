@@ -4,8 +4,8 @@ import type { Run } from "../../core/model/run.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { Link } from "../../ports.ts";
 import type { KronError } from "../../primitives/errors.ts";
+import type { RunAttemptSpec } from "../execution/attempt.ts";
 import type { Message, MessageSender } from "./app-protocol.ts";
-import type { RunAttemptSpec } from "./attempt.ts";
 import type { CallbackGroup } from "./callback-groups.ts";
 
 /** How often the engine checks that its apps are responsive. */

@@ -53,9 +53,9 @@ import { isNonNegativeInteger } from "../../core/options/option-parser.ts";
 import { type EncodedValue, parseEncodedValue } from "../../core/values/encoded-value.ts";
 import type { AttemptSpan, CancelWait, Clock, Link } from "../../ports.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
-import type { StoppableSpec } from "./attempt.ts";
-import type { ResultReport } from "./result-recorder.ts";
-import { parseTraceparent } from "./tracing.ts";
+import type { StoppableSpec } from "../execution/attempt.ts";
+import type { ResultReport } from "../execution/result-recorder.ts";
+import { parseTraceparent } from "../execution/tracing.ts";
 
 /** The kinds of messages that the engine sends. */
 export const ToApp = {

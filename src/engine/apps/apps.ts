@@ -32,6 +32,9 @@ import { type EncodedValue, parseEncodedValue } from "../../core/values/encoded-
 import type { CancelWait, Clock } from "../../ports.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import { stallAllowanceMs } from "../../primitives/event-loop-stall.ts";
+import { nameOf, type RunAttemptSpec } from "../execution/attempt.ts";
+import { attemptAgeMs, type Lease, LeaseTable } from "../execution/lease-table.ts";
+import type { ResultRecorder } from "../execution/result-recorder.ts";
 import type { LogWriter } from "../log-writer.ts";
 import { canPrefetch, type PrefetchBuffer } from "../scheduling/prefetch.ts";
 import type { Slot } from "../scheduling/slot.ts";
@@ -49,10 +52,7 @@ import {
   startMessage,
   ToApp,
 } from "./app-protocol.ts";
-import { nameOf, type RunAttemptSpec } from "./attempt.ts";
 import { type CallbackGroup, CallbackGroups } from "./callback-groups.ts";
-import { attemptAgeMs, type Lease, LeaseTable } from "./lease-table.ts";
-import type { ResultRecorder } from "./result-recorder.ts";
 
 const leaseChecks = appLeaseMs / checkIntervalMs;
 /**
