@@ -3,7 +3,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { RunExplanation } from "../src/api/dashboard/responses.ts";
-import { summarizeMessage } from "../src/core/model/error-fingerprint.ts";
+import { summarizeMessage } from "../src/core/model/runs/error-fingerprint.ts";
 import { bidiIsolate, formatDurationLabel, sentence, sentences, shortId } from "../src/text/prose.ts";
 import { formatApiError, type WithChildren } from "./components.tsx";
 import { callApi, toApiError } from "./connection.ts";

@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { PauseResult } from "../src/api/contract/results.ts";
-import type { Pause } from "../src/core/state/pauses.ts";
+import type { Pause } from "../src/core/state/queues/pauses.ts";
 import { dayMs, hourMs, minuteMs } from "../src/core/time/units.ts";
 import { formatCount, pluralize } from "../src/text/format.ts";
 import { bidiIsolate, sentence, sentences } from "../src/text/prose.ts";

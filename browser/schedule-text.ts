@@ -1,8 +1,8 @@
 /** Describes schedules and policies in English. Cron expressions are parsed with the same code the scheduler uses. */
 
-import type { CronSpec, ScheduleSpec } from "../src/core/model/definition.ts";
-import { delayMs } from "../src/core/model/retry.ts";
-import type { TimerDefinition } from "../src/core/model/timer-definition.ts";
+import type { CronSpec, ScheduleSpec } from "../src/core/model/timers/definition.ts";
+import { delayMs } from "../src/core/model/timers/retry.ts";
+import type { TimerDefinition } from "../src/core/model/timers/timer-definition.ts";
 import {
   type ClockChange,
   effectOf,

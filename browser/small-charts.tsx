@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import type { LastRun } from "../src/api/dashboard/responses.ts";
-import type { AttemptOutcome } from "../src/core/model/outcome.ts";
+import type { AttemptOutcome } from "../src/core/model/runs/outcome.ts";
 import { dayMs, minuteMs } from "../src/core/time/units.ts";
 import type { HistoryEntry } from "../src/core/views/views.ts";
 import { pluralize } from "../src/text/format.ts";

@@ -9,8 +9,8 @@
  *     await worker.run();
  */
 
-export { defineTask, type JobInput, type TaskDefinition } from "./api/contract/define-task.ts";
 export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
+export { defineTask, type JobInput, type TaskDefinition } from "./api/contract/handles/define-task.ts";
 export type {
   BulkAction,
   BulkChanges,
@@ -22,7 +22,9 @@ export type {
   JobListQuery,
   Jobs,
   Timers,
-} from "./api/contract/job-handle.ts";
+} from "./api/contract/handles/job-handle.ts";
+export type { Queue, QueueClearOptions, QueuePauseOptions } from "./api/contract/handles/queue-handle.ts";
+export type { WorkerInfo } from "./api/contract/handles/work-api.ts";
 export type { JobList, JobState, JobView } from "./api/contract/job-views.ts";
 export type {
   HistoryQuery,
@@ -30,17 +32,15 @@ export type {
   TimerChanges,
   TimersFilter,
 } from "./api/contract/params.ts";
-export type { Queue, QueueClearOptions, QueuePauseOptions } from "./api/contract/queue-handle.ts";
+export type { ServerEvent } from "./api/contract/results.ts";
 export type {
   GroupPause,
   QueueChangeResult,
   QueueClearResult,
   QueueCounts,
   QueueView,
-} from "./api/contract/queue-schemas.ts";
-export type { ServerEvent } from "./api/contract/results.ts";
+} from "./api/contract/schemas/queue-schemas.ts";
 export type { SearchQuery } from "./api/contract/search-query.ts";
-export type { WorkerInfo } from "./api/contract/work-api.ts";
 export {
   Client,
   type ClientOptions,
@@ -63,10 +63,10 @@ export type {
   ResolvedIssue,
   StallCause,
 } from "./core/health/health.ts";
-export type { DependencyResult } from "./core/model/dependency-result.ts";
 export type { StandardSchema } from "./core/model/payload-schema.ts";
-export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
-export type { LogLine, ProcessName, WaitReason } from "./core/model/run-details.ts";
+export type { DependencyResult } from "./core/model/runs/dependency-result.ts";
+export type { LogLine, ProcessName, WaitReason } from "./core/model/runs/run-details.ts";
+export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/timers/retry.ts";
 export type { DependencyCondition, DependsOn, JobReference } from "./core/options/depends-on.ts";
 export type { JobOptions, TaskModuleOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { QueueChanges, QueueLimitOptions } from "./core/options/queue-options.ts";

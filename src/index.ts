@@ -10,14 +10,15 @@
 import { Kron } from "./kron.ts";
 import { checkNodeVersion } from "./system/version.ts";
 
+export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
 export {
   defineTask,
   type JobInput,
   type TaskDefinition,
   type TaskJobInput,
   type TaskTimerOptions,
-} from "./api/contract/define-task.ts";
-export type { EnqueuedJob, FinishedOptions, RunResult, TriggeredRun } from "./api/contract/finished.ts";
+} from "./api/contract/handles/define-task.ts";
+export type { Queue, QueueClearOptions, QueuePauseOptions } from "./api/contract/handles/queue-handle.ts";
 export type {
   HistoryQuery,
   PauseAllOptions,
@@ -26,15 +27,14 @@ export type {
   TimerChanges,
   TimersFilter,
 } from "./api/contract/params.ts";
-export type { Queue, QueueClearOptions, QueuePauseOptions } from "./api/contract/queue-handle.ts";
+export type { PausedTimer, PauseResult, RuntimeView } from "./api/contract/results.ts";
 export type {
   GroupPause,
   QueueChangeResult,
   QueueClearResult,
   QueueCounts,
   QueueView,
-} from "./api/contract/queue-schemas.ts";
-export type { PausedTimer, PauseResult, RuntimeView } from "./api/contract/results.ts";
+} from "./api/contract/schemas/queue-schemas.ts";
 export type { SearchQuery } from "./api/contract/search-query.ts";
 export type { DrainOptions, ShutdownOptions, StartOptions } from "./app/call-arguments.ts";
 export type { Transaction, WithinTransaction } from "./app/outbox/outbox.ts";
@@ -66,12 +66,12 @@ export type {
   StallCause,
 } from "./core/health/health.ts";
 export type { IssueReport } from "./core/health/issue-report.ts";
-export type { Isolation, OverlapPolicy } from "./core/model/definition.ts";
 export type { DeadJob, Notification, NotifiedTimer, NotifyEvent } from "./core/model/notification.ts";
-export type { AttemptOutcome, RunOutcome, Termination } from "./core/model/outcome.ts";
 export type { StandardSchema } from "./core/model/payload-schema.ts";
-export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/retry.ts";
-export type { LogLine, ProcessName, WaitReason } from "./core/model/run-details.ts";
+export type { AttemptOutcome, RunOutcome, Termination } from "./core/model/runs/outcome.ts";
+export type { LogLine, ProcessName, WaitReason } from "./core/model/runs/run-details.ts";
+export type { Isolation, OverlapPolicy } from "./core/model/timers/definition.ts";
+export { NonRetriableError, RetryAfterError, SnoozeError } from "./core/model/timers/retry.ts";
 export type { DependencyCondition, DependsOn, JobReference } from "./core/options/depends-on.ts";
 export type { JobOptions, TaskModuleOptions, TaskOptions, WorkerTaskOptions } from "./core/options/job-options.ts";
 export type { NotifyOptions } from "./core/options/notify-options.ts";
@@ -91,7 +91,7 @@ export type {
   TimerOptions,
 } from "./core/options/timer-options.ts";
 export type { QueuePause } from "./core/policy/queue.ts";
-export type { Pause } from "./core/state/pauses.ts";
+export type { Pause } from "./core/state/queues/pauses.ts";
 export type { Cron, DayMatch, DstPolicy } from "./core/time/cron.ts";
 export type { DurationInput } from "./core/time/duration.ts";
 export type { DependencyProgress } from "./core/views/dependency-progress.ts";
@@ -155,8 +155,8 @@ export type {
   JobListQuery,
   Jobs,
   Timers,
-} from "./api/contract/job-handle.ts";
+} from "./api/contract/handles/job-handle.ts";
 export type { JobList, JobState, JobView } from "./api/contract/job-views.ts";
-export type { AttemptInfo, RunSubject } from "./core/model/attempt-info.ts";
-export type { DependencyResult } from "./core/model/dependency-result.ts";
+export type { AttemptInfo, RunSubject } from "./core/model/runs/attempt-info.ts";
+export type { DependencyResult } from "./core/model/runs/dependency-result.ts";
 export { kron as default };

@@ -6,6 +6,16 @@
 
 import { EventEmitter } from "node:events";
 import { scopeOf } from "./api/contract/call-order.ts";
+import {
+  type EnqueuedJob,
+  type FinishedOptions,
+  parseFinishedOptions,
+  type RunResult,
+  type TriggeredRun,
+  toEnqueuedJob,
+  toTriggeredRun,
+  validateRunId,
+} from "./api/contract/finished.ts";
 import type {
   DefinedCallback,
   DefinedTimerOptions,
@@ -17,17 +27,7 @@ import type {
   ResultOf,
   TaskDefinition,
   TaskList,
-} from "./api/contract/define-task.ts";
-import {
-  type EnqueuedJob,
-  type FinishedOptions,
-  parseFinishedOptions,
-  type RunResult,
-  type TriggeredRun,
-  toEnqueuedJob,
-  toTriggeredRun,
-  validateRunId,
-} from "./api/contract/finished.ts";
+} from "./api/contract/handles/define-task.ts";
 import {
   createJobsHandle,
   createTimersHandle,
@@ -35,7 +35,9 @@ import {
   type JobOperationName,
   type Jobs,
   type Timers,
-} from "./api/contract/job-handle.ts";
+} from "./api/contract/handles/job-handle.ts";
+import { createQueueHandle, type Queue, type QueueCaller } from "./api/contract/handles/queue-handle.ts";
+import { readChangedTimer } from "./api/contract/handles/read-changed-timer.ts";
 import { type InputOf, type TimerOperationName, timerChanges } from "./api/contract/operations.ts";
 import {
   type HistoryQuery,
@@ -51,10 +53,8 @@ import {
   type TimersFilter,
   toPlainOptions,
 } from "./api/contract/params.ts";
-import { createQueueHandle, type Queue, type QueueCaller } from "./api/contract/queue-handle.ts";
-import type { QueueView } from "./api/contract/queue-schemas.ts";
-import { readChangedTimer } from "./api/contract/read-changed-timer.ts";
 import type { PauseResult, RuntimeView } from "./api/contract/results.ts";
+import type { QueueView } from "./api/contract/schemas/queue-schemas.ts";
 import { fillPage, parseSearchQuery, type SearchQuery } from "./api/contract/search-query.ts";
 import type { HandlerName } from "./api/handlers/handlers.ts";
 import {
@@ -99,7 +99,7 @@ import { parseQueueName, type QueueOptions } from "./core/options/queue-options.
 import type { Storable } from "./core/options/storable.ts";
 import type { ScheduleOptions } from "./core/options/timer-options.ts";
 import { checkQueueConcurrency } from "./core/policy/queue.ts";
-import type { Pause } from "./core/state/pauses.ts";
+import type { Pause } from "./core/state/queues/pauses.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerView } from "./core/views/views.ts";
 import type { ChangeResult, ScheduleResult } from "./engine/commands/commands.ts";
 import { parseRegistration, type Registration } from "./engine/commands/registration.ts";

@@ -4,15 +4,15 @@
  * The main ones also have fakes in `test/support` that can inject failures.
  */
 
-import type { NotificationFormat, TargetSpec } from "./core/model/definition.ts";
-import type { LoggedError } from "./core/model/logged-error.ts";
-import type { AttemptOutcome, Termination } from "./core/model/outcome.ts";
 import type { StoredResult } from "./core/model/payload.ts";
 import type { Entry } from "./core/model/record.ts";
+import type { LoggedError } from "./core/model/runs/logged-error.ts";
+import type { AttemptOutcome, Termination } from "./core/model/runs/outcome.ts";
+import type { NotificationFormat, TargetSpec } from "./core/model/timers/definition.ts";
 import type { EncodedValue } from "./core/values/encoded-value.ts";
 import type { KronError } from "./primitives/errors.ts";
 
-export type { Termination } from "./core/model/outcome.ts";
+export type { Termination } from "./core/model/runs/outcome.ts";
 
 /** Cancels a `Clock` timeout. Does nothing if it has already fired. */
 export type CancelWait = () => void;

@@ -11,7 +11,7 @@ import { homedir } from "node:os";
 import { setTimeout as wait } from "node:timers/promises";
 import type { Command, Option } from "commander";
 import { hasEndpoint } from "../../src/admin/presence.ts";
-import { formatRunId } from "../../src/core/model/run.ts";
+import { formatRunId } from "../../src/core/model/runs/run.ts";
 import { dataDirectory } from "../../src/journal/fs/ownership.ts";
 import { hostPath } from "../../src/system/process/host-path.ts";
 import type { KronCommand } from "../command.ts";

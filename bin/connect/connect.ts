@@ -9,7 +9,7 @@ import { checkDirectory, type RuntimePresence } from "../../src/admin/presence.t
 import { type DialedRuntime, isGone, type Storage } from "../../src/admin/storage.ts";
 import type { Caller } from "../../src/api/contract/operations.ts";
 import type { RuntimeStatus } from "../../src/api/contract/results.ts";
-import type { Pause } from "../../src/core/state/pauses.ts";
+import type { Pause } from "../../src/core/state/queues/pauses.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { isKronError, KronError } from "../../src/primitives/errors.ts";
 import { systemClock } from "../../src/system/system.ts";

@@ -6,8 +6,8 @@
 import type { EventEmitter } from "node:events";
 import { closeSync, fstatSync } from "node:fs";
 import { isatty } from "node:tty";
-import { logFieldsOf } from "../../src/core/model/attempt-info.ts";
-import type { LogLevel } from "../../src/core/model/run-details.ts";
+import { logFieldsOf } from "../../src/core/model/runs/attempt-info.ts";
+import type { LogLevel } from "../../src/core/model/runs/run-details.ts";
 import { formatInstant, parseInstant } from "../../src/core/time/instant.ts";
 import type { KronEvents, RunEventType } from "../../src/engine/events/events.ts";
 import type { Clock, Logger } from "../../src/ports.ts";

@@ -1,11 +1,11 @@
 /** Formats timers, runs and events for both the CLI and the terminal dashboard. */
 
-import { oneShotMisfire, type TargetSpec } from "../../src/core/model/definition.ts";
-import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { lookupId } from "../../src/core/model/ids.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
-import { type LogLine, type ProcessName, waitReasons } from "../../src/core/model/run-details.ts";
-import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
+import { summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
+import { type LogLine, type ProcessName, waitReasons } from "../../src/core/model/runs/run-details.ts";
+import { oneShotMisfire, type TargetSpec } from "../../src/core/model/timers/definition.ts";
+import type { TimerDefinition } from "../../src/core/model/timers/timer-definition.ts";
 import { formatPolicy } from "../../src/core/options/definition-options.ts";
 import { isPlainObject } from "../../src/core/options/option-parser.ts";
 import { optionalPolicies } from "../../src/core/options/option-table.ts";

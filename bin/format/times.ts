@@ -1,7 +1,7 @@
 /** Formats and parses times in the CLI's display time zone. */
 
-import type { HistoryGaps } from "../../src/core/model/history.ts";
-import { formatPause } from "../../src/core/state/pauses.ts";
+import type { HistoryGaps } from "../../src/core/model/runs/history.ts";
+import { formatPause } from "../../src/core/state/queues/pauses.ts";
 import { formatInstant } from "../../src/core/time/instant.ts";
 import { parseMoment, type TimeContext } from "../../src/core/time/moment.ts";
 import type { Zone, Zones } from "../../src/core/time/zone.ts";

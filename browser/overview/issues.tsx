@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
+import type { QueueView } from "../../src/api/contract/schemas/queue-schemas.ts";
 import { describeCheck, describeIssue } from "../../src/core/health/describe.ts";
 import { type HealthCheck, type HealthIssue, healthCheckNames } from "../../src/core/health/health.ts";
 import { pluralize } from "../../src/text/format.ts";

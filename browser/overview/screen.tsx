@@ -1,7 +1,7 @@
 /** The Overview screen: a one-line verdict, then the issues or the checks that passed, then activity. */
 
 import type { VNode } from "preact";
-import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
+import type { QueueView } from "../../src/api/contract/schemas/queue-schemas.ts";
 import type { ActivityEvent } from "../../src/api/dashboard/activity-view.ts";
 import type { Overview, ProcessList } from "../../src/api/dashboard/responses.ts";
 import { describeHealth, describeResolved } from "../../src/core/health/describe.ts";

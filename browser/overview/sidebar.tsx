@@ -1,7 +1,7 @@
 /** The Overview's sidebar: queues, upcoming timers, and processes. */
 
 import type { VNode } from "preact";
-import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
+import type { QueueView } from "../../src/api/contract/schemas/queue-schemas.ts";
 import { queueStatus, sortByUrgency } from "../../src/api/dashboard/queue-text.ts";
 import type { Overview, ProcessList, ProcessRow } from "../../src/api/dashboard/responses.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";

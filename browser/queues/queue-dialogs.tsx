@@ -2,7 +2,7 @@
 
 import { Fragment, type VNode } from "preact";
 import { useId, useState } from "preact/hooks";
-import type { GroupPause, QueueView } from "../../src/api/contract/queue-schemas.ts";
+import type { GroupPause, QueueView } from "../../src/api/contract/schemas/queue-schemas.ts";
 import { describePause } from "../../src/api/dashboard/job-text.ts";
 import {
   arrivalsPerMinute,

@@ -6,7 +6,7 @@
 import { Fragment, type VNode } from "preact";
 import { useState } from "preact/hooks";
 import type { FailureGroup, FailureList } from "../../src/api/dashboard/responses.ts";
-import { fingerprintTerm } from "../../src/core/model/error-fingerprint.ts";
+import { fingerprintTerm } from "../../src/core/model/runs/error-fingerprint.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
 import { sentences } from "../../src/text/prose.ts";
 import { ConfirmDialog, DialogButton } from "../actions.tsx";

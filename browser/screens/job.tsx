@@ -18,8 +18,8 @@ import {
   listRelatedJobs,
   type RelatedJobList,
 } from "../../src/api/dashboard/job-text.ts";
-import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
+import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
 import type { HistoryEntry, RunView } from "../../src/core/views/views.ts";
 import { pluralize } from "../../src/text/format.ts";
 import { capitalize, formatDurationLabel, formatRoughDuration, shortId } from "../../src/text/prose.ts";

@@ -1,7 +1,7 @@
 /** The Queues screen: one row per queue, with issues first and then the busiest. */
 
 import type { VNode } from "preact";
-import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
+import type { QueueView } from "../../src/api/contract/schemas/queue-schemas.ts";
 import type { ActivitySeries } from "../../src/api/dashboard/activity-view.ts";
 import {
   describeWork,

@@ -3,9 +3,9 @@
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { RunExplanation } from "../../src/api/dashboard/responses.ts";
-import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
 import { outcomeReasons } from "../../src/core/model/record.ts";
-import { waitReasons } from "../../src/core/model/run-details.ts";
+import { summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
+import { waitReasons } from "../../src/core/model/runs/run-details.ts";
 import type { AttemptView, ErrorInfo, HistoryEntry, RunView } from "../../src/core/views/views.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
 import { bidiIsolate, capitalize, formatDurationLabel, sentence, sentences, shortId } from "../../src/text/prose.ts";

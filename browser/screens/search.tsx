@@ -3,7 +3,7 @@
 import { Fragment, type VNode } from "preact";
 import { isEarlierRun } from "../../src/api/dashboard/job-text.ts";
 import type { JobSummary } from "../../src/api/dashboard/responses.ts";
-import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
+import { summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
 import { parseSearchQuery } from "../../src/core/views/search-syntax.ts";
 import type { SearchItem, SearchPage } from "../../src/core/views/views.ts";
 import { formatCount, formatIndentedJson, pluralize } from "../../src/text/format.ts";

@@ -3,8 +3,8 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { hasJobPage } from "../../src/api/dashboard/job-text.ts";
-import type { CronSpec, TargetSpec } from "../../src/core/model/definition.ts";
-import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
+import { summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
+import type { CronSpec, TargetSpec } from "../../src/core/model/timers/definition.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerView } from "../../src/core/views/views.ts";
 import { pluralize } from "../../src/text/format.ts";
 import { bidiIsolate, capitalize, formatDurationLabel, sentence, shortId } from "../../src/text/prose.ts";

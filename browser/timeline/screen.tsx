@@ -6,7 +6,7 @@
 import { Fragment, type TargetedPointerEvent, type VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { TimelineRow, TimelineView } from "../../src/api/dashboard/responses.ts";
-import { summarizeMessage } from "../../src/core/model/error-fingerprint.ts";
+import { summarizeMessage } from "../../src/core/model/runs/error-fingerprint.ts";
 import { hourMs, minuteMs } from "../../src/core/time/units.ts";
 import { formatCount, pluralize } from "../../src/text/format.ts";
 import { bidiIsolate, capitalize, sentence, sentences } from "../../src/text/prose.ts";

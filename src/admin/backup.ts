@@ -5,7 +5,7 @@ import { createReadStream, rmSync } from "node:fs";
 import { dirname } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { checkState } from "../core/checks/invariants.ts";
-import { unlimitedRetention } from "../core/model/history.ts";
+import { unlimitedRetention } from "../core/model/runs/history.ts";
 import { digest } from "../core/state/digest.ts";
 import type { State } from "../core/state/state.ts";
 import { readAllBlocks, readPruneRecord } from "../history/archive.ts";

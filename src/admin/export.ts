@@ -3,14 +3,14 @@
  * docs/operations/backup.md.
  */
 
-import type { FinishedRun } from "../core/model/history.ts";
 import { splitScopedId } from "../core/model/ids.ts";
-import { Status } from "../core/model/outcome.ts";
+import type { FinishedRun } from "../core/model/runs/history.ts";
+import { Status } from "../core/model/runs/outcome.ts";
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
 import { isPlainObject } from "../core/options/option-parser.ts";
 import { formatQueueLimits } from "../core/options/queue-options.ts";
-import type { Dependent } from "../core/state/dependency-table.ts";
 import type { State } from "../core/state/state.ts";
+import type { Dependent } from "../core/state/timers/dependency-table.ts";
 import { toJsonValue } from "../core/values/json.ts";
 import { redactDefinition, redactedOptions } from "../core/views/redact.ts";
 import { viewRow } from "../engine/views.ts";

@@ -8,7 +8,7 @@ import { parseInput } from "../api/contract/params.ts";
 import { parseNote } from "../api/handlers/pause-all.ts";
 import { parseGroup } from "../core/model/group.ts";
 import { parseScopedId, reservedPrefix, scopedId, splitScopedId, type Tenant } from "../core/model/ids.ts";
-import type { TimerDefinition } from "../core/model/timer-definition.ts";
+import type { TimerDefinition } from "../core/model/timers/timer-definition.ts";
 import type { ParsedDependsOn } from "../core/options/depends-on.ts";
 import {
   isPlainObject,

@@ -2,10 +2,10 @@
 
 import type { DirectorySizes } from "../api/contract/results.ts";
 import { directorySizes } from "../api/handlers/served-runtime.ts";
-import { decodeDefinition } from "../core/model/definition-codec.ts";
-import { unlimitedRetention } from "../core/model/history.ts";
 import { type Entry, kindName, type LogRecord, type NotifyRule } from "../core/model/record.ts";
 import { isNotifyRule, recordFields, rejectNewerVersion } from "../core/model/record-shape.ts";
+import { unlimitedRetention } from "../core/model/runs/history.ts";
+import { decodeDefinition } from "../core/model/timers/definition-codec.ts";
 import { decodeValue, type EncodedValue } from "../core/values/encoded-value.ts";
 import { scanMsgpack } from "../core/values/msgpack-scan.ts";
 import { redactDefinition } from "../core/views/redact.ts";

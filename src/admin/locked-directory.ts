@@ -2,8 +2,8 @@
 
 import { parseKronOptions } from "../config/kron-options.ts";
 import { apply } from "../core/apply/apply.ts";
-import { unlimitedRetention } from "../core/model/history.ts";
 import { checkEntry } from "../core/model/record-shape.ts";
+import { unlimitedRetention } from "../core/model/runs/history.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { DirectoryOpener, type DirectorySettings, type OpenedDirectory } from "../host/storage/open-directory.ts";
 import type { JournalNotice } from "../journal/format/errors.ts";

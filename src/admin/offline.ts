@@ -1,6 +1,6 @@
 /** Read-only access to a data directory: loads the snapshot and replays the journal. */
 
-import { unlimitedRetention } from "../core/model/history.ts";
+import { unlimitedRetention } from "../core/model/runs/history.ts";
 import { State } from "../core/state/state.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import type { History } from "../history/history.ts";

@@ -6,8 +6,8 @@
 import type { RuntimeClient } from "../api/contract/operations.ts";
 import { parseStore } from "../config/store-options.ts";
 import { apply } from "../core/apply/apply.ts";
-import { unlimitedRetention } from "../core/model/history.ts";
 import { checkEntry, rejectNewerVersion } from "../core/model/record-shape.ts";
+import { unlimitedRetention } from "../core/model/runs/history.ts";
 import type { State } from "../core/state/state.ts";
 import { Recurrences } from "../engine/scheduling/recurrences.ts";
 import type { ReadDirectoryOptions } from "../host/storage/read-directory.ts";

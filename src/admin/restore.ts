@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import { rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { hasAlerts } from "../core/apply/apply-alerts.ts";
-import { unlimitedRetention } from "../core/model/history.ts";
+import { unlimitedRetention } from "../core/model/runs/history.ts";
 import { digest } from "../core/state/digest.ts";
 import type { Archive } from "../history/archive.ts";
 import { verifyBlock } from "../history/block.ts";

@@ -7,11 +7,11 @@ import { callOperation } from "../api/contract/call-operation.ts";
 import { type Caller, maxMarksPerCall } from "../api/contract/operations.ts";
 import type { DeclaredTimerOptions } from "../config/kron-options.ts";
 import type { TimerStore } from "../config/sync.ts";
-import { Status } from "../core/model/outcome.ts";
+import { Status } from "../core/model/runs/outcome.ts";
 import type { StoredTimer } from "../core/plan/sync-plan.ts";
 import type { State } from "../core/state/state.ts";
 import type { LoggedMark } from "../core/state/sync-marks.ts";
-import { stateOfTombstone } from "../core/state/tombstones.ts";
+import { stateOfTombstone } from "../core/state/timers/tombstones.ts";
 import type { TimerRow } from "../core/views/views.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 

@@ -2,7 +2,7 @@
 
 import { resolve } from "node:path";
 import type { KronSettings } from "../config/kron-options.ts";
-import type { TargetSpec } from "../core/model/definition.ts";
+import type { TargetSpec } from "../core/model/timers/definition.ts";
 import type { RawOptions } from "../core/options/option-parser.ts";
 import { formatDuration } from "../core/time/duration.ts";
 import type { Registration } from "../engine/commands/registration.ts";

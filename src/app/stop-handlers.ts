@@ -1,7 +1,7 @@
 /** Drains some or all of this process's handlers while Kron keeps running. It escalates just as a shutdown does. */
 
 import type { Runtime } from "../attach/runtime.ts";
-import { isHandlerTarget } from "../core/model/definition.ts";
+import { isHandlerTarget } from "../core/model/timers/definition.ts";
 import { abortGraceMs, hasFinished, killTimeoutMs } from "../engine/execution/attempt.ts";
 import type { Clock } from "../ports.ts";
 import { pollUntil, resolvesWithin, withRealTime } from "../system/waiting.ts";

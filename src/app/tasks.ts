@@ -1,20 +1,20 @@
 /** Queues, tasks, and their jobs: the implementation behind `kron.queue`, `kron.task`, and `kron.enqueue`. */
 
 import { withValidationTimeout } from "../api/contract/call-order.ts";
+import type { EnqueuedJob, FinishedOptions, RunResult } from "../api/contract/finished.ts";
 import type {
   EnqueueArguments,
   JobInput,
   TaskDefinition,
   TaskJobInput,
   TaskTimerOptions,
-} from "../api/contract/define-task.ts";
-import type { EnqueuedJob, FinishedOptions, RunResult } from "../api/contract/finished.ts";
-import type { Jobs } from "../api/contract/job-handle.ts";
-import type { Queue } from "../api/contract/queue-handle.ts";
+} from "../api/contract/handles/define-task.ts";
+import type { Jobs } from "../api/contract/handles/job-handle.ts";
+import type { Queue } from "../api/contract/handles/queue-handle.ts";
 import type { Runtime, TaskHandler } from "../attach/runtime.ts";
 import type { KronSettings } from "../config/kron-options.ts";
-import type { ModuleTarget } from "../core/model/definition.ts";
 import { parsePayload, type StandardSchema } from "../core/model/payload-schema.ts";
+import type { ModuleTarget } from "../core/model/timers/definition.ts";
 import {
   type EnqueueCall,
   parseEnqueueCall,

@@ -5,10 +5,10 @@
  */
 
 import { forwardOutput } from "../api/workers/app-requests.ts";
-import type { AbortReason } from "../core/model/abort-reasons.ts";
-import { staleCursorError } from "../core/model/cursor.ts";
-import { fromLoggedError } from "../core/model/logged-error.ts";
-import { formatProcess } from "../core/model/run-details.ts";
+import type { AbortReason } from "../core/model/runs/abort-reasons.ts";
+import { staleCursorError } from "../core/model/runs/cursor.ts";
+import { fromLoggedError } from "../core/model/runs/logged-error.ts";
+import { formatProcess } from "../core/model/runs/run-details.ts";
 import { appLeaseMs } from "../core/state/worker-table.ts";
 import type { EncodedValue } from "../core/values/encoded-value.ts";
 import {

@@ -13,7 +13,7 @@ import type { KronSettings } from "../config/kron-options.ts";
 import { maxFormat } from "../core/model/format.ts";
 import type { Tenant } from "../core/model/ids.ts";
 import type { RequestIdSource } from "../core/model/request-id.ts";
-import { formatProcess } from "../core/model/run-details.ts";
+import { formatProcess } from "../core/model/runs/run-details.ts";
 import { isPlainObject } from "../core/options/option-parser.ts";
 import type { QueueDeclaration } from "../core/policy/queue.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";

@@ -1,17 +1,6 @@
 /** The public `Client`, which manages a server's timers, runs and workers over HTTP. */
 
 import { dependencyKeysOf, scopeOf, withValidationTimeout } from "../api/contract/call-order.ts";
-import type {
-  DefinedTimerOptions,
-  EnqueueArguments,
-  EnqueuedJobs,
-  JobInput,
-  JobInputs,
-  PayloadOf,
-  ResultOf,
-  TaskDefinition,
-  TaskList,
-} from "../api/contract/define-task.ts";
 import {
   type EnqueuedJob,
   type FinishedOptions,
@@ -22,13 +11,26 @@ import {
   toRunResult,
   toTriggeredRun,
 } from "../api/contract/finished.ts";
+import type {
+  DefinedTimerOptions,
+  EnqueueArguments,
+  EnqueuedJobs,
+  JobInput,
+  JobInputs,
+  PayloadOf,
+  ResultOf,
+  TaskDefinition,
+  TaskList,
+} from "../api/contract/handles/define-task.ts";
 import {
   createJobsHandle,
   createTimersHandle,
   type JobCaller,
   type Jobs,
   type Timers,
-} from "../api/contract/job-handle.ts";
+} from "../api/contract/handles/job-handle.ts";
+import { createQueueHandle, type Queue } from "../api/contract/handles/queue-handle.ts";
+import type { WorkerInfo } from "../api/contract/handles/work-api.ts";
 import { type InputOf, isLoggedChange, type TimerOperationName, type VerbOf } from "../api/contract/operations.ts";
 import type {
   HistoryQuery,
@@ -45,13 +47,11 @@ import {
   parseTimerChange,
   toPlainOptions,
 } from "../api/contract/params.ts";
-import { createQueueHandle, type Queue } from "../api/contract/queue-handle.ts";
-import type { QueueView } from "../api/contract/queue-schemas.ts";
 import type { ApiEventType, PauseResult, ServerEvent } from "../api/contract/results.ts";
 import type { HttpName, RouteInput, RouteOutput } from "../api/contract/routes.ts";
+import type { QueueView } from "../api/contract/schemas/queue-schemas.ts";
+import type { TimerResponse } from "../api/contract/schemas/timer-schemas.ts";
 import { fillPage, parseSearchQuery, type SearchQuery } from "../api/contract/search-query.ts";
-import type { TimerResponse } from "../api/contract/timer-schemas.ts";
-import type { WorkerInfo } from "../api/contract/work-api.ts";
 import type { Health } from "../core/health/health.ts";
 import { maxTimerIdBytes, parseTimerId } from "../core/model/ids.ts";
 import { copyPayload } from "../core/model/payload.ts";
@@ -75,7 +75,7 @@ import {
 import { parseQueueName } from "../core/options/queue-options.ts";
 import type { Storable } from "../core/options/storable.ts";
 import type { ScheduleOptions } from "../core/options/timer-options.ts";
-import type { Pause } from "../core/state/pauses.ts";
+import type { Pause } from "../core/state/queues/pauses.ts";
 import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { HistoryEntry, RunView, SearchPage, TimerView } from "../core/views/views.ts";
 import type { ChangeResult } from "../engine/commands/commands.ts";

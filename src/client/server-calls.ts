@@ -4,11 +4,6 @@
  */
 
 import type { IncomingMessage } from "node:http";
-import { fromJson } from "../api/contract/json-codec.ts";
-import type { ServerEvent } from "../api/contract/results.ts";
-import { buildRequest, type HttpName, type RouteInput, type RouteOutput, routes } from "../api/contract/routes.ts";
-import { claims as claimsSchema } from "../api/contract/run-schemas.ts";
-import { event } from "../api/contract/server-schemas.ts";
 import type {
   Claim,
   CursorRequest,
@@ -17,7 +12,12 @@ import type {
   ProgressReport,
   Report,
   ReportResult,
-} from "../api/contract/work-api.ts";
+} from "../api/contract/handles/work-api.ts";
+import type { ServerEvent } from "../api/contract/results.ts";
+import { buildRequest, type HttpName, type RouteInput, type RouteOutput, routes } from "../api/contract/routes.ts";
+import { fromJson } from "../api/contract/schemas/json-codec.ts";
+import { claims as claimsSchema } from "../api/contract/schemas/run-schemas.ts";
+import { event } from "../api/contract/schemas/server-schemas.ts";
 import { maxResultBytes } from "../core/model/payload.ts";
 import type { RequestIdSource } from "../core/model/request-id.ts";
 import { formatQueueLimits } from "../core/options/queue-options.ts";

@@ -16,11 +16,11 @@ import type {
   ProgressReport,
   Report,
   ReportResult,
-} from "../api/contract/work-api.ts";
-import { type AbortReason, abortError, isInterruption } from "../core/model/abort-reasons.ts";
-import { cursorRejectionCodes, staleCursorError } from "../core/model/cursor.ts";
-import { toLoggedError } from "../core/model/logged-error.ts";
+} from "../api/contract/handles/work-api.ts";
 import type { StoredResult } from "../core/model/payload.ts";
+import { type AbortReason, abortError, isInterruption } from "../core/model/runs/abort-reasons.ts";
+import { cursorRejectionCodes, staleCursorError } from "../core/model/runs/cursor.ts";
+import { toLoggedError } from "../core/model/runs/logged-error.ts";
 import {
   appendLog,
   countLines,
@@ -29,7 +29,7 @@ import {
   type StoredLine,
   skipLines,
   toLogLine,
-} from "../core/model/run-details.ts";
+} from "../core/model/runs/run-details.ts";
 import type { TaskTags } from "../core/model/tags.ts";
 import type { QueueDeclaration } from "../core/policy/queue.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";

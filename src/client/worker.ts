@@ -1,15 +1,15 @@
 /** The public `Worker`, which runs a remote server's jobs. */
 
 import { hostname } from "node:os";
-import type { DefinedCallback, TaskDefinition } from "../api/contract/define-task.ts";
-import type { Claim } from "../api/contract/work-api.ts";
-import { logFieldsOf } from "../core/model/attempt-info.ts";
-import type { ModuleTarget } from "../core/model/definition.ts";
+import type { DefinedCallback, TaskDefinition } from "../api/contract/handles/define-task.ts";
+import type { Claim } from "../api/contract/handles/work-api.ts";
 import { lookupId } from "../core/model/ids.ts";
-import { toLoggedError } from "../core/model/logged-error.ts";
 import type { SchemaOutput, StandardSchema } from "../core/model/payload-schema.ts";
-import { toStoredLine } from "../core/model/run-details.ts";
+import { logFieldsOf } from "../core/model/runs/attempt-info.ts";
+import { toLoggedError } from "../core/model/runs/logged-error.ts";
+import { toStoredLine } from "../core/model/runs/run-details.ts";
 import { parseTags, type TaskTags } from "../core/model/tags.ts";
+import type { ModuleTarget } from "../core/model/timers/definition.ts";
 import {
   nameOf,
   parseTaskArguments,

@@ -5,15 +5,15 @@
  */
 
 import { matchesRule } from "../core/apply/apply-notifications.ts";
-import { abortError } from "../core/model/abort-reasons.ts";
-import { isHandlerTarget } from "../core/model/definition.ts";
-import { decodeDefinition } from "../core/model/definition-codec.ts";
 import { type NotificationFacts, notificationPrefix } from "../core/model/notification.ts";
 import { encodePayload } from "../core/model/payload.ts";
 import type { NotifyRule } from "../core/model/record.ts";
 import { renderNotification } from "../core/model/render-notification.ts";
-import { doubledMs } from "../core/model/retry.ts";
-import { formatRunId } from "../core/model/run.ts";
+import { abortError } from "../core/model/runs/abort-reasons.ts";
+import { formatRunId } from "../core/model/runs/run.ts";
+import { isHandlerTarget } from "../core/model/timers/definition.ts";
+import { decodeDefinition } from "../core/model/timers/definition-codec.ts";
+import { doubledMs } from "../core/model/timers/retry.ts";
 import type { Alerts } from "../core/state/alerts.ts";
 import type { AttemptResult, AttemptSpec, Clock, Logger, Runner } from "../ports.ts";
 

@@ -1,9 +1,9 @@
 /** The `Kron` constructor's options, and their validation. */
 
 import { resolve } from "node:path";
-import type { Retention } from "../core/model/definition.ts";
-import { defaultRetention } from "../core/model/history.ts";
-import type { LogLevel } from "../core/model/run-details.ts";
+import { defaultRetention } from "../core/model/runs/history.ts";
+import type { LogLevel } from "../core/model/runs/run-details.ts";
+import type { Retention } from "../core/model/timers/definition.ts";
 import { type NotifyOptions, parseNotify } from "../core/options/notify-options.ts";
 import {
   bytesPerMiB,

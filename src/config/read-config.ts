@@ -4,7 +4,7 @@ import { readFileSync, realpathSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, extname, join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
-import { type LogLevel, logLevels } from "../core/model/run-details.ts";
+import { type LogLevel, logLevels } from "../core/model/runs/run-details.ts";
 import {
   defaultDrainMs,
   isPlainObject,

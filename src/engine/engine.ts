@@ -9,11 +9,11 @@
 import type { Applied, Outcome } from "../core/apply/applied.ts";
 import { outlivesRuntime } from "../core/apply/apply.ts";
 import { maxFormat } from "../core/model/format.ts";
-import type { HistorySource } from "../core/model/history.ts";
-import type { LoggedError } from "../core/model/logged-error.ts";
 import type { NotificationContext } from "../core/model/notification.ts";
 import { type Entry, Kind, type LogRecord, type RunFailed } from "../core/model/record.ts";
-import { type Cancellation, formatRunId, type Run } from "../core/model/run.ts";
+import type { HistorySource } from "../core/model/runs/history.ts";
+import type { LoggedError } from "../core/model/runs/logged-error.ts";
+import { type Cancellation, formatRunId, type Run } from "../core/model/runs/run.ts";
 import type { State } from "../core/state/state.ts";
 import type { EncodedValue } from "../core/values/encoded-value.ts";
 import type { CancelWait, Clock, Log, Logger, Runner } from "../ports.ts";

@@ -1,12 +1,12 @@
 /** Builds the views of timers from the state alone. `views.ts` has the views that need a live engine. */
 
 import { splitScopedId } from "../core/model/ids.ts";
-import { outcomeOf } from "../core/model/outcome.ts";
-import { isBackingOff } from "../core/model/run.ts";
-import type { TimerDefinition } from "../core/model/timer-definition.ts";
+import { outcomeOf } from "../core/model/runs/outcome.ts";
+import { isBackingOff } from "../core/model/runs/run.ts";
+import type { TimerDefinition } from "../core/model/timers/timer-definition.ts";
 import { createOptionsFormatter } from "../core/options/definition-options.ts";
 import { jitterOf } from "../core/plan/recurrence.ts";
-import { formatPause } from "../core/state/pauses.ts";
+import { formatPause } from "../core/state/queues/pauses.ts";
 import type { State } from "../core/state/state.ts";
 import { redactDefinition } from "../core/views/redact.ts";
 import { isFinishedState } from "../core/views/timer-status.ts";

@@ -1,12 +1,12 @@
 /** Converts internal state to the plain objects that users see: timers, runs, and history entries. */
 
-import type { AttemptRecord } from "../core/model/failures.ts";
-import type { HistoryRow } from "../core/model/history.ts";
 import { splitScopedId } from "../core/model/ids.ts";
-import { Status } from "../core/model/outcome.ts";
 import { copyPayload } from "../core/model/payload.ts";
-import { attemptLimitOf, formatRunId, type Run } from "../core/model/run.ts";
-import { lateMsOf, parseProcess, type RunMetadata, toLogLine, waitReasonOf } from "../core/model/run-details.ts";
+import type { AttemptRecord } from "../core/model/runs/failures.ts";
+import type { HistoryRow } from "../core/model/runs/history.ts";
+import { Status } from "../core/model/runs/outcome.ts";
+import { attemptLimitOf, formatRunId, type Run } from "../core/model/runs/run.ts";
+import { lateMsOf, parseProcess, type RunMetadata, toLogLine, waitReasonOf } from "../core/model/runs/run-details.ts";
 import type { State } from "../core/state/state.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";
 import {

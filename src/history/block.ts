@@ -11,18 +11,18 @@
  */
 
 import { inflateRawSync } from "node:zlib";
-import { decodeDefinition, encodeDefinition } from "../core/model/definition-codec.ts";
+import { tenantOf, tenantSeparator } from "../core/model/ids.ts";
+import { noPayload } from "../core/model/payload.ts";
 import {
   type FinishedRun,
   type HistoryDetail,
   type HistoryFilter,
   type HistoryRow,
   retentionMsOf,
-} from "../core/model/history.ts";
-import { tenantOf, tenantSeparator } from "../core/model/ids.ts";
-import { outcomeCode, outcomeOf, type RunOutcome } from "../core/model/outcome.ts";
-import { noPayload } from "../core/model/payload.ts";
-import type { TimerDefinition } from "../core/model/timer-definition.ts";
+} from "../core/model/runs/history.ts";
+import { outcomeCode, outcomeOf, type RunOutcome } from "../core/model/runs/outcome.ts";
+import { decodeDefinition, encodeDefinition } from "../core/model/timers/definition-codec.ts";
+import type { TimerDefinition } from "../core/model/timers/timer-definition.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
 import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
 import type { State } from "../core/state/state.ts";

@@ -4,7 +4,6 @@
  * query for a run that just finished rarely touches a file.
  */
 
-import type { Retention } from "../core/model/definition.ts";
 import {
   type FinishedRun,
   type HistoryBatch,
@@ -13,8 +12,9 @@ import {
   type HistoryScope,
   type HistorySource,
   retentionMsOf,
-} from "../core/model/history.ts";
-import { outcomeCode } from "../core/model/outcome.ts";
+} from "../core/model/runs/history.ts";
+import { outcomeCode } from "../core/model/runs/outcome.ts";
+import type { Retention } from "../core/model/timers/definition.ts";
 import { type ClockCorrection, correctedMs } from "../core/state/clock-corrections.ts";
 import type { State } from "../core/state/state.ts";
 import type { Clock } from "../ports.ts";

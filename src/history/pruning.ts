@@ -10,12 +10,12 @@
  * dropped or as retained.
  */
 
-import type { Retention } from "../core/model/definition.ts";
-import { retentionMsOf } from "../core/model/history.ts";
-import { Status } from "../core/model/outcome.ts";
+import { retentionMsOf } from "../core/model/runs/history.ts";
+import { Status } from "../core/model/runs/outcome.ts";
+import type { Retention } from "../core/model/timers/definition.ts";
 import { correctedMs } from "../core/state/clock-corrections.ts";
-import { type Dependency, isUnfinishedPhase } from "../core/state/dependency-table.ts";
 import type { State } from "../core/state/state.ts";
+import { type Dependency, isUnfinishedPhase } from "../core/state/timers/dependency-table.ts";
 import { hasOnlySuccesses, type Series, type Summary } from "./summary.ts";
 
 /** The retention limit that caused a segment to be dropped. */

@@ -3,7 +3,7 @@
  * be written.
  */
 
-import type { HistoryRow, HistorySink } from "../core/model/history.ts";
+import type { HistoryRow, HistorySink } from "../core/model/runs/history.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
 import type { State } from "../core/state/state.ts";
 import type { EncodedValue } from "../core/values/encoded-value.ts";

@@ -12,8 +12,8 @@
  */
 
 import { basename } from "node:path";
-import type { Retention } from "../core/model/definition.ts";
-import { defaultRetention, retentionMsOf } from "../core/model/history.ts";
+import { defaultRetention, retentionMsOf } from "../core/model/runs/history.ts";
+import type { Retention } from "../core/model/timers/definition.ts";
 import {
   ignoreErrors,
   removeIfExists,

@@ -3,8 +3,8 @@
  * for the byte layout.
  */
 
-import type { HistoryFilter } from "../core/model/history.ts";
-import { outcomeCode } from "../core/model/outcome.ts";
+import type { HistoryFilter } from "../core/model/runs/history.ts";
+import { outcomeCode } from "../core/model/runs/outcome.ts";
 import { crc32 } from "../journal/format/frame.ts";
 import { viewOf, writeUtf8 } from "../primitives/bytes.ts";
 

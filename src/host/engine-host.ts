@@ -9,9 +9,9 @@ import { createProcessProbe, findExitedApps, removeSpooledResults } from "../att
 import type { TaskHandler } from "../attach/runtime.ts";
 import { shutdownTimeoutError } from "../attach/shutdown-errors.ts";
 import type { KronSettings } from "../config/kron-options.ts";
-import { isHandlerTarget } from "../core/model/definition.ts";
-import type { HistorySource } from "../core/model/history.ts";
-import { formatProcess } from "../core/model/run-details.ts";
+import type { HistorySource } from "../core/model/runs/history.ts";
+import { formatProcess } from "../core/model/runs/run-details.ts";
+import { isHandlerTarget } from "../core/model/timers/definition.ts";
 import type { State } from "../core/state/state.ts";
 import type { DataOrigin } from "../engine/alerts/inherited-hooks.ts";
 import type { App } from "../engine/apps/app.ts";

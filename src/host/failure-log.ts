@@ -1,4 +1,4 @@
-import { logFieldsOf } from "../core/model/attempt-info.ts";
+import { logFieldsOf } from "../core/model/runs/attempt-info.ts";
 import { formatDuration } from "../core/time/duration.ts";
 import type { EventHub } from "../engine/events/event-hub.ts";
 import type { RunEvent } from "../engine/events/events.ts";

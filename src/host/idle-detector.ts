@@ -10,8 +10,8 @@
  * Each time an attempt hits `workMs` or `maxChecks`, that limit is halved for its timer's later attempts.
  */
 
-import { isHandlerTarget } from "../core/model/definition.ts";
-import type { TimerDefinition } from "../core/model/timer-definition.ts";
+import { isHandlerTarget } from "../core/model/timers/definition.ts";
+import type { TimerDefinition } from "../core/model/timers/timer-definition.ts";
 import { isOneShot } from "../core/plan/recurrence.ts";
 import type { Engine } from "../engine/engine.ts";
 import type { RunAttemptSpec } from "../engine/execution/attempt.ts";

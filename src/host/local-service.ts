@@ -3,7 +3,7 @@
 import type { ProcessView } from "../api/contract/results.ts";
 import type { AppListener, AttachOptions, RuntimePhase, ServedRuntime } from "../api/handlers/served-runtime.ts";
 import type { AppService } from "../api/workers/app-service.ts";
-import { logFieldsOf, subjectOf } from "../core/model/attempt-info.ts";
+import { logFieldsOf, subjectOf } from "../core/model/runs/attempt-info.ts";
 import type { HealthOutlook } from "../engine/alerts/health-schedule.ts";
 import type { EventHub } from "../engine/events/event-hub.ts";
 import { type EventSink, emitProgress } from "../engine/events/events.ts";

@@ -17,7 +17,7 @@
  * before the challenge. `stream` is the channel. `flags`, `durable` and `prev` are always 0.
  */
 
-import { wellFormed } from "../core/model/logged-error.ts";
+import { wellFormed } from "../core/model/runs/logged-error.ts";
 import { packValue } from "../journal/format/codec.ts";
 import { FRAME_KIND } from "../journal/format/frame.ts";
 import { AssertionError } from "../primitives/assert.ts";

@@ -1,6 +1,6 @@
 /** The method decorators. They only record their arguments, which are validated when the app bootstraps. */
 
-import type { DefinedCallback, TaskDefinition } from "../api/contract/define-task.ts";
+import type { DefinedCallback, TaskDefinition } from "../api/contract/handles/define-task.ts";
 import type { TaskOptions } from "../core/options/job-options.ts";
 import { isPlainObject, optionError, parseBoolean, validateOptions } from "../core/options/option-parser.ts";
 import type { TargetOptions } from "../core/options/target-options.ts";

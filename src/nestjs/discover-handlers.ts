@@ -1,7 +1,7 @@
 /** Finds a Nest app's decorated methods, and turns them into tasks, timers, and listeners. */
 
 import { ContextIdFactory, ModuleRef, type ModulesContainer } from "@nestjs/core";
-import type { TaskDefinition } from "../api/contract/define-task.ts";
+import type { TaskDefinition } from "../api/contract/handles/define-task.ts";
 import type { TaskOptions } from "../core/options/job-options.ts";
 import { optionError } from "../core/options/option-parser.ts";
 import type { TimerOptions } from "../core/options/timer-options.ts";

@@ -4,13 +4,13 @@
  */
 
 import { inspect } from "node:util";
-import { isInterruption } from "../core/model/abort-reasons.ts";
-import type { AttemptInfo } from "../core/model/attempt-info.ts";
-import { encodeCursor } from "../core/model/cursor.ts";
-import type { DependencyPage, DependencyResult } from "../core/model/dependency-result.ts";
 import { splitScopedId, tenantOf } from "../core/model/ids.ts";
-import { wellFormed } from "../core/model/logged-error.ts";
-import { toStoredProgress } from "../core/model/run-details.ts";
+import { isInterruption } from "../core/model/runs/abort-reasons.ts";
+import type { AttemptInfo } from "../core/model/runs/attempt-info.ts";
+import { encodeCursor } from "../core/model/runs/cursor.ts";
+import type { DependencyPage, DependencyResult } from "../core/model/runs/dependency-result.ts";
+import { wellFormed } from "../core/model/runs/logged-error.ts";
+import { toStoredProgress } from "../core/model/runs/run-details.ts";
 import { isPlainObject, optionError } from "../core/options/option-parser.ts";
 import { copyValue, decodeValue, type EncodedValue } from "../core/values/encoded-value.ts";
 import type { AttemptHandle, AttemptResult, Clock, ContextSpec, ToDate } from "../ports.ts";

@@ -6,7 +6,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { encodeResult } from "../core/model/payload.ts";
 import { parsePayload, type StandardSchema } from "../core/model/payload-schema.ts";
-import { NonRetriableError } from "../core/model/retry.ts";
+import { NonRetriableError } from "../core/model/timers/retry.ts";
 import { floatColumn } from "../core/state/column.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpan, AttemptSpec, Clock, Runner } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";

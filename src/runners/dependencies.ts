@@ -3,7 +3,7 @@
  * arrive in pages.
  */
 
-import type { DependencyPage, DependencyResult } from "../core/model/dependency-result.ts";
+import type { DependencyPage, DependencyResult } from "../core/model/runs/dependency-result.ts";
 import type { ContextSpec } from "../ports.ts";
 import { codeOf, type KronErrorCode } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";

@@ -4,8 +4,8 @@
 
 import { existsSync } from "node:fs";
 import { delimiter, isAbsolute, join, resolve } from "node:path";
-import type { CommandTarget, TargetSpec } from "../core/model/definition.ts";
-import { isFinishedStatus } from "../core/model/outcome.ts";
+import { isFinishedStatus } from "../core/model/runs/outcome.ts";
+import type { CommandTarget, TargetSpec } from "../core/model/timers/definition.ts";
 import type { State } from "../core/state/state.ts";
 
 import { hasReference } from "./environment.ts";

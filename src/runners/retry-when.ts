@@ -3,8 +3,8 @@
  * attached to the error, just like a `RetryAfterError`'s delay.
  */
 
-import { fromLoggedError, toLoggedError, withInstruction } from "../core/model/logged-error.ts";
-import { parseRetryDelay, snoozeMsOf } from "../core/model/retry.ts";
+import { fromLoggedError, toLoggedError, withInstruction } from "../core/model/runs/logged-error.ts";
+import { parseRetryDelay, snoozeMsOf } from "../core/model/timers/retry.ts";
 import { isPlainObject, optionError } from "../core/options/option-parser.ts";
 import type { RetryWhen } from "../core/options/timer-options.ts";
 import { isKronError } from "../primitives/errors.ts";

@@ -5,9 +5,9 @@
  */
 
 import { createHash } from "node:crypto";
-import { isHandlerTarget, type TargetSpec, targetKey } from "../core/model/definition.ts";
-import { decodeDefinition } from "../core/model/definition-codec.ts";
 import type { NotifyRule } from "../core/model/record.ts";
+import { isHandlerTarget, type TargetSpec, targetKey } from "../core/model/timers/definition.ts";
+import { decodeDefinition } from "../core/model/timers/definition-codec.ts";
 import { isPlainObject } from "../core/options/option-parser.ts";
 import type { TimerRequest } from "../core/plan/schedule-plan.ts";
 import { decodeValue, type EncodedValue, encodeTrusted } from "../core/values/encoded-value.ts";

@@ -3,7 +3,7 @@
  * use.
  */
 
-import { isHandlerTarget, type TargetSpec } from "../core/model/definition.ts";
+import { isHandlerTarget, type TargetSpec } from "../core/model/timers/definition.ts";
 import type { RunLogs } from "../logs/run-logs.ts";
 import type {
   AttemptHandle,

@@ -4,11 +4,11 @@
  * checkpoint has reached it, it's written first (copy-on-write; see `core/state/changes.ts`).
  */
 
-import { encodeDefinition } from "../core/model/definition-codec.ts";
-import type { Run } from "../core/model/run.ts";
+import type { Run } from "../core/model/runs/run.ts";
+import { encodeDefinition } from "../core/model/timers/definition-codec.ts";
 import type { Capture, FrozenChanges } from "../core/state/changes.ts";
-import type { DefinitionChanges } from "../core/state/definition-table.ts";
 import type { State } from "../core/state/state.ts";
+import type { DefinitionChanges } from "../core/state/timers/definition-table.ts";
 import { packCopy } from "../journal/format/codec.ts";
 import type { Clock, Progress, SnapshotBackend, SnapshotBatch } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";

@@ -14,7 +14,7 @@
  * its append-only file. Total writes then stay linear while a backlog grows or drains.
  */
 
-import { doubledMs } from "../core/model/retry.ts";
+import { doubledMs } from "../core/model/timers/retry.ts";
 import type { State } from "../core/state/state.ts";
 import type { CancelWait, CheckpointTriggers, Clock, Logger, Progress, SnapshotBackend } from "../ports.ts";
 import { assert } from "../primitives/assert.ts";

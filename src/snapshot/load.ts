@@ -1,7 +1,7 @@
 /** Loads a snapshot into an empty state, and checks that nothing is missing. */
 
-import { decodeDefinition } from "../core/model/definition-codec.ts";
-import type { Run } from "../core/model/run.ts";
+import type { Run } from "../core/model/runs/run.ts";
+import { decodeDefinition } from "../core/model/timers/definition-codec.ts";
 import { timersPerPage } from "../core/state/changes.ts";
 import type { State } from "../core/state/state.ts";
 import type { EncodedValue } from "../core/values/encoded-value.ts";

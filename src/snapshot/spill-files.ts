@@ -10,8 +10,8 @@
 
 import { join } from "node:path";
 import { wordColumn } from "../core/state/column.ts";
-import type { Spill } from "../core/state/spill.ts";
 import { State, type StateLimits } from "../core/state/state.ts";
+import type { Spill } from "../core/state/timers/spill.ts";
 import { crc32 } from "../journal/format/frame.ts";
 import { ignoreErrors, readFully, writeFully } from "../journal/fs/files.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";

@@ -6,7 +6,7 @@
 import { fstatSync } from "node:fs";
 import { isatty } from "node:tty";
 import { inspect } from "node:util";
-import { type LogLevel, logLevels, logRanks } from "../core/model/run-details.ts";
+import { type LogLevel, logLevels, logRanks } from "../core/model/runs/run-details.ts";
 import { optionError } from "../core/options/option-parser.ts";
 import type { Logger } from "../ports.ts";
 import { quote, unsafeOnTerminal } from "../primitives/describe.ts";

@@ -2,13 +2,13 @@
 
 import type { JobDetails, JobPage, JobState, QueueDetails } from "../api/contract/job-views.ts";
 import type { InputOf, TimerOperationName } from "../api/contract/operations.ts";
-import type { QueueView } from "../api/contract/queue-schemas.ts";
 import type { RuntimeStats, TaskView } from "../api/contract/results.ts";
+import type { QueueView } from "../api/contract/schemas/queue-schemas.ts";
 import type { Activity, ActivityRange } from "../api/dashboard/activity-view.ts";
 import type { JobAction } from "../api/dashboard/job-text.ts";
 import type { Peak, TimerTable } from "../api/dashboard/responses.ts";
 import type { Health } from "../core/health/health.ts";
-import type { RunOutcome } from "../core/model/outcome.ts";
+import type { RunOutcome } from "../core/model/runs/outcome.ts";
 import type { AttemptView, HistoryEntry, RunView, TimerState, TimerView } from "../core/views/views.ts";
 
 /** A user action. `kind` is the name of the API operation, except for `job.change` and `jobs.change`. */

@@ -1,5 +1,5 @@
 import { equal, rejects } from "node:assert/strict";
-import { readChangedTimer } from "../../src/api/contract/read-changed-timer.ts";
+import { readChangedTimer } from "../../src/api/contract/handles/read-changed-timer.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { suite } from "../support/suite.ts";
 

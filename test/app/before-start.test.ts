@@ -3,7 +3,7 @@ import * as assert from "uvu/assert";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { BeforeStart } from "../../src/app/before-start.ts";
 import { parseRequestId, type RequestIdSource } from "../../src/core/model/request-id.ts";
-import { defaultRetry } from "../../src/core/model/retry.ts";
+import { defaultRetry } from "../../src/core/model/timers/retry.ts";
 import type { EncodedValue } from "../../src/core/values/encoded-value.ts";
 import type { Registration } from "../../src/engine/commands/registration.ts";
 import { maxQueuedRequests } from "../../src/ipc/protocol.ts";

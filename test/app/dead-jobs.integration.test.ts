@@ -4,7 +4,7 @@ import { createServer } from "node:http";
 import { pathToFileURL } from "node:url";
 import { equal, is } from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
-import type { BulkResult } from "../../src/api/contract/job-handle.ts";
+import type { BulkResult } from "../../src/api/contract/handles/job-handle.ts";
 import type { JobDetails, JobPage, QueueDetails } from "../../src/api/contract/job-views.ts";
 import type * as Ui from "../../src/ui.ts";
 import { kronAsync } from "../bin/kron-process.ts";

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import * as assert from "uvu/assert";
 import { until } from "../../scripts/harness/deadline.ts";
-import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
+import type { TimerDefinition } from "../../src/core/model/timers/timer-definition.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
 import { readDirectory } from "../../src/host/storage/read-directory.ts";
 import { nodeDisk } from "../../src/journal/fs/node-disk.ts";

@@ -8,7 +8,7 @@ import type {
   Report,
   ReportResult,
   StopRequest,
-} from "../../src/api/contract/work-api.ts";
+} from "../../src/api/contract/handles/work-api.ts";
 import type { WorkerRegistrationInfo, WorkerTransport, WorkRequest } from "../../src/client/task-worker.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 

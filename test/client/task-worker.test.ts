@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import type { Claim } from "../../src/api/contract/work-api.ts";
+import type { Claim } from "../../src/api/contract/handles/work-api.ts";
 import { TaskWorker, type TaskWorkerDeps } from "../../src/client/task-worker.ts";
 import { encodeResult, maxResultBytes } from "../../src/core/model/payload.ts";
 import type { AttemptResult } from "../../src/ports.ts";

@@ -4,7 +4,7 @@
  */
 
 import { randomUUID } from "node:crypto";
-import type { Claim } from "../../src/api/contract/work-api.ts";
+import type { Claim } from "../../src/api/contract/handles/work-api.ts";
 import { parseConnectionOptions } from "../../src/client/connection-options.ts";
 import { HttpWorkerTransport, ServerCalls } from "../../src/client/server-calls.ts";
 import { isKronError } from "../../src/primitives/errors.ts";

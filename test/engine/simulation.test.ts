@@ -6,13 +6,13 @@
  */
 
 import * as assert from "uvu/assert";
-import type { Claim } from "../../src/api/contract/work-api.ts";
+import type { Claim } from "../../src/api/contract/handles/work-api.ts";
 import { awaitsTrustedClock } from "../../src/core/apply/apply-clock.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
-import { overlapPolicies } from "../../src/core/model/definition.ts";
 import { encodeResult } from "../../src/core/model/payload.ts";
 import { Kind } from "../../src/core/model/record.ts";
-import { formatRunId } from "../../src/core/model/run.ts";
+import { formatRunId } from "../../src/core/model/runs/run.ts";
+import { overlapPolicies } from "../../src/core/model/timers/definition.ts";
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { RunCommands } from "../../src/engine/commands/run-commands.ts";
 import type { AttemptResult } from "../../src/ports.ts";

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { defaultRetention } from "../../src/core/model/history.ts";
+import { defaultRetention } from "../../src/core/model/runs/history.ts";
 import { History } from "../../src/history/history.ts";
 import { HistoryWriter, maxLagBytes } from "../../src/history/history-writer.ts";
 import { SegmentFiles } from "../../src/history/segment-files.ts";

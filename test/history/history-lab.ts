@@ -1,11 +1,11 @@
 /** Generates finished runs through `apply`, and tracks the history row expected for each. */
 
 import { apply } from "../../src/core/apply/apply.ts";
-import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
-import type { FinishedRun, HistoryFilter, HistorySource } from "../../src/core/model/history.ts";
 import { Kind, type LogRecord } from "../../src/core/model/record.ts";
-import type { Run } from "../../src/core/model/run.ts";
-import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
+import type { FinishedRun, HistoryFilter, HistorySource } from "../../src/core/model/runs/history.ts";
+import type { Run } from "../../src/core/model/runs/run.ts";
+import { encodeDefinition } from "../../src/core/model/timers/definition-codec.ts";
+import type { TimerDefinition } from "../../src/core/model/timers/timer-definition.ts";
 import { State } from "../../src/core/state/state.ts";
 import { boom, definitionOf, onceOf, storedValue } from "../support/state-lab.ts";
 

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import { newestRun, unlimitedRetention } from "../../src/core/model/history.ts";
+import { newestRun, unlimitedRetention } from "../../src/core/model/runs/history.ts";
 import { decodeValue } from "../../src/core/values/encoded-value.ts";
 import { History } from "../../src/history/history.ts";
 import { boom, onceOf } from "../support/state-lab.ts";

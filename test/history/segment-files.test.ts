@@ -1,9 +1,9 @@
 import { rejects } from "node:assert/strict";
 import { basename } from "node:path";
 import * as assert from "uvu/assert";
-import type { Retention } from "../../src/core/model/definition.ts";
-import { type HistoryFilter, unlimitedRetention } from "../../src/core/model/history.ts";
 import { tenantOf, tenantSeparator } from "../../src/core/model/ids.ts";
+import { type HistoryFilter, unlimitedRetention } from "../../src/core/model/runs/history.ts";
+import type { Retention } from "../../src/core/model/timers/definition.ts";
 import { State } from "../../src/core/state/state.ts";
 import { readEvictedTimer } from "../../src/engine/retention/evicted-timers.ts";
 import { inspectHistory } from "../../src/history/archive.ts";

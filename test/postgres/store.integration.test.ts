@@ -8,7 +8,7 @@ import { until } from "../../scripts/harness/deadline.ts";
 import { postgresMissing } from "../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { parseStore } from "../../src/config/store-options.ts";
-import { parseRunId } from "../../src/core/model/run.ts";
+import { parseRunId } from "../../src/core/model/runs/run.ts";
 import type { Kron, RunContext } from "../../src/index.ts";
 import { StoreNode } from "../../src/postgres/store-node.ts";
 import { systemClock, systemRandom } from "../../src/system/system.ts";

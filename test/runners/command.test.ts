@@ -3,7 +3,7 @@
 import { chmodSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
-import { maxDetailsBytes } from "../../src/core/model/logged-error.ts";
+import { maxDetailsBytes } from "../../src/core/model/runs/logged-error.ts";
 import { encodeValue } from "../../src/core/values/encoded-value.ts";
 import { suite } from "../support/suite.ts";
 import {

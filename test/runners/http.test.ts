@@ -1,7 +1,7 @@
 /** HTTP targets against a local server: what's sent, and how each kind of response is handled. */
 
 import * as assert from "uvu/assert";
-import { maxDetailsBytes } from "../../src/core/model/logged-error.ts";
+import { maxDetailsBytes } from "../../src/core/model/runs/logged-error.ts";
 import { encodeValue } from "../../src/core/values/encoded-value.ts";
 import { KronError } from "../../src/primitives/errors.ts";
 import { HttpRunner } from "../../src/runners/http.ts";

@@ -6,9 +6,9 @@
 import * as assert from "uvu/assert";
 import { apply } from "../../src/core/apply/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
-import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
 import { type Entry, Kind, type LogRecord } from "../../src/core/model/record.ts";
 import { checkEntry } from "../../src/core/model/record-shape.ts";
+import { encodeDefinition } from "../../src/core/model/timers/definition-codec.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
 import { encodeTrusted } from "../../src/core/values/encoded-value.ts";

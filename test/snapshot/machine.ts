@@ -1,8 +1,8 @@
 /** A data directory with a journal, snapshots, and state, but no scheduler. Used by durability tests. */
 
 import { apply } from "../../src/core/apply/apply.ts";
-import { unlimitedRetention } from "../../src/core/model/history.ts";
 import type { Entry } from "../../src/core/model/record.ts";
+import { unlimitedRetention } from "../../src/core/model/runs/history.ts";
 import { digest } from "../../src/core/state/digest.ts";
 import { State } from "../../src/core/state/state.ts";
 import { History } from "../../src/history/history.ts";

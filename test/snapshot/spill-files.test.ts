@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok, throws } from "node:assert/strict";
 import { until } from "../../scripts/harness/deadline.ts";
-import { LargePayloads } from "../../src/core/state/large-payloads.ts";
+import { LargePayloads } from "../../src/core/state/timers/large-payloads.ts";
 import { SpillFiles } from "../../src/snapshot/spill-files.ts";
 import { yieldToEventLoop } from "../../src/system/system.ts";
 import { freshDirectory } from "../support/runtimes.ts";

@@ -4,8 +4,8 @@
  */
 
 import type { AppAttempts } from "../../src/attach/app-attempts.ts";
-import { definitionKey } from "../../src/core/model/definition-codec.ts";
-import { defaultRetention } from "../../src/core/model/history.ts";
+import { defaultRetention } from "../../src/core/model/runs/history.ts";
+import { definitionKey } from "../../src/core/model/timers/definition-codec.ts";
 import { type NotifyOptions, parseNotify } from "../../src/core/options/notify-options.ts";
 import { parseScheduleOptions } from "../../src/core/options/options.ts";
 import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options/queue-options.ts";

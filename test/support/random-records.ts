@@ -3,14 +3,14 @@
  * ones.
  */
 
-import { overlapPolicies, type ScheduleSpec } from "../../src/core/model/definition.ts";
-import { encodeDefinition } from "../../src/core/model/definition-codec.ts";
 import { notifyEvents } from "../../src/core/model/notification.ts";
-import type { Termination } from "../../src/core/model/outcome.ts";
 import { CancelMode, JobIntent, Kind, type LogRecord } from "../../src/core/model/record.ts";
 import { recordFields } from "../../src/core/model/record-shape.ts";
-import { defaultRetry } from "../../src/core/model/retry.ts";
-import type { Run } from "../../src/core/model/run.ts";
+import type { Termination } from "../../src/core/model/runs/outcome.ts";
+import type { Run } from "../../src/core/model/runs/run.ts";
+import { overlapPolicies, type ScheduleSpec } from "../../src/core/model/timers/definition.ts";
+import { encodeDefinition } from "../../src/core/model/timers/definition-codec.ts";
+import { defaultRetry } from "../../src/core/model/timers/retry.ts";
 import { parseNotify } from "../../src/core/options/notify-options.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { maxInstantMs } from "../../src/core/time/instant.ts";

@@ -1,6 +1,6 @@
 /** Reads history synchronously, for states whose rows are all in memory. */
 
-import type { FinishedRun, HistoryFilter } from "../../src/core/model/history.ts";
+import type { FinishedRun, HistoryFilter } from "../../src/core/model/runs/history.ts";
 import type { State } from "../../src/core/state/state.ts";
 import { type BlockRows, createRowFinder, decodeBlockRows } from "../../src/history/block.ts";
 import { RecentBlocks } from "../../src/history/recent-blocks.ts";

@@ -6,14 +6,14 @@
 
 import * as assert from "node:assert/strict";
 import { apply } from "../../src/core/apply/apply.ts";
-import { outcomeOf, Status } from "../../src/core/model/outcome.ts";
 import { type Entry, JobIntent, Kind, type LogRecord } from "../../src/core/model/record.ts";
-import type { Run } from "../../src/core/model/run.ts";
-import type { TimerDefinition } from "../../src/core/model/timer-definition.ts";
+import { outcomeOf, Status } from "../../src/core/model/runs/outcome.ts";
+import type { Run } from "../../src/core/model/runs/run.ts";
+import type { TimerDefinition } from "../../src/core/model/timers/timer-definition.ts";
 import { isOneShot } from "../../src/core/plan/recurrence.ts";
 import type { Span } from "../../src/core/state/clock-history.ts";
-import { isReboot } from "../../src/core/state/definition-table.ts";
 import { State } from "../../src/core/state/state.ts";
+import { isReboot } from "../../src/core/state/timers/definition-table.ts";
 
 interface TimerModel {
   definition: TimerDefinition;

@@ -4,7 +4,7 @@
 
 import type { ServedRuntime } from "../../src/api/handlers/served-runtime.ts";
 import { createServiceMethods } from "../../src/api/handlers/service.ts";
-import { defaultRetention } from "../../src/core/model/history.ts";
+import { defaultRetention } from "../../src/core/model/runs/history.ts";
 import { EventHub } from "../../src/engine/events/event-hub.ts";
 import { History } from "../../src/history/history.ts";
 import type { IpcCall, IpcMethod, IpcPeer, IpcStream } from "../../src/ipc/methods.ts";

@@ -2,7 +2,7 @@
  * Simulated workers for an `EngineRig`. They claim runs through the work API and report whatever the test specifies.
  */
 
-import type { Claim, ClaimRequest, Report, ReportResult } from "../../src/api/contract/work-api.ts";
+import type { Claim, ClaimRequest, Report, ReportResult } from "../../src/api/contract/handles/work-api.ts";
 import { EngineWorkApi } from "../../src/api/workers/engine-work-api.ts";
 import type { EngineRig } from "./engine-rig.ts";
 

@@ -7,7 +7,7 @@ import {
   jobStates,
   type QueueDetails,
 } from "../../src/api/contract/job-views.ts";
-import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
+import type { QueueView } from "../../src/api/contract/schemas/queue-schemas.ts";
 import type { Activity, ActivityBucket, ActivitySeries } from "../../src/api/dashboard/activity-view.ts";
 import { type Health, type HealthIssue, healthCheckNames } from "../../src/core/health/health.ts";
 import type { Model, QueuePane, TuiEvent } from "../../src/tui/model/model.ts";

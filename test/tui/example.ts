@@ -1,7 +1,7 @@
 /** Sample data for the terminal UI's tests and golden screens. */
 
 import type { RuntimeStats, TaskView } from "../../src/api/contract/results.ts";
-import type { RunOutcome } from "../../src/core/model/outcome.ts";
+import type { RunOutcome } from "../../src/core/model/runs/outcome.ts";
 import type { NodeView } from "../../src/core/views/cluster-view.ts";
 import { systemZones } from "../../src/system/zone-source.ts";
 import { initialModel, type Model, type TuiEvent } from "../../src/tui/model/model.ts";

@@ -1,6 +1,6 @@
 import { equal, is, match, not } from "uvu/assert";
 import { type JobState, jobStates } from "../../src/api/contract/job-views.ts";
-import type { QueueView } from "../../src/api/contract/queue-schemas.ts";
+import type { QueueView } from "../../src/api/contract/schemas/queue-schemas.ts";
 import { jobStateText } from "../../src/api/dashboard/job-text.ts";
 import type { HealthIssue } from "../../src/core/health/health.ts";
 import { layout } from "../../src/tui/layout/layout.ts";

@@ -3,7 +3,7 @@
  * differ.
  */
 
-import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
+import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import { parseCron } from "../../../src/core/time/cron-parse.ts";
 import { commandName } from "../../../src/core/views/command-name.ts";

@@ -19,7 +19,7 @@ import {
   type Operation,
   operations,
 } from "../../../src/api/contract/operations.ts";
-import type { JsonSchema } from "../../../src/api/contract/schema.ts";
+import type { JsonSchema } from "../../../src/api/contract/schemas/schema.ts";
 import { tenantSeparator } from "../../../src/core/model/ids.ts";
 import {
   optionError,

@@ -7,7 +7,7 @@ import { findLockHolder } from "../../../src/admin/presence.ts";
 import type { ProcessView, RuntimeStatus } from "../../../src/api/contract/results.ts";
 import { parseDrain } from "../../../src/core/options/option-parser.ts";
 import { formatUntrustedClockWarning, untrustedClockHint } from "../../../src/core/state/clock-history.ts";
-import { formatPause } from "../../../src/core/state/pauses.ts";
+import { formatPause } from "../../../src/core/state/queues/pauses.ts";
 import { formatDuration } from "../../../src/core/time/duration.ts";
 import { redactValue } from "../../../src/core/views/redact.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";

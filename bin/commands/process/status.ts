@@ -1,6 +1,6 @@
 /** `kron status`: processes, queues, and issues on one screen. Works whether or not a runtime is running. */
 
-import type { QueueView } from "../../../src/api/contract/queue-schemas.ts";
+import type { QueueView } from "../../../src/api/contract/schemas/queue-schemas.ts";
 import { describeSource, withConnection } from "../../connect/connect.ts";
 import type { CommandContext } from "../../context.ts";
 import { ExitCode, type ExitCodeValue } from "../../exit-codes.ts";

@@ -2,7 +2,7 @@
 
 import { EventEmitter } from "node:events";
 import { fromConfigFile, parseKronOptions } from "../../../src/config/kron-options.ts";
-import { logRanks } from "../../../src/core/model/run-details.ts";
+import { logRanks } from "../../../src/core/model/runs/run-details.ts";
 import type { KronEvents } from "../../../src/engine/events/events.ts";
 import { type NodeFlags, parseNodeFlags } from "../../../src/host/nodes/node-options.ts";
 import { ServerNode } from "../../../src/host/nodes/server-node.ts";

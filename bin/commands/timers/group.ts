@@ -1,9 +1,9 @@
 /** Defines the commands for timers, jobs, runs, tasks and queues. */
 
-import type { BulkAction } from "../../../src/api/contract/job-handle.ts";
+import type { BulkAction } from "../../../src/api/contract/handles/job-handle.ts";
 import { jobStates } from "../../../src/api/contract/job-views.ts";
 import { bulkActions, defaultJobsPerPage, timerChanges } from "../../../src/api/contract/operations.ts";
-import { clearableStates } from "../../../src/api/contract/queue-schemas.ts";
+import { clearableStates } from "../../../src/api/contract/schemas/queue-schemas.ts";
 import { cronOnlyNames, jobOptions, policies, recurringOnlyNames } from "../../../src/core/options/option-table.ts";
 import { scheduleChoices } from "../../../src/core/options/options.ts";
 import { targetOptionNames } from "../../../src/core/options/target-options.ts";

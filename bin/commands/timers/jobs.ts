@@ -6,7 +6,7 @@ import { callOperation } from "../../../src/api/contract/call-operation.ts";
 import type { JobList, JobView } from "../../../src/api/contract/job-views.ts";
 import { type Caller, defaultJobsPerPage, type InputOf } from "../../../src/api/contract/operations.ts";
 import { lookupId, scopedId } from "../../../src/core/model/ids.ts";
-import { parseRunId } from "../../../src/core/model/run.ts";
+import { parseRunId } from "../../../src/core/model/runs/run.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";
 import { toneOf } from "../../../src/text/palette.ts";

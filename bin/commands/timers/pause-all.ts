@@ -6,7 +6,7 @@
 import type { InputOf } from "../../../src/api/contract/operations.ts";
 import type { PauseResult } from "../../../src/api/contract/results.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
-import { formatPause } from "../../../src/core/state/pauses.ts";
+import { formatPause } from "../../../src/core/state/queues/pauses.ts";
 import { parseDuration } from "../../../src/core/time/duration.ts";
 import { parseInstant } from "../../../src/core/time/instant.ts";
 import { pluralize } from "../../../src/text/format.ts";

@@ -5,7 +5,7 @@ import type {
   QueueChangeResult,
   QueueClearResult,
   QueueView,
-} from "../../../src/api/contract/queue-schemas.ts";
+} from "../../../src/api/contract/schemas/queue-schemas.ts";
 import { formatLimits } from "../../../src/api/dashboard/queue-text.ts";
 import {
   parseQueueChanges,

@@ -2,7 +2,7 @@
  * Runs `kron job cancel`, `kron timer pause`, and the other bulk actions, on whatever is selected by ID or by filter.
  */
 
-import type { BulkAction, BulkResult } from "../../../src/api/contract/job-handle.ts";
+import type { BulkAction, BulkResult } from "../../../src/api/contract/handles/job-handle.ts";
 import type { InputOf } from "../../../src/api/contract/operations.ts";
 import { formatAction, formatSelectionResult } from "../../../src/api/contract/selection-text.ts";
 import { scopedId } from "../../../src/core/model/ids.ts";

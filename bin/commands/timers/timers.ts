@@ -1,8 +1,8 @@
 /** The read-only timer commands: `kron timer list`, `status`, `history`, `next` and `runs`. */
 
 import { callOperation, fetchTimer } from "../../../src/api/contract/call-operation.ts";
-import type { HistoryGaps } from "../../../src/core/model/history.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
+import type { HistoryGaps } from "../../../src/core/model/runs/history.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
 import type { HistoryEntry, RunView, TimerRow, TimerState } from "../../../src/core/views/views.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";

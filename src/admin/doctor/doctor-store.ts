@@ -5,8 +5,8 @@
 
 import { checkState } from "../../core/checks/invariants.ts";
 import { LogVerifier } from "../../core/checks/verify.ts";
-import { unlimitedRetention } from "../../core/model/history.ts";
 import { rejectNewerVersion } from "../../core/model/record-shape.ts";
+import { unlimitedRetention } from "../../core/model/runs/history.ts";
 import { findPending } from "../../core/plan/pending.ts";
 import { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import { inspectHistory } from "../../history/archive.ts";

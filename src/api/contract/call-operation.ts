@@ -1,6 +1,6 @@
 /** Client-side helpers that call an operation and, if it's a list, collect its pages. */
 
-import type { HistoryGaps } from "../../core/model/history.ts";
+import type { HistoryGaps } from "../../core/model/runs/history.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import type { CallOptions, IpcClient } from "../../ipc/client.ts";
 import { KronError } from "../../primitives/errors.ts";

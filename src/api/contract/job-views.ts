@@ -2,10 +2,10 @@
 
 import type { Tenant } from "../../core/model/ids.ts";
 import type { QueuePause } from "../../core/policy/queue.ts";
-import type { Pause } from "../../core/state/pauses.ts";
+import type { Pause } from "../../core/state/queues/pauses.ts";
 import type { DependencyProgress } from "../../core/views/dependency-progress.ts";
 import type { AttemptView, ErrorInfo, HistoryEntry, RunView, TimerView } from "../../core/views/views.ts";
-import type { QueueView } from "./queue-schemas.ts";
+import type { QueueView } from "./schemas/queue-schemas.ts";
 
 /** Every `JobState`. */
 export const jobStates = [

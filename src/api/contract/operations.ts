@@ -7,13 +7,13 @@
  * types are in `results.ts`.
  */
 
-import type { DependencyPage } from "../../core/model/dependency-result.ts";
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
-import { runOutcomes } from "../../core/model/outcome.ts";
 import { maxRequestIdLength } from "../../core/model/request-id.ts";
+import type { DependencyPage } from "../../core/model/runs/dependency-result.ts";
+import { runOutcomes } from "../../core/model/runs/outcome.ts";
 import { maxTagChars, maxTags } from "../../core/model/tags.ts";
 import { maxJobsPerEnqueue } from "../../core/options/job-options.ts";
-import type { Pause } from "../../core/state/pauses.ts";
+import type { Pause } from "../../core/state/queues/pauses.ts";
 import type { LoggedMark } from "../../core/state/sync-marks.ts";
 import { type LoggedToken, maxTokens, type Token } from "../../core/state/tokens.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
@@ -35,7 +35,6 @@ import type {
   TimerTable,
 } from "../dashboard/responses.ts";
 import type { EnqueueResult } from "./finished.ts";
-import { health } from "./health-schemas.ts";
 import {
   type JobDetails,
   type JobList,
@@ -44,7 +43,6 @@ import {
   jobStates,
   type QueueDetails,
 } from "./job-views.ts";
-import { clearableStates, queueChangeResult, queueChanges, queueView } from "./queue-schemas.ts";
 import type {
   DirectorySizes,
   FeedItem,
@@ -56,6 +54,8 @@ import type {
   TaskView,
   TestNotification,
 } from "./results.ts";
+import { health } from "./schemas/health-schemas.ts";
+import { clearableStates, queueChangeResult, queueChanges, queueView } from "./schemas/queue-schemas.ts";
 import {
   anything,
   array,
@@ -75,7 +75,7 @@ import {
   string,
   typed,
   type ValueOf,
-} from "./schema.ts";
+} from "./schemas/schema.ts";
 
 /** An entry in the operations table. */
 export interface Operation {

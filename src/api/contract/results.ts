@@ -5,12 +5,12 @@
  */
 
 import type { IssueReport } from "../../core/health/issue-report.ts";
-import type { HistoryGaps } from "../../core/model/history.ts";
 import type { Tenant, TenantScope } from "../../core/model/ids.ts";
-import type { Termination } from "../../core/model/outcome.ts";
-import type { ProcessName } from "../../core/model/run-details.ts";
+import type { HistoryGaps } from "../../core/model/runs/history.ts";
+import type { Termination } from "../../core/model/runs/outcome.ts";
+import type { ProcessName } from "../../core/model/runs/run-details.ts";
 import type { QueueLimitOptions } from "../../core/options/queue-options.ts";
-import type { Pause } from "../../core/state/pauses.ts";
+import type { Pause } from "../../core/state/queues/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { ErrorInfo, TimerState } from "../../core/views/views.ts";
 import type { EventName } from "../../engine/events/event-hub.ts";

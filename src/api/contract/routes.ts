@@ -7,8 +7,6 @@
 
 import { KronError } from "../../primitives/errors.ts";
 import { capitalize } from "../../text/prose.ts";
-import { jobRouteSchemas } from "./job-schemas.ts";
-import { jsonSchemaOf, toJson } from "./json-codec.ts";
 import {
   type InputOf,
   type MethodName,
@@ -17,7 +15,9 @@ import {
   type OutputOf,
   operations,
 } from "./operations.ts";
-import { runRouteSchemas } from "./run-schemas.ts";
+import { jobRouteSchemas } from "./schemas/job-schemas.ts";
+import { jsonSchemaOf, toJson } from "./schemas/json-codec.ts";
+import { runRouteSchemas } from "./schemas/run-schemas.ts";
 import {
   boolean,
   type JsonSchema,
@@ -27,9 +27,9 @@ import {
   string,
   type ValueOf,
   without,
-} from "./schema.ts";
-import { serverRouteSchemas } from "./server-schemas.ts";
-import { timerRouteSchemas } from "./timer-schemas.ts";
+} from "./schemas/schema.ts";
+import { serverRouteSchemas } from "./schemas/server-schemas.ts";
+import { timerRouteSchemas } from "./schemas/timer-schemas.ts";
 
 /** A route's request and response schemas. */
 interface RouteSchemas {

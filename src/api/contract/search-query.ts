@@ -1,6 +1,6 @@
 /** The client side of search, shared by `Kron`, `Client` and the CLI: argument parsing, and fetching a full page. */
 
-import type { RunOutcome } from "../../core/model/outcome.ts";
+import type { RunOutcome } from "../../core/model/runs/outcome.ts";
 import { optionError, validateOptions } from "../../core/options/option-parser.ts";
 import type { InstantInput } from "../../core/options/timer-options.ts";
 import { type DurationInput, parseDuration } from "../../core/time/duration.ts";

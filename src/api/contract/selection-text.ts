@@ -1,7 +1,7 @@
 /** Formats the result of a bulk change for the CLI and the terminal UI. */
 
 import { formatCount } from "../../text/format.ts";
-import type { BulkResult } from "./job-handle.ts";
+import type { BulkResult } from "./handles/job-handle.ts";
 
 const pastParticiples = {
   pause: "paused",

@@ -9,10 +9,10 @@
  * at most `maxStoredFailures` failed attempts.
  */
 
-import type { AttemptRecord } from "../../core/model/failures.ts";
-import type { FinishedRun } from "../../core/model/history.ts";
-import { isBackingOff, type Run } from "../../core/model/run.ts";
-import { lateMsOf, type RunMetadata } from "../../core/model/run-details.ts";
+import type { AttemptRecord } from "../../core/model/runs/failures.ts";
+import type { FinishedRun } from "../../core/model/runs/history.ts";
+import { isBackingOff, type Run } from "../../core/model/runs/run.ts";
+import { lateMsOf, type RunMetadata } from "../../core/model/runs/run-details.ts";
 import type { State } from "../../core/state/state.ts";
 import { statusOf } from "../../core/views/timer-status.ts";
 import { getOrCreate } from "./aggregates.ts";

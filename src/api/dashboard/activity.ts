@@ -3,7 +3,6 @@
  * over the history, and unfinished ones from a scan of the timers. `activity-ledger.ts` does the counting.
  */
 
-import type { FinishedRun } from "../../core/model/history.ts";
 import {
   decodeTenantScope,
   isInScope,
@@ -12,6 +11,7 @@ import {
   type TenantScope,
   tenantOf,
 } from "../../core/model/ids.ts";
+import type { FinishedRun } from "../../core/model/runs/history.ts";
 import { asSeenBy, queueKey } from "../../core/policy/queue.ts";
 import { minuteMs } from "../../core/time/units.ts";
 import { systemClock } from "../../system/system.ts";

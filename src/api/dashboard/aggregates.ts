@@ -8,8 +8,8 @@
  * Both trade accuracy for latency: an aggregate may be incomplete, and a scan result may be stale.
  */
 
-import type { FinishedRun, HistoryFilter } from "../../core/model/history.ts";
 import type { Tenant } from "../../core/model/ids.ts";
+import type { FinishedRun, HistoryFilter } from "../../core/model/runs/history.ts";
 import { pickEviction, TenantQuota } from "../../core/policy/fair-share.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { CancelWait } from "../../ports.ts";

@@ -6,7 +6,7 @@
  * share a definition and are next due in the same bucket are computed once.
  */
 
-import { Status } from "../../core/model/outcome.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
 import { isFixedDelay, jitterMs, jitterOf, nextOccurrence, type Recurrence } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Engine } from "../../engine/engine.ts";

@@ -1,8 +1,8 @@
 /** Implements `run.explain`: a run plus the context needed to diagnose it. */
 
-import { isHandlerTarget } from "../../core/model/definition.ts";
-import { type FinishedRun, newestRun } from "../../core/model/history.ts";
-import { formatRunId, parseRunId } from "../../core/model/run.ts";
+import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
+import { formatRunId, parseRunId } from "../../core/model/runs/run.ts";
+import { isHandlerTarget } from "../../core/model/timers/definition.ts";
 import { payloadOfRun } from "../../core/state/state.ts";
 import { dayMs, minuteMs } from "../../core/time/units.ts";
 import { decodeValue } from "../../core/values/encoded-value.ts";

@@ -3,11 +3,11 @@
  * aggregate has caught up, since partial history could point to the wrong one.
  */
 
-import { fingerprintOf, maskValues, summarizeMessage } from "../../core/model/error-fingerprint.ts";
-import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { lookupId } from "../../core/model/ids.ts";
-import { formatRunId } from "../../core/model/run.ts";
-import { stateOfTombstone } from "../../core/state/tombstones.ts";
+import { fingerprintOf, maskValues, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
+import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
+import { formatRunId } from "../../core/model/runs/run.ts";
+import { stateOfTombstone } from "../../core/state/timers/tombstones.ts";
 import { dayMs, hourMs, minuteMs } from "../../core/time/units.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";

@@ -3,9 +3,9 @@
  * group.
  */
 
-import type { FinishedRun } from "../../core/model/history.ts";
 import { lookupId, reservedPrefix, type Tenant } from "../../core/model/ids.ts";
-import { isFinishedStatus, outcomeCode, Status } from "../../core/model/outcome.ts";
+import type { FinishedRun } from "../../core/model/runs/history.ts";
+import { isFinishedStatus, outcomeCode, Status } from "../../core/model/runs/outcome.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { QueryContext } from "../handlers/query-context.ts";

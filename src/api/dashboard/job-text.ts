@@ -3,7 +3,7 @@
  * can import it. The text includes user data, such as IDs and errors, so escape it for display.
  */
 
-import { summarizeMessage } from "../../core/model/error-fingerprint.ts";
+import { summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import { formatDependencyProgress } from "../../core/views/dependency-progress.ts";
 import type { HistoryEntry, SearchItem, TimerRow } from "../../core/views/views.ts";
 import { formatCount, pluralize } from "../../text/format.ts";

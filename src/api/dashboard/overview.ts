@@ -1,8 +1,8 @@
 /** Implements `overview`: what's coming up for a tenant's timers. Issues come from the `health` operation. */
 
-import { newestRun } from "../../core/model/history.ts";
 import { reservedPrefix } from "../../core/model/ids.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import { newestRun } from "../../core/model/runs/history.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import { dayMs, hourMs, minuteMs } from "../../core/time/units.ts";

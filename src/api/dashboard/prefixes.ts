@@ -7,7 +7,7 @@
  */
 
 import { lookupId, maxTimerIdBytes, type Tenant, tenantSeparator } from "../../core/model/ids.ts";
-import type { IdTable } from "../../core/state/id-table.ts";
+import type { IdTable } from "../../core/state/timers/id-table.ts";
 import { writeUtf8 } from "../../primitives/bytes.ts";
 import type { GroupKey } from "./responses.ts";
 

@@ -2,7 +2,7 @@
 
 import { basename } from "node:path";
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
-import { type ProcessName, parseProcess } from "../../core/model/run-details.ts";
+import { type ProcessName, parseProcess } from "../../core/model/runs/run-details.ts";
 import type { State } from "../../core/state/state.ts";
 import { dayMs } from "../../core/time/units.ts";
 import { processName } from "../../system/process/process-name.ts";

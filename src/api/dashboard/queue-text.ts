@@ -7,7 +7,7 @@ import { minuteMs } from "../../core/time/units.ts";
 import { formatCount, pluralize } from "../../text/format.ts";
 import { bidiIsolate, formatRoughDuration, sentences } from "../../text/prose.ts";
 import type { JobState, QueueDetails } from "../contract/job-views.ts";
-import type { QueueView } from "../contract/queue-schemas.ts";
+import type { QueueView } from "../contract/schemas/queue-schemas.ts";
 import type { Activity, ActivitySeries, RecentActivity } from "./activity-view.ts";
 import { median } from "./median.ts";
 

@@ -6,9 +6,9 @@
  * aren't estimates.
  */
 
-import type { RunOutcome } from "../../core/model/outcome.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
-import type { Pause } from "../../core/state/pauses.ts";
+import type { RunOutcome } from "../../core/model/runs/outcome.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
+import type { Pause } from "../../core/state/queues/pauses.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import type { HistoryEntry, RunView, TimerState, TimerView } from "../../core/views/views.ts";
 import type { JobState } from "../contract/job-views.ts";

@@ -9,10 +9,10 @@
  * seconds.
  */
 
-import type { FinishedRun } from "../../core/model/history.ts";
-import { Status } from "../../core/model/outcome.ts";
-import { formatRunId, type Run } from "../../core/model/run.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import type { FinishedRun } from "../../core/model/runs/history.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
+import { formatRunId, type Run } from "../../core/model/runs/run.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import { parseDuration } from "../../core/time/duration.ts";

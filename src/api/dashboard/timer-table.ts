@@ -3,8 +3,8 @@
  * time-sliced scan picks the page, and only its rows are built.
  */
 
-import { Status } from "../../core/model/outcome.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import type { State } from "../../core/state/state.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import type { Engine } from "../../engine/engine.ts";

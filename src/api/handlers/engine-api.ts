@@ -1,6 +1,7 @@
 /** The API that a server exposes to clients and workers, backed by a runtime's engine. */
 
 import type { Tenant } from "../../core/model/ids.ts";
+import type { WorkerInfo } from "../contract/handles/work-api.ts";
 import {
   type InputOf,
   type ListName,
@@ -10,7 +11,6 @@ import {
   type ResponseOf,
 } from "../contract/operations.ts";
 import type { EventFeed, EventsQuery, Page } from "../contract/results.ts";
-import type { WorkerInfo } from "../contract/work-api.ts";
 import { EventFeeds, type Replay } from "../telemetry/event-feeds.ts";
 import {
   type ApiMetrics,

@@ -1,14 +1,14 @@
 /** Handlers for the operations on timers and runs. They work against a live engine or a state loaded offline. */
 
-import type { TargetSpec } from "../../core/model/definition.ts";
-import { decodeDefinition, definitionKey } from "../../core/model/definition-codec.ts";
 import { decodeTenant, scopeToTenant, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import { type NotificationFacts, notificationPrefix } from "../../core/model/notification.ts";
-import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outcome.ts";
 import { encodePayload } from "../../core/model/payload.ts";
 import { Kind, type NotifyRule } from "../../core/model/record.ts";
-import { noRetry } from "../../core/model/retry.ts";
-import { parseRunId } from "../../core/model/run.ts";
+import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/runs/outcome.ts";
+import { parseRunId } from "../../core/model/runs/run.ts";
+import type { TargetSpec } from "../../core/model/timers/definition.ts";
+import { decodeDefinition, definitionKey } from "../../core/model/timers/definition-codec.ts";
+import { noRetry } from "../../core/model/timers/retry.ts";
 import { scheduleOptionsOf } from "../../core/options/definition-options.ts";
 import { parseJobs } from "../../core/options/job-options.ts";
 import {

@@ -4,7 +4,7 @@
  * there's no leader to ask, the follower responds from its own state.
  */
 
-import type { HistoryGaps } from "../../core/model/history.ts";
+import type { HistoryGaps } from "../../core/model/runs/history.ts";
 import type { CancelWait } from "../../ports.ts";
 import { randomId, systemRandom } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";

@@ -6,12 +6,12 @@
  */
 
 import { encodeTenant, parseName, splitScopedId, type Tenant } from "../../core/model/ids.ts";
-import { isFinishedStatus, Status } from "../../core/model/outcome.ts";
 import { Kind } from "../../core/model/record.ts";
+import { isFinishedStatus, Status } from "../../core/model/runs/outcome.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { firstToRunMs, occurrencesUntil } from "../../core/plan/misfire.ts";
 import { countOccurrences, jitterOf, type Recurrence } from "../../core/plan/recurrence.ts";
-import { isSamePause, outlasts, type Pause, pauseOf } from "../../core/state/pauses.ts";
+import { isSamePause, outlasts, type Pause, pauseOf } from "../../core/state/queues/pauses.ts";
 import { maxDurationMs, parseDuration } from "../../core/time/duration.ts";
 import { formatInstant, maxInstantMs, parseInstant } from "../../core/time/instant.ts";
 import type { Call } from "../../engine/commands/sessions.ts";

@@ -1,4 +1,4 @@
-import type { HistorySource } from "../../core/model/history.ts";
+import type { HistorySource } from "../../core/model/runs/history.ts";
 import type { Commands } from "../../engine/commands/commands.ts";
 import type { Call } from "../../engine/commands/sessions.ts";
 import type { Engine } from "../../engine/engine.ts";

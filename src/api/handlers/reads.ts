@@ -6,12 +6,12 @@
  * can change between slices.
  */
 
-import type { HistoryGaps } from "../../core/model/history.ts";
 import { decodeTenantScope, hasPrefix, splitScopedId, type TenantScope } from "../../core/model/ids.ts";
-import { finishedStates } from "../../core/model/outcome.ts";
-import { parseRunId, type Run } from "../../core/model/run.ts";
+import type { HistoryGaps } from "../../core/model/runs/history.ts";
+import { finishedStates } from "../../core/model/runs/outcome.ts";
+import { parseRunId, type Run } from "../../core/model/runs/run.ts";
 import { hasTags, parseTags } from "../../core/model/tags.ts";
-import { isEnqueued } from "../../core/model/timer-definition.ts";
+import { isEnqueued } from "../../core/model/timers/timer-definition.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { parseUtcMoment } from "../../core/time/moment.ts";

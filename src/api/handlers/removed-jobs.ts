@@ -1,5 +1,5 @@
-import type { FinishedRun } from "../../core/model/history.ts";
-import { maxCountedRows } from "../../core/state/tombstones.ts";
+import type { FinishedRun } from "../../core/model/runs/history.ts";
+import { maxCountedRows } from "../../core/state/timers/tombstones.ts";
 import type { QueryContext } from "./query-context.ts";
 
 type Context = Pick<QueryContext, "engine" | "history">;

@@ -3,7 +3,7 @@
  * cluster, we ask every node: any of them may have been the leader at the time.
  */
 
-import { formatRunId, parseRunId } from "../../core/model/run.ts";
+import { formatRunId, parseRunId } from "../../core/model/runs/run.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
 import { runLogPath } from "../../logs/run-log-paths.ts";
 import { followLog, listRunLogs, readLastLines, readLogAt, readRunLog } from "../../logs/run-log-reader.ts";

@@ -1,9 +1,9 @@
 /** Waits for a run's result. Any process can request it, even long after the run has finished. */
 
-import { type FinishedRun, type HistoryFilter, newestRun } from "../../core/model/history.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
-import { outcomeOf, Status } from "../../core/model/outcome.ts";
-import { parseRunId } from "../../core/model/run.ts";
+import { type FinishedRun, type HistoryFilter, newestRun } from "../../core/model/runs/history.ts";
+import { outcomeOf, Status } from "../../core/model/runs/outcome.ts";
+import { parseRunId } from "../../core/model/runs/run.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { HistoryEntry } from "../../core/views/views.ts";

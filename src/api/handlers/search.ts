@@ -5,8 +5,6 @@
  * unfinished item's position, or `f` plus a history row's sequence number.
  */
 
-import { fingerprintOf } from "../../core/model/error-fingerprint.ts";
-import type { FinishedRun, HistoryDetail, HistoryFilter } from "../../core/model/history.ts";
 import {
   decodeTenantScope,
   hasPrefix,
@@ -15,10 +13,12 @@ import {
   type TenantScope,
   tenantOf,
 } from "../../core/model/ids.ts";
-import type { LoggedError } from "../../core/model/logged-error.ts";
-import { isFinishedStatus } from "../../core/model/outcome.ts";
-import { formatRunId, parseRunId, type Run } from "../../core/model/run.ts";
-import { lateMsOf } from "../../core/model/run-details.ts";
+import { fingerprintOf } from "../../core/model/runs/error-fingerprint.ts";
+import type { FinishedRun, HistoryDetail, HistoryFilter } from "../../core/model/runs/history.ts";
+import type { LoggedError } from "../../core/model/runs/logged-error.ts";
+import { isFinishedStatus } from "../../core/model/runs/outcome.ts";
+import { formatRunId, parseRunId, type Run } from "../../core/model/runs/run.ts";
+import { lateMsOf } from "../../core/model/runs/run-details.ts";
 import { hasTags, parseTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";

@@ -1,7 +1,7 @@
 /** The interface between the API and the runtime it serves, which may be embedded, supervised or a server. */
 
 import { join } from "node:path";
-import type { HistorySource } from "../../core/model/history.ts";
+import type { HistorySource } from "../../core/model/runs/history.ts";
 import type { ClusterControl } from "../../engine/cluster-control.ts";
 import type { Commands } from "../../engine/commands/commands.ts";
 import type { Engine } from "../../engine/engine.ts";

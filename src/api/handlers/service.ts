@@ -2,8 +2,8 @@
 
 import { canReopen } from "../../core/apply/apply-run.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
-import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outcome.ts";
-import { formatPause } from "../../core/state/pauses.ts";
+import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/runs/outcome.ts";
+import { formatPause } from "../../core/state/queues/pauses.ts";
 import type { State } from "../../core/state/state.ts";
 import type { ClusterView } from "../../core/views/cluster-view.ts";
 import { runStatusOf } from "../../core/views/timer-status.ts";

@@ -6,8 +6,8 @@
 import type { Workload } from "../../core/health/facts.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
-import { outcomeOf, Status } from "../../core/model/outcome.ts";
-import { chargedInterruptionsOf, formatRunId, type Run } from "../../core/model/run.ts";
+import { outcomeOf, Status } from "../../core/model/runs/outcome.ts";
+import { chargedInterruptionsOf, formatRunId, type Run } from "../../core/model/runs/run.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { findDeadlocks } from "../../engine/scheduling/delay-reasons.ts";

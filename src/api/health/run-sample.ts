@@ -2,8 +2,8 @@
 
 import type { RecentRun, RecentRuns } from "../../core/health/facts.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
-import type { AttemptRecord } from "../../core/model/failures.ts";
-import type { FinishedRun, HistoryFilter, HistorySource } from "../../core/model/history.ts";
+import type { AttemptRecord } from "../../core/model/runs/failures.ts";
+import type { FinishedRun, HistoryFilter, HistorySource } from "../../core/model/runs/history.ts";
 import { ErrorTally } from "../queues/error-tally.ts";
 
 const noFailures: readonly number[] = [];

@@ -10,9 +10,9 @@ import type { LongAttempt, RetryingFacts, TenantFacts, WaitingFacts, Workload } 
 import type { HealthCheckName, HealthSeverity } from "../../core/health/health.ts";
 import { thresholds } from "../../core/health/thresholds.ts";
 import { splitScopedId, type Tenant } from "../../core/model/ids.ts";
-import { outcomeOf, Status } from "../../core/model/outcome.ts";
-import { formatRunId, limitsOf, type Run } from "../../core/model/run.ts";
-import { parseProcess } from "../../core/model/run-details.ts";
+import { outcomeOf, Status } from "../../core/model/runs/outcome.ts";
+import { formatRunId, limitsOf, type Run } from "../../core/model/runs/run.ts";
+import { parseProcess } from "../../core/model/runs/run-details.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import { lastErrorOf, statusOf, type TimerStatus } from "../../core/views/timer-status.ts";

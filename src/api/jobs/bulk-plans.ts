@@ -2,7 +2,7 @@
 
 import { type Outcome, rejected } from "../../core/apply/applied.ts";
 import { decodeTenantScope, isInScope, type TenantScope } from "../../core/model/ids.ts";
-import { formatRunId } from "../../core/model/run.ts";
+import { formatRunId } from "../../core/model/runs/run.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import {
   type ChangePlan,
@@ -19,7 +19,7 @@ import type { TimerState } from "../../core/views/views.ts";
 import { findTimer } from "../../engine/commands/find-timer.ts";
 import { RunCommands } from "../../engine/commands/run-commands.ts";
 import { unreachable } from "../../primitives/assert.ts";
-import type { BulkItem } from "../contract/job-handle.ts";
+import type { BulkItem } from "../contract/handles/job-handle.ts";
 import type { InputOf } from "../contract/operations.ts";
 import type { QueryContext } from "../handlers/query-context.ts";
 import { scanTimers } from "../handlers/scan-timers.ts";

@@ -3,11 +3,11 @@
  * about once.
  */
 
-import type { DependencyPage, DependencyResult } from "../../core/model/dependency-result.ts";
-import type { FinishedRun, HistorySource } from "../../core/model/history.ts";
 import { decodeTenantScope, isInScope, splitScopedId } from "../../core/model/ids.ts";
-import { Status } from "../../core/model/outcome.ts";
-import { parseRunId } from "../../core/model/run.ts";
+import type { DependencyPage, DependencyResult } from "../../core/model/runs/dependency-result.ts";
+import type { FinishedRun, HistorySource } from "../../core/model/runs/history.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
+import { parseRunId } from "../../core/model/runs/run.ts";
 import { viewRow } from "../../engine/views.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";

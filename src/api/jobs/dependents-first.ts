@@ -3,8 +3,8 @@
  * with `on: "finished"` even run, before their batch is written.
  */
 
-import type { Dependent } from "../../core/state/dependency-table.ts";
 import type { State } from "../../core/state/state.ts";
+import type { Dependent } from "../../core/state/timers/dependency-table.ts";
 
 /** Visits each dependent once during one bulk change. */
 export class DependentsFirst {

@@ -1,8 +1,8 @@
 /** Implements `job.explain`: one job, its runs, and the conditions that must hold for its next attempt to start. */
 
 import { groupKeyOf } from "../../core/model/group.ts";
-import type { FinishedRun } from "../../core/model/history.ts";
-import { idempotencyKeyOf, keyRunOf } from "../../core/model/run.ts";
+import type { FinishedRun } from "../../core/model/runs/history.ts";
+import { idempotencyKeyOf, keyRunOf } from "../../core/model/runs/run.ts";
 import { formatRate } from "../../core/options/queue-options.ts";
 import { pauseSeenBy } from "../../core/policy/queue.ts";
 import { dependencyProgressOf } from "../../core/views/dependency-progress.ts";

@@ -5,14 +5,14 @@
  * results, text is matched against what both have: the ID, task, tags, payload, and latest error.
  */
 
-import { isOneTimeSchedule } from "../../core/model/definition.ts";
-import { type FinishedRun, type HistoryFilter, newestRun } from "../../core/model/history.ts";
 import { decodeTenantScope, isInScope, lookupId, noTenant, type Tenant, tenantOf } from "../../core/model/ids.ts";
-import { type FinishedState, finishedStateOf, finishedStates, statusAfter } from "../../core/model/outcome.ts";
+import { type FinishedRun, type HistoryFilter, newestRun } from "../../core/model/runs/history.ts";
+import { type FinishedState, finishedStateOf, finishedStates, statusAfter } from "../../core/model/runs/outcome.ts";
 import { hasTags } from "../../core/model/tags.ts";
-import { isEnqueued } from "../../core/model/timer-definition.ts";
+import { isOneTimeSchedule } from "../../core/model/timers/definition.ts";
+import { isEnqueued } from "../../core/model/timers/timer-definition.ts";
 import { optionError } from "../../core/options/option-parser.ts";
-import { stateOfTombstone, type Tombstone } from "../../core/state/tombstones.ts";
+import { stateOfTombstone, type Tombstone } from "../../core/state/timers/tombstones.ts";
 import type { SearchFilter } from "../../core/views/search-syntax.ts";
 import { currentRunOf, isFinishedState, lastErrorOf, type TimerStatus } from "../../core/views/timer-status.ts";
 import { type TimerState, timerStates } from "../../core/views/views.ts";
@@ -20,7 +20,7 @@ import type { Engine } from "../../engine/engine.ts";
 import { liveStatusOf, timerStateOf } from "../../engine/views.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
-import { rejectEmptyLists } from "../contract/job-handle.ts";
+import { rejectEmptyLists } from "../contract/handles/job-handle.ts";
 import type { JobState } from "../contract/job-views.ts";
 import type { filterFields, InputOf } from "../contract/operations.ts";
 import type { QueryContext } from "../handlers/query-context.ts";

@@ -1,11 +1,11 @@
 /** Reads one job, from memory or the history, into the shapes that operations return. */
 
-import { type FinishedRun, newestRun } from "../../core/model/history.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
-import { type LoggedError, wellFormed } from "../../core/model/logged-error.ts";
-import { isNonRetriable } from "../../core/model/retry.ts";
-import { attemptLimitOf } from "../../core/model/run.ts";
-import { parseProcess } from "../../core/model/run-details.ts";
+import { type FinishedRun, newestRun } from "../../core/model/runs/history.ts";
+import { type LoggedError, wellFormed } from "../../core/model/runs/logged-error.ts";
+import { attemptLimitOf } from "../../core/model/runs/run.ts";
+import { parseProcess } from "../../core/model/runs/run-details.ts";
+import { isNonRetriable } from "../../core/model/timers/retry.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
 import { stringifyJson } from "../../core/values/json.ts";
 import { dependencyProgressOf, storedProgressOf } from "../../core/views/dependency-progress.ts";

@@ -3,9 +3,9 @@
  * but it may hold millions, so a page only reads it until a deadline.
  */
 
-import { finishedStates } from "../../core/model/outcome.ts";
+import { finishedStates } from "../../core/model/runs/outcome.ts";
 import { optionError } from "../../core/options/option-parser.ts";
-import { stateOfTombstone } from "../../core/state/tombstones.ts";
+import { stateOfTombstone } from "../../core/state/timers/tombstones.ts";
 import { isFinishedState, type TimerStatus } from "../../core/views/timer-status.ts";
 import type { TimerState } from "../../core/views/views.ts";
 import { lastRowOf } from "../../engine/retention/evicted-timers.ts";

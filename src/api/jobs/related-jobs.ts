@@ -1,8 +1,8 @@
 /** Lists what a job is waiting for, and what's waiting for it. */
 
 import { splitScopedId } from "../../core/model/ids.ts";
-import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/outcome.ts";
-import type { Dependency } from "../../core/state/dependency-table.ts";
+import { finishedStateOf, isFinishedStatus, Status } from "../../core/model/runs/outcome.ts";
+import type { Dependency } from "../../core/state/timers/dependency-table.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { liveStatusOf } from "../../engine/views.ts";
 import type { JobDetails, RelatedJobs } from "../contract/job-views.ts";

@@ -1,5 +1,5 @@
-import { fingerprintOf, summarizeMessage } from "../../core/model/error-fingerprint.ts";
-import type { LoggedError } from "../../core/model/logged-error.ts";
+import { fingerprintOf, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
+import type { LoggedError } from "../../core/model/runs/logged-error.ts";
 
 const maxComparedErrors = 10_000;
 const maxDistinctErrors = 1_000;

@@ -6,8 +6,8 @@
  * jobs that have come due since the last one.
  */
 
-import type { FinishedRun, HistorySource } from "../../core/model/history.ts";
 import { type Tenant, tenantOf } from "../../core/model/ids.ts";
+import type { FinishedRun, HistorySource } from "../../core/model/runs/history.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { queueKey } from "../../core/policy/queue.ts";
 import { byteColumn, wordColumn } from "../../core/state/column.ts";

@@ -1,14 +1,14 @@
 /** Implements `queue.details`: what a queue's counts are made of. Unlike `queue.get`, this scans its jobs. */
 
-import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../core/model/error-fingerprint.ts";
 import { decodeTenantScope, type TenantScope } from "../../core/model/ids.ts";
-import type { LoggedError } from "../../core/model/logged-error.ts";
+import { fingerprintOf, fingerprintTerm, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
+import type { LoggedError } from "../../core/model/runs/logged-error.ts";
 import { lastErrorOf, type TimerStatus } from "../../core/views/timer-status.ts";
 import { systemClock } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";
 import type { QueueDetails, QueueError, QueueGroup, QueueProcess } from "../contract/job-views.ts";
 import type { InputOf } from "../contract/operations.ts";
-import type { QueueView } from "../contract/queue-schemas.ts";
+import type { QueueView } from "../contract/schemas/queue-schemas.ts";
 import { cachedScan, type Deadline, getOrCreate, increment } from "../dashboard/aggregates.ts";
 import { median } from "../dashboard/median.ts";
 import type { QueryContext } from "../handlers/query-context.ts";

@@ -6,7 +6,7 @@
  * wanted it. A slow subscriber therefore never delays the engine or another subscriber.
  */
 
-import { wellFormed } from "../../core/model/logged-error.ts";
+import { wellFormed } from "../../core/model/runs/logged-error.ts";
 import { copyValue } from "../../core/values/encoded-value.ts";
 import { type EventName, typeOfEvent } from "../../engine/events/event-hub.ts";
 import { type EventPosition, endOfEntry, nextPosition } from "../../engine/events/event-position.ts";

@@ -4,7 +4,6 @@
  */
 
 import type { Health } from "../../core/health/health.ts";
-import { type HistoryFilter, newestRun } from "../../core/model/history.ts";
 import {
   decodeTenantScope,
   isInScope,
@@ -13,7 +12,8 @@ import {
   type TenantScope,
   tenantOf,
 } from "../../core/model/ids.ts";
-import { isFinishedStatus, outcomeOf, Status } from "../../core/model/outcome.ts";
+import { type HistoryFilter, newestRun } from "../../core/model/runs/history.ts";
+import { isFinishedStatus, outcomeOf, Status } from "../../core/model/runs/outcome.ts";
 import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
 import { takeRoundRobin } from "../../core/policy/fair-share.ts";
 import { type ClusterView, clusterHealthOf } from "../../core/views/cluster-view.ts";

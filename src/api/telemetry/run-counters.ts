@@ -5,7 +5,7 @@
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import { countOf, durationUsOf, Kind, type LogRecord, startsAttempt } from "../../core/model/record.ts";
-import { outcomeFrom, type Run } from "../../core/model/run.ts";
+import { outcomeFrom, type Run } from "../../core/model/runs/run.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { ClockSteps, Lateness } from "../contract/results.ts";

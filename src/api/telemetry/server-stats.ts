@@ -2,13 +2,13 @@
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import type { Tenant } from "../../core/model/ids.ts";
-import { Status } from "../../core/model/outcome.ts";
 import { Kind, type KindName, kindName, type LogRecord } from "../../core/model/record.ts";
-import { outcomeFrom } from "../../core/model/run.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
+import { outcomeFrom } from "../../core/model/runs/run.ts";
 import { TenantQuota } from "../../core/policy/fair-share.ts";
 import { type ClusterView, clusterHealthOf } from "../../core/views/cluster-view.ts";
 import type { Engine } from "../../engine/engine.ts";
-import type { WorkerInfo } from "../contract/work-api.ts";
+import type { WorkerInfo } from "../contract/handles/work-api.ts";
 import { scanTimers } from "../handlers/scan-timers.ts";
 import type { ServedRuntime } from "../handlers/served-runtime.ts";
 import { RunCounters } from "./run-counters.ts";

@@ -6,7 +6,7 @@
  * afterward. With many timers a scan takes several seconds, and `isComplete` is false until the first one completes.
  */
 
-import { finishedStates } from "../../core/model/outcome.ts";
+import { finishedStates } from "../../core/model/runs/outcome.ts";
 import { type TimerState, timerStates } from "../../core/views/views.ts";
 import { timerStateOf } from "../../engine/views.ts";
 import type { IpcStream } from "../../ipc/methods.ts";

@@ -1,6 +1,5 @@
 /** Requests from attached apps. The app packs them, and the runtime parses and validates them. */
 
-import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { parseGroup } from "../../core/model/group.ts";
 import {
   isStorableId,
@@ -14,9 +13,10 @@ import type { RuleSource } from "../../core/model/notification.ts";
 import { maxPayloadBytes } from "../../core/model/payload.ts";
 import type { NotifyRule } from "../../core/model/record.ts";
 import { isNotifyRule } from "../../core/model/record-shape.ts";
-import { lineLevels, maxNameChars, toStoredProgress } from "../../core/model/run-details.ts";
+import { lineLevels, maxNameChars, toStoredProgress } from "../../core/model/runs/run-details.ts";
 import { parseTags } from "../../core/model/tags.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { parseDependsOn } from "../../core/options/depends-on.ts";
 import { isNonNegativeInteger, isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";

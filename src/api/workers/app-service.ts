@@ -16,7 +16,7 @@
  * | `app.alive`    | `{ id }`                     | renews its lease from a heartbeat thread, without `app.attach`   |
  */
 
-import { type ProcessName, parseProcess } from "../../core/model/run-details.ts";
+import { type ProcessName, parseProcess } from "../../core/model/runs/run-details.ts";
 import type { RawOptions } from "../../core/options/option-parser.ts";
 import { declareRules } from "../../engine/alerts/alert-scheduler.ts";
 import type { App } from "../../engine/apps/app.ts";

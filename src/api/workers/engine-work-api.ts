@@ -1,8 +1,6 @@
 /** Implements the worker API on top of an engine. The types are in `work-api.ts`. */
 
 import type { Outcome } from "../../core/apply/applied.ts";
-import { abortError } from "../../core/model/abort-reasons.ts";
-import { encodeCursor } from "../../core/model/cursor.ts";
 import {
   encodeTenant,
   lookupId,
@@ -13,13 +11,15 @@ import {
   type TenantScope,
   tenantSeparator,
 } from "../../core/model/ids.ts";
-import { fromLoggedError, type LoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import { encodeResult } from "../../core/model/payload.ts";
 import { Kind, type LogRecord, tokenOf } from "../../core/model/record.ts";
 import { validateRequestId } from "../../core/model/request-id.ts";
-import { maxInterruptionsOf, SnoozeError } from "../../core/model/retry.ts";
-import { parseRunId } from "../../core/model/run.ts";
-import { countLines, maxProgressBytes, skipLines, toStoredLine } from "../../core/model/run-details.ts";
+import { abortError } from "../../core/model/runs/abort-reasons.ts";
+import { encodeCursor } from "../../core/model/runs/cursor.ts";
+import { fromLoggedError, type LoggedError, toLoggedError } from "../../core/model/runs/logged-error.ts";
+import { parseRunId } from "../../core/model/runs/run.ts";
+import { countLines, maxProgressBytes, skipLines, toStoredLine } from "../../core/model/runs/run-details.ts";
+import { maxInterruptionsOf, SnoozeError } from "../../core/model/timers/retry.ts";
 import { optionError, parseInteger } from "../../core/options/option-parser.ts";
 import { parseTaskName } from "../../core/options/target-options.ts";
 import type { Worker } from "../../core/state/worker-table.ts";
@@ -44,7 +44,7 @@ import type {
   StopRequest,
   WorkerInfo,
   WorkerRegistration,
-} from "../contract/work-api.ts";
+} from "../contract/handles/work-api.ts";
 import { Pollers } from "./pollers.ts";
 
 const maxBatchSize = 1_000;

@@ -7,7 +7,14 @@ import type { Outcome } from "../../core/apply/applied.ts";
 import { splitScopedId, type TenantScope } from "../../core/model/ids.ts";
 import { Kind } from "../../core/model/record.ts";
 import { payloadToSend } from "../../core/model/render-notification.ts";
-import { attemptLimitOf, formatRunId, idempotencyKeyOf, keyRunOf, limitsOf, type Run } from "../../core/model/run.ts";
+import {
+  attemptLimitOf,
+  formatRunId,
+  idempotencyKeyOf,
+  keyRunOf,
+  limitsOf,
+  type Run,
+} from "../../core/model/runs/run.ts";
 import { payloadOfRun, type State } from "../../core/state/state.ts";
 import { decodeValue } from "../../core/values/encoded-value.ts";
 import type { Engine } from "../../engine/engine.ts";
@@ -16,7 +23,7 @@ import type { CancelWait } from "../../ports.ts";
 import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
 import type { KronError } from "../../primitives/errors.ts";
 import { inMicrotask } from "../../primitives/microtask.ts";
-import type { Claim } from "../contract/work-api.ts";
+import type { Claim } from "../contract/handles/work-api.ts";
 
 /**
  * A response stops taking runs once its payloads reach this size. Clients accept 32 MiB of JSON, which can be six times

@@ -3,6 +3,7 @@
  * transaction. Once that commits, an `OutboxReader` moves them into the log.
  */
 
+import { type EnqueuedJob, type FinishedOptions, type RunResult, toEnqueuedJob } from "../../api/contract/finished.ts";
 import type {
   DefinedTimerOptions,
   EnqueueArguments,
@@ -13,13 +14,12 @@ import type {
   ResultOf,
   TaskDefinition,
   TaskList,
-} from "../../api/contract/define-task.ts";
-import { type EnqueuedJob, type FinishedOptions, type RunResult, toEnqueuedJob } from "../../api/contract/finished.ts";
+} from "../../api/contract/handles/define-task.ts";
 import type { TaskChoice } from "../../config/schedule-call.ts";
 import type { OutboxSettings } from "../../config/store-options.ts";
 import { parseNewTimerId, splitScopedId, type Tenant } from "../../core/model/ids.ts";
 import type { StandardSchema } from "../../core/model/payload-schema.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import {
   type EnqueueCall,
   extractSchema,

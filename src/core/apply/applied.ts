@@ -1,6 +1,6 @@
 import type { KronErrorCode } from "../../primitives/errors.ts";
 import { previousTimer } from "../model/record.ts";
-import type { Run } from "../model/run.ts";
+import type { Run } from "../model/runs/run.ts";
 import type { State } from "../state/state.ts";
 
 /** The outcome of a rejected record. The state is unchanged. */

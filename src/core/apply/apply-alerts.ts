@@ -11,13 +11,8 @@
  * This file detects problems. `apply-notifications.ts` groups them into messages.
  */
 
-import { oneShotMisfire } from "../model/definition.ts";
-import { encodeDefinition } from "../model/definition-codec.ts";
-import { fingerprintOf, summarizeMessage } from "../model/error-fingerprint.ts";
 import { lookupId, noTenant, splitScopedId } from "../model/ids.ts";
-import type { LoggedError } from "../model/logged-error.ts";
 import type { DeadJob, NotifiedTimer } from "../model/notification.ts";
-import { Status } from "../model/outcome.ts";
 import { maxPayloadBytes } from "../model/payload.ts";
 import {
   type AllResumed,
@@ -31,8 +26,13 @@ import {
   type RunDue,
   type RunMissed,
 } from "../model/record.ts";
-import { defaultRetry } from "../model/retry.ts";
-import { formatRunId, type Run } from "../model/run.ts";
+import { fingerprintOf, summarizeMessage } from "../model/runs/error-fingerprint.ts";
+import type { LoggedError } from "../model/runs/logged-error.ts";
+import { Status } from "../model/runs/outcome.ts";
+import { formatRunId, type Run } from "../model/runs/run.ts";
+import { oneShotMisfire } from "../model/timers/definition.ts";
+import { encodeDefinition } from "../model/timers/definition-codec.ts";
+import { defaultRetry } from "../model/timers/retry.ts";
 import { policyOptions } from "../options/option-table.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import type { ChannelRule } from "../state/alerts.ts";

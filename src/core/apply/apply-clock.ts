@@ -21,8 +21,8 @@ import {
 import { isFixedDelay } from "../plan/recurrence.ts";
 import { type ClockCorrection, correctedMs, withCorrection } from "../state/clock-corrections.ts";
 import { clockToleranceMs, type UntrustedClock } from "../state/clock-history.ts";
-import { isReboot } from "../state/definition-table.ts";
 import type { State } from "../state/state.ts";
+import { isReboot } from "../state/timers/definition-table.ts";
 import { maxInstantMs } from "../time/instant.ts";
 import { type Applied, type Outcome, type Rejection, rejected } from "./applied.ts";
 

@@ -9,13 +9,13 @@
  * Nothing here may depend on the order of a job's dependents, which differs after loading a snapshot.
  */
 
-import type { StoredDependent } from "../model/dependent.ts";
 import { splitScopedId } from "../model/ids.ts";
-import type { LoggedError } from "../model/logged-error.ts";
-import { finishedStateOf, isFinishedStatus, Status } from "../model/outcome.ts";
 import { Kind, type LogRecord, type TimerBlocked } from "../model/record.ts";
-import { type Dependency, type Dependent, toStored } from "../state/dependency-table.ts";
+import type { LoggedError } from "../model/runs/logged-error.ts";
+import { finishedStateOf, isFinishedStatus, Status } from "../model/runs/outcome.ts";
+import type { StoredDependent } from "../model/timers/dependent.ts";
 import type { State } from "../state/state.ts";
+import { type Dependency, type Dependent, toStored } from "../state/timers/dependency-table.ts";
 import { type Applied, type Rejection, rejected, type TimerChange, type TimerOutcome } from "./applied.ts";
 import { addPendingRun, hasPendingRun, postponePendingRun } from "./apply-job.ts";
 

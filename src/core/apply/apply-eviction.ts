@@ -2,11 +2,11 @@
 
 import { taskHashOf } from "../../primitives/hash.ts";
 import type { TimerRestored } from "../model/record.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import { declaredTimeOf } from "../plan/schedule-plan.ts";
 import type { State } from "../state/state.ts";
-import type { NamedTombstone, Tombstone } from "../state/tombstones.ts";
+import type { NamedTombstone, Tombstone } from "../state/timers/tombstones.ts";
 import { type Applied, type Rejection, rejected, type TimerOutcome, timerGone } from "./applied.ts";
 import { restoreDependent } from "./apply-dependencies.ts";
 import { retireDueTimes } from "./apply-job.ts";

@@ -11,10 +11,10 @@
  * request that races with the start or end of an attempt therefore has the same effect on every node.
  */
 
-import { isFinishedStatus, Status } from "../model/outcome.ts";
 import { noPayload } from "../model/payload.ts";
 import type { CancelReason } from "../model/record.ts";
-import { hasStarted, type Run } from "../model/run.ts";
+import { isFinishedStatus, Status } from "../model/runs/outcome.ts";
+import { hasStarted, type Run } from "../model/runs/run.ts";
 import type { State } from "../state/state.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";
 import type { TimerChange } from "./applied.ts";

@@ -22,10 +22,10 @@ import {
   type NotifyEvent,
   notificationPrefix,
 } from "../model/notification.ts";
-import { Status } from "../model/outcome.ts";
 import { Kind, type LogRecord, type NotifyRule } from "../model/record.ts";
 import { timerEdited } from "../model/record-builders.ts";
-import type { Run } from "../model/run.ts";
+import { Status } from "../model/runs/outcome.ts";
+import type { Run } from "../model/runs/run.ts";
 import type { ChannelRule, Incident, NotificationGroup } from "../state/alerts.ts";
 import type { State } from "../state/state.ts";
 import { encodeTrusted } from "../values/encoded-value.ts";

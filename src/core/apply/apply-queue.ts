@@ -4,7 +4,7 @@ import { unreachable } from "../../primitives/assert.ts";
 import { decodeTenant } from "../model/ids.ts";
 import { Kind, type RecordsOf } from "../model/record.ts";
 import { changeLimits } from "../policy/queue.ts";
-import { queuePauseOf } from "../state/queue-table.ts";
+import { queuePauseOf } from "../state/queues/queue-table.ts";
 import type { State } from "../state/state.ts";
 import { type Accepted, type Rejection, rejected } from "./applied.ts";
 import { moveTasks } from "./move-tasks.ts";

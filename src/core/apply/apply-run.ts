@@ -6,9 +6,6 @@
  */
 
 import { assert, unreachable } from "../../primitives/assert.ts";
-import { Failures } from "../model/failures.ts";
-import type { HistoryDetail } from "../model/history.ts";
-import { type AttemptOutcome, isFinishedStatus, Status } from "../model/outcome.ts";
 import {
   Kind,
   type RunCancelled,
@@ -24,9 +21,12 @@ import {
   type RunSucceeded,
   type RunTriggered,
 } from "../model/record.ts";
-import { maxInterruptionsOf } from "../model/retry.ts";
-import { attemptLimitOf, chargedInterruptionsOf, type Run } from "../model/run.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import { Failures } from "../model/runs/failures.ts";
+import type { HistoryDetail } from "../model/runs/history.ts";
+import { type AttemptOutcome, isFinishedStatus, Status } from "../model/runs/outcome.ts";
+import { attemptLimitOf, chargedInterruptionsOf, type Run } from "../model/runs/run.ts";
+import { maxInterruptionsOf } from "../model/timers/retry.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { isOneShot, jitterOf } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 import { endSnoozeStreak, endStreak, extendStreak } from "../state/streaks.ts";

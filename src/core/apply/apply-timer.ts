@@ -4,7 +4,6 @@
 
 import { unreachable } from "../../primitives/assert.ts";
 import { isStorableId } from "../model/ids.ts";
-import { isFinishedStatus, Status } from "../model/outcome.ts";
 import {
   CancelMode,
   JobIntent,
@@ -21,9 +20,10 @@ import {
   type TimerUpdated,
   timerOf,
 } from "../model/record.ts";
-import type { Run } from "../model/run.ts";
+import { isFinishedStatus, Status } from "../model/runs/outcome.ts";
+import type { Run } from "../model/runs/run.ts";
 import { noTags } from "../model/tags.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { isOneShot, isSameRecurrence, isSameSeries } from "../plan/recurrence.ts";
 import { isPrivilegeChange } from "../policy/privileges.ts";
 import type { State } from "../state/state.ts";

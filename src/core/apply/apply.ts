@@ -7,11 +7,9 @@
  */
 
 import { assert, unreachable } from "../../primitives/assert.ts";
-import { Failures } from "../model/failures.ts";
 import { noFormat, olderVersionError, requireFormat } from "../model/format.ts";
 import { groupKeyOf } from "../model/group.ts";
 import { decodeTenant, isStorableId } from "../model/ids.ts";
-import { Status } from "../model/outcome.ts";
 import {
   type AllPaused,
   type AllResumed,
@@ -33,12 +31,14 @@ import {
   type WorkerLost,
   type WorkerRegistered,
 } from "../model/record.ts";
-import type { Run } from "../model/run.ts";
-import { appendLog } from "../model/run-details.ts";
-import { isReboot } from "../state/definition-table.ts";
-import { pauseOf } from "../state/pauses.ts";
+import { Failures } from "../model/runs/failures.ts";
+import { Status } from "../model/runs/outcome.ts";
+import type { Run } from "../model/runs/run.ts";
+import { appendLog } from "../model/runs/run-details.ts";
+import { pauseOf } from "../state/queues/pauses.ts";
 import { CallStage, rejectedOutcome } from "../state/session-table.ts";
 import type { State } from "../state/state.ts";
+import { isReboot } from "../state/timers/definition-table.ts";
 import { appLeaseMs, isAppId } from "../state/worker-table.ts";
 import { type Accepted, type Applied, invalidId, type Outcome, type Rejection, rejected } from "./applied.ts";
 import { applyDeadlines, hasAlerts, updateAlerts } from "./apply-alerts.ts";

@@ -1,6 +1,6 @@
 /** Writes a timer's definition and payload, for `apply`. */
 
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import type { State } from "../state/state.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";
 

@@ -1,9 +1,9 @@
 /** The part of `apply` that ends attempts and runs, and advances their timer afterward. */
 
 import { assert } from "../../primitives/assert.ts";
-import type { HistoryDetail, HistoryRow } from "../model/history.ts";
-import { isFinishedStatus, outcomeCode, type RunOutcome, Status, statusAfter } from "../model/outcome.ts";
-import { type Cancellation, keyRunOf, type Run } from "../model/run.ts";
+import type { HistoryDetail, HistoryRow } from "../model/runs/history.ts";
+import { isFinishedStatus, outcomeCode, type RunOutcome, Status, statusAfter } from "../model/runs/outcome.ts";
+import { type Cancellation, keyRunOf, type Run } from "../model/runs/run.ts";
 import { isOneShot } from "../plan/recurrence.ts";
 import type { State } from "../state/state.ts";
 import { maxDurationMs } from "../time/duration.ts";

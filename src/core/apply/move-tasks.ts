@@ -20,8 +20,8 @@ import {
   strictest,
   withOverride,
 } from "../policy/queue.ts";
-import { outlasts } from "../state/pauses.ts";
-import type { QueueTable } from "../state/queue-table.ts";
+import { outlasts } from "../state/queues/pauses.ts";
+import type { QueueTable } from "../state/queues/queue-table.ts";
 import type { State } from "../state/state.ts";
 
 /** A change in where one tenant's jobs for a task are. */

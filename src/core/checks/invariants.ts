@@ -4,12 +4,12 @@
  */
 
 import { findDependency } from "../apply/apply-dependencies.ts";
-import { maxStoredFailures, retainedFirstFailures } from "../model/failures.ts";
-import { isFinishedStatus, outcomeOf, Status, statusAfter } from "../model/outcome.ts";
-import { attemptLimitOf, type Run } from "../model/run.ts";
+import { maxStoredFailures, retainedFirstFailures } from "../model/runs/failures.ts";
+import { isFinishedStatus, outcomeOf, Status, statusAfter } from "../model/runs/outcome.ts";
+import { attemptLimitOf, type Run } from "../model/runs/run.ts";
 import { isOneShot } from "../plan/recurrence.ts";
-import { type Dependent, isUnfinishedPhase } from "../state/dependency-table.ts";
 import type { State } from "../state/state.ts";
+import { type Dependent, isUnfinishedPhase } from "../state/timers/dependency-table.ts";
 
 /** Returns a description of each violated invariant, or an empty array if the state is consistent. */
 export function checkState(state: State): string[] {

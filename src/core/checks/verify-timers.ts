@@ -8,7 +8,6 @@
 
 import { isKronError } from "../../primitives/errors.ts";
 import type { Rejection, TimerOutcome } from "../apply/applied.ts";
-import { Status } from "../model/outcome.ts";
 import {
   countOf,
   Kind,
@@ -18,8 +17,9 @@ import {
   type RecordOf,
   type RecordsOf,
 } from "../model/record.ts";
-import type { Run } from "../model/run.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import { Status } from "../model/runs/outcome.ts";
+import type { Run } from "../model/runs/run.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import {
   countOccurrences,
   firstDueMs,
@@ -29,8 +29,8 @@ import {
   type Recurrence,
 } from "../plan/recurrence.ts";
 import { byteColumn, floatColumn } from "../state/column.ts";
-import { isReboot } from "../state/definition-table.ts";
 import type { State } from "../state/state.ts";
+import { isReboot } from "../state/timers/definition-table.ts";
 import { formatInstant } from "../time/instant.ts";
 
 /**

@@ -7,7 +7,7 @@ import type { Outcome } from "../apply/applied.ts";
 import { apply } from "../apply/apply.ts";
 import { delayedTimers } from "../apply/apply-clock.ts";
 import { type Entry, Kind, type KindName, kindName, type LogRecord, startsAttempt, tokenOf } from "../model/record.ts";
-import { attemptLimitOf, formatRunId, outcomeFrom, type Run } from "../model/run.ts";
+import { attemptLimitOf, formatRunId, outcomeFrom, type Run } from "../model/runs/run.ts";
 import type { State } from "../state/state.ts";
 import { Findings, type RecurrenceOf, TimerVerifier } from "./verify-timers.ts";
 

@@ -4,9 +4,9 @@
 
 import { shellQuote } from "../../text/shell.ts";
 import type { IssueReport } from "../health/issue-report.ts";
-import { fingerprintTerm } from "./error-fingerprint.ts";
 import { lookupId, type Tenant } from "./ids.ts";
 import type { NotificationFacts, NotifiedTimer } from "./notification.ts";
+import { fingerprintTerm } from "./runs/error-fingerprint.ts";
 
 /**
  * Returns the dashboard route, such as `#/job/mail:1`, of the most specific page that covers the whole notification.

@@ -5,8 +5,6 @@
 
 import type { Queue } from "../policy/queue.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";
-import { type LoggedError, wellFormed } from "./logged-error.ts";
-import type { Termination } from "./outcome.ts";
 import {
   type CancelReason,
   Kind,
@@ -25,6 +23,8 @@ import {
   type RunTriggered,
   type TimerUpdated,
 } from "./record.ts";
+import { type LoggedError, wellFormed } from "./runs/logged-error.ts";
+import type { Termination } from "./runs/outcome.ts";
 
 /** An occurrence that's about to become a run. */
 export interface DueRun {

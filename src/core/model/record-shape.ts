@@ -7,13 +7,10 @@ import { describe } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import { isNonNegativeInteger } from "../options/option-parser.ts";
 import { isQueueDeclaration } from "../policy/queue.ts";
-import { isStoredDependent } from "../state/dependency-table.ts";
+import { isStoredDependent } from "../state/timers/dependency-table.ts";
 import { roles } from "../state/tokens.ts";
 import { maxInstantMs } from "../time/instant.ts";
-import { decodeDefinition } from "./definition-codec.ts";
 import { maxFormat, minFormat, newerVersionError, requireFormat } from "./format.ts";
-import { isLoggedDetails } from "./logged-error.ts";
-import { isTermination } from "./outcome.ts";
 import {
   type Entry,
   Kind,
@@ -24,7 +21,10 @@ import {
   previousTimer,
   type RecordOf,
 } from "./record.ts";
-import { isStoredLine } from "./run-details.ts";
+import { isLoggedDetails } from "./runs/logged-error.ts";
+import { isTermination } from "./runs/outcome.ts";
+import { isStoredLine } from "./runs/run-details.ts";
+import { decodeDefinition } from "./timers/definition-codec.ts";
 
 /** A field validator. `expected` describes valid values in error messages. */
 interface FieldRule {

@@ -18,11 +18,11 @@ import type { CallStage } from "../state/session-table.ts";
 import type { LoggedMark } from "../state/sync-marks.ts";
 import type { LoggedToken } from "../state/tokens.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";
-import type { StoredDependent } from "./dependent.ts";
-import type { LoggedError } from "./logged-error.ts";
-import type { Termination } from "./outcome.ts";
-import type { StoredLine } from "./run-details.ts";
+import type { LoggedError } from "./runs/logged-error.ts";
+import type { Termination } from "./runs/outcome.ts";
+import type { StoredLine } from "./runs/run-details.ts";
 import type { TaskTags } from "./tags.ts";
+import type { StoredDependent } from "./timers/dependent.ts";
 
 /**
  * A notification rule. `definition` is the encoded definition for its jobs, and contains secrets. An empty `match`

@@ -8,7 +8,6 @@ import { formatInstant } from "../time/instant.ts";
 import { decodeValue, type EncodedValue } from "../values/encoded-value.ts";
 import { redactErrorText, redactText } from "../views/redact-text.ts";
 import type { ErrorInfo } from "../views/views.ts";
-import { summarizeMessage } from "./error-fingerprint.ts";
 import { dashboardRoute, retryCommands } from "./next-steps.ts";
 import type {
   Notification,
@@ -19,8 +18,9 @@ import type {
 } from "./notification.ts";
 import { encodePayload } from "./payload.ts";
 import { missReasons } from "./record.ts";
-import type { Run } from "./run.ts";
-import type { TimerDefinition } from "./timer-definition.ts";
+import { summarizeMessage } from "./runs/error-fingerprint.ts";
+import type { Run } from "./runs/run.ts";
+import type { TimerDefinition } from "./timers/timer-definition.ts";
 
 /** Returns what to pass to an attempt, given its `payloadOfRun`. */
 export function payloadToSend(

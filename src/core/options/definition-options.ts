@@ -3,8 +3,8 @@
  */
 
 import { unreachable } from "../../primitives/assert.ts";
-import type { TargetSpec } from "../model/definition.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import type { TargetSpec } from "../model/timers/definition.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { formatDuration } from "../time/duration.ts";
 import { formatInstant } from "../time/instant.ts";
 import { bytesPerMiB } from "./option-parser.ts";

@@ -1,9 +1,9 @@
 /** Parses the arguments of `enqueue` and `task`, for runtimes, clients, the socket, and the CLI. */
 
 import { describe } from "../../primitives/describe.ts";
-import type { ModuleTarget } from "../model/definition.ts";
 import { reservedPrefix, tenantSeparator } from "../model/ids.ts";
 import { parseSchemaOption, type StandardSchema } from "../model/payload-schema.ts";
+import type { ModuleTarget } from "../model/timers/definition.ts";
 import type { DurationInput } from "../time/duration.ts";
 import { type DependsOn, parseDependsOn } from "./depends-on.ts";
 import { isPlainObject, optionError, parseChoice, type RawOptions, validateOptions } from "./option-parser.ts";

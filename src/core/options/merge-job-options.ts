@@ -1,9 +1,9 @@
 /** Combines a waiting job's options with those of a later `enqueue` with `unique: "waiting"`. */
 
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
-import { ownDefinition } from "../model/definition-codec.ts";
-import { inheritRetry } from "../model/retry.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import { ownDefinition } from "../model/timers/definition-codec.ts";
+import { inheritRetry } from "../model/timers/retry.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { inheritedPolicies, isInherited } from "./option-table.ts";
 
 /** The parts of a job that its options determine. */

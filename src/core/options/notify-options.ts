@@ -2,11 +2,11 @@
 
 import { describe } from "../../primitives/describe.ts";
 import { maxRuleIntervalMs } from "../apply/apply-notifications.ts";
-import { oneShotMisfire, type TargetSpec } from "../model/definition.ts";
-import { encodeDefinition } from "../model/definition-codec.ts";
 import { defaultNotifyEvents, type NotifyEvent, notifyEvents } from "../model/notification.ts";
 import type { NotifyRule } from "../model/record.ts";
-import type { RetryPolicy } from "../model/retry.ts";
+import { oneShotMisfire, type TargetSpec } from "../model/timers/definition.ts";
+import { encodeDefinition } from "../model/timers/definition-codec.ts";
+import type { RetryPolicy } from "../model/timers/retry.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
 import { isPlainObject, optionError, parseChoice, type RawOptions, validateOptions } from "./option-parser.ts";
 import { parseHeaders, parseTarget, parseTaskName, parseUrl, parseWebhookUrl } from "./target-options.ts";

@@ -7,10 +7,10 @@
  * has the recipe, and `option-types.ts` explains the columns.
  */
 
-import { dayMatches, dstPolicies, type FixedFields, overlapPolicies } from "../model/definition.ts";
 import { maxGroupBytes } from "../model/group.ts";
-import { allRetryInheritBits, retryInheritBits } from "../model/retry.ts";
 import { maxTagChars, maxTags } from "../model/tags.ts";
+import { dayMatches, dstPolicies, type FixedFields, overlapPolicies } from "../model/timers/definition.ts";
+import { allRetryInheritBits, retryInheritBits } from "../model/timers/retry.ts";
 import {
   duration,
   instant,

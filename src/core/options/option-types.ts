@@ -6,7 +6,7 @@ import {
   corruptDefinitionError,
   type FixedFields,
   type ScheduleSpec,
-} from "../model/definition.ts";
+} from "../model/timers/definition.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
 import { formatInstant, parseInstant } from "../time/instant.ts";
 import {

@@ -2,14 +2,20 @@
 
 import { unreachable } from "../../primitives/assert.ts";
 import { describe } from "../../primitives/describe.ts";
-import { type CronSpec, dayMatches, dstPolicies, isOneTimeSchedule, type ScheduleSpec } from "../model/definition.ts";
-import { ownDefinition } from "../model/definition-codec.ts";
 import { parseGroup } from "../model/group.ts";
 import { parseNewTimerId } from "../model/ids.ts";
 import { encodePayload } from "../model/payload.ts";
-import { inheritRetry } from "../model/retry.ts";
 import { parseTags } from "../model/tags.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import {
+  type CronSpec,
+  dayMatches,
+  dstPolicies,
+  isOneTimeSchedule,
+  type ScheduleSpec,
+} from "../model/timers/definition.ts";
+import { ownDefinition } from "../model/timers/definition-codec.ts";
+import { inheritRetry } from "../model/timers/retry.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import type { Cron } from "../time/cron.ts";
 import { parseDuration } from "../time/duration.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";

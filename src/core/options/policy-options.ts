@@ -14,7 +14,7 @@ import {
   misfireModes,
   oneShotMisfire,
   type Retention,
-} from "../model/definition.ts";
+} from "../model/timers/definition.ts";
 import {
   allRetryInheritBits,
   defaultMaxInterruptions,
@@ -22,7 +22,7 @@ import {
   noRetry,
   type RetryPolicy,
   retryInheritBits,
-} from "../model/retry.ts";
+} from "../model/timers/retry.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
 import {
   identityLabel,

@@ -5,6 +5,7 @@
 
 import { utf8Length } from "../../primitives/bytes.ts";
 import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
+import { tenantSeparator } from "../model/ids.ts";
 import {
   encodeTarget,
   type HttpTarget,
@@ -13,8 +14,7 @@ import {
   isEnvReference,
   isolations,
   type TargetSpec,
-} from "../model/definition.ts";
-import { tenantSeparator } from "../model/ids.ts";
+} from "../model/timers/definition.ts";
 import { copyValue, encodeValue } from "../values/encoded-value.ts";
 import { toJsonValue } from "../values/json.ts";
 import {

@@ -5,14 +5,14 @@
 
 import { KronError } from "../../primitives/errors.ts";
 import { hasAnythingToCancel, isPendingLater } from "../apply/apply-job.ts";
-import { encodeDefinition } from "../model/definition-codec.ts";
 import { splitScopedId } from "../model/ids.ts";
-import { wellFormed } from "../model/logged-error.ts";
-import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../model/outcome.ts";
 import { CancelMode, Kind, type LogRecord, type MissReason, type RunTriggered } from "../model/record.ts";
 import { runCancelled, timerEdited } from "../model/record-builders.ts";
-import type { Run } from "../model/run.ts";
-import { withOwnPriority } from "../model/timer-definition.ts";
+import { wellFormed } from "../model/runs/logged-error.ts";
+import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../model/runs/outcome.ts";
+import type { Run } from "../model/runs/run.ts";
+import { encodeDefinition } from "../model/timers/definition-codec.ts";
+import { withOwnPriority } from "../model/timers/timer-definition.ts";
 import { isInherited, policyOptions } from "../options/option-table.ts";
 import type { State } from "../state/state.ts";
 import { isOneShot } from "./recurrence.ts";

@@ -6,9 +6,9 @@
  * last `max`. Nothing older than `withinMs` runs, or older than a minute for `skip`.
  */
 
-import type { MisfirePolicy } from "../model/definition.ts";
 import { Kind, type MissReason, type RunMissed, type RunSkippedOverlap } from "../model/record.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import type { MisfirePolicy } from "../model/timers/definition.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { countOccurrences, isFixedDelay, nextOccurrence, previousOccurrence, type Recurrence } from "./recurrence.ts";
 
 /** How late an occurrence may be under `skip` before it counts as missed. */

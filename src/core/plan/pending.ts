@@ -1,8 +1,8 @@
 /** Finds the work that's due but has no outcome yet: occurrences that haven't become runs, and unfinished runs. */
 
 import type { RecurrenceOf } from "../checks/verify-timers.ts";
-import { Status } from "../model/outcome.ts";
-import type { Run } from "../model/run.ts";
+import { Status } from "../model/runs/outcome.ts";
+import type { Run } from "../model/runs/run.ts";
 import type { State } from "../state/state.ts";
 import { occurrencesUntil } from "./misfire.ts";
 import { isFixedDelay, jitterOf } from "./recurrence.ts";

@@ -7,8 +7,8 @@
  */
 
 import { stableHash } from "../../primitives/hash.ts";
-import { isOneTimeSchedule } from "../model/definition.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import { isOneTimeSchedule } from "../model/timers/definition.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import type { Span } from "../state/clock-history.ts";
 import type { State } from "../state/state.ts";
 import type { Cron } from "../time/cron.ts";

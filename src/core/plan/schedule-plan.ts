@@ -11,8 +11,6 @@ import { KronError } from "../../primitives/errors.ts";
 import { hasStaleDueTime } from "../apply/apply-clock.ts";
 import { hasPendingRun, unusedDueMs } from "../apply/apply-job.ts";
 import type { RecurrenceOf } from "../checks/verify-timers.ts";
-import { defaultMisfire, oneShotMisfire } from "../model/definition.ts";
-import { definitionKey, ownDefinition } from "../model/definition-codec.ts";
 import { splitScopedId } from "../model/ids.ts";
 import {
   JobIntent,
@@ -30,7 +28,9 @@ import {
 } from "../model/record.ts";
 import { runMissed } from "../model/record-builders.ts";
 import { isSameTags, noTags } from "../model/tags.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import { defaultMisfire, oneShotMisfire } from "../model/timers/definition.ts";
+import { definitionKey, ownDefinition } from "../model/timers/definition-codec.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import type { State } from "../state/state.ts";
 import { type EncodedValue, isEqualValue } from "../values/encoded-value.ts";
 import { missedOrSkippedRecord, oldestToRunMs } from "./misfire.ts";

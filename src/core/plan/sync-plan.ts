@@ -6,9 +6,9 @@
  */
 
 import { stableHash } from "../../primitives/hash.ts";
-import { definitionKey, encodeDefinition, ownDefinition } from "../model/definition-codec.ts";
 import { isSameTags, noTags } from "../model/tags.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import { definitionKey, encodeDefinition, ownDefinition } from "../model/timers/definition-codec.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { scheduleOptionsOf } from "../options/definition-options.ts";
 import { isPlainObject } from "../options/option-parser.ts";
 import { isEqualData } from "../values/plain-data.ts";

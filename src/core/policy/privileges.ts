@@ -6,7 +6,7 @@
  */
 
 import { KronError } from "../../primitives/errors.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 
 /** The kinds of target that a caller may use, or undefined for all of them. */
 export type AllowedTargets = readonly string[] | undefined;

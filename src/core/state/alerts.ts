@@ -5,10 +5,10 @@
 import { stableHash } from "../../primitives/hash.ts";
 import type { HealthSeverity } from "../health/health.ts";
 import type { IssueReport } from "../health/issue-report.ts";
-import { decodeDefinition } from "../model/definition-codec.ts";
 import type { NotificationFacts, NotifiedTimer } from "../model/notification.ts";
 import type { NotifyRule } from "../model/record.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import { decodeDefinition } from "../model/timers/definition-codec.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 
 /** A series of notifications about subjects that share a rule, an event, and a cause. See `apply-notifications.ts`. */
 export interface NotificationGroup {

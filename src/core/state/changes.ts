@@ -14,7 +14,7 @@
  */
 
 import { assert } from "../../primitives/assert.ts";
-import type { Run } from "../model/run.ts";
+import type { Run } from "../model/runs/run.ts";
 import { byteColumn } from "./column.ts";
 
 /** Timers per page. At 256, changing a random 1% of the timers would rewrite nearly every page. */

@@ -7,8 +7,8 @@
  * included.
  */
 
-import type { AttemptRecord } from "../model/failures.ts";
-import type { Run } from "../model/run.ts";
+import type { AttemptRecord } from "../model/runs/failures.ts";
+import type { Run } from "../model/runs/run.ts";
 import { isDate } from "../values/built-ins.ts";
 import { adminListsOf } from "./admin-lists.ts";
 import { untrustedClockFields } from "./clock-history.ts";

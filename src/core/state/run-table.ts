@@ -1,8 +1,8 @@
 /** The live runs, and the memory that they take. */
 
 import { ChurnMap, ChurnSet } from "../../primitives/churn-map.ts";
-import type { Run } from "../model/run.ts";
-import { charsOf } from "../model/run-details.ts";
+import type { Run } from "../model/runs/run.ts";
+import { charsOf } from "../model/runs/run-details.ts";
 import { floatColumn } from "./column.ts";
 
 /** The approximate memory that a run takes without a payload, failures, or log lines. */

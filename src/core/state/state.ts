@@ -1,13 +1,13 @@
 /** The state derived from the log. Only `apply` modifies it, so equal logs produce equal states on every node. */
 
 import { ChurnMap } from "../../primitives/churn-map.ts";
-import { isOneTimeSchedule } from "../model/definition.ts";
 import { noFormat } from "../model/format.ts";
-import type { HistorySink } from "../model/history.ts";
-import { Status } from "../model/outcome.ts";
-import type { Run } from "../model/run.ts";
-import { charsOf } from "../model/run-details.ts";
-import { isEnqueued, type TimerDefinition } from "../model/timer-definition.ts";
+import type { HistorySink } from "../model/runs/history.ts";
+import { Status } from "../model/runs/outcome.ts";
+import type { Run } from "../model/runs/run.ts";
+import { charsOf } from "../model/runs/run-details.ts";
+import { isOneTimeSchedule } from "../model/timers/definition.ts";
+import { isEnqueued, type TimerDefinition } from "../model/timers/timer-definition.ts";
 import { maxQueueLimit } from "../policy/queue.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";
 import { Alerts } from "./alerts.ts";
@@ -15,19 +15,19 @@ import { Changes } from "./changes.ts";
 import type { ClockCorrection } from "./clock-corrections.ts";
 import { ClockHistory, type UntrustedClock } from "./clock-history.ts";
 import { floatColumn, wordColumn } from "./column.ts";
-import { DefinitionTable } from "./definition-table.ts";
-import { DependencyTable } from "./dependency-table.ts";
-import { type Pause, Pauses } from "./pauses.ts";
-import { QueueTable } from "./queue-table.ts";
+import { type Pause, Pauses } from "./queues/pauses.ts";
+import { QueueTable } from "./queues/queue-table.ts";
+import { TenantTasks } from "./queues/tenant-tasks.ts";
 import { Restarts } from "./restarts.ts";
 import { RunTable } from "./run-table.ts";
 import { SessionTable } from "./session-table.ts";
-import type { Spill } from "./spill.ts";
 import { SyncMarks } from "./sync-marks.ts";
-import { TenantTasks } from "./tenant-tasks.ts";
-import { TimerTable } from "./timer-table.ts";
+import { DefinitionTable } from "./timers/definition-table.ts";
+import { DependencyTable } from "./timers/dependency-table.ts";
+import type { Spill } from "./timers/spill.ts";
+import { TimerTable } from "./timers/timer-table.ts";
+import { type DroppedDeadJobs, Tombstones } from "./timers/tombstones.ts";
 import type { Token } from "./tokens.ts";
-import { type DroppedDeadJobs, Tombstones } from "./tombstones.ts";
 import { WorkerTable } from "./worker-table.ts";
 
 /**

@@ -4,7 +4,7 @@
  * state digest leaves them out.
  */
 
-import { chargedInterruptionsOf, type Run } from "../model/run.ts";
+import { chargedInterruptionsOf, type Run } from "../model/runs/run.ts";
 import { queueKey } from "../policy/queue.ts";
 import type { State, StreakKey } from "./state.ts";
 

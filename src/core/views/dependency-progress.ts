@@ -1,8 +1,8 @@
 /** Summarizes how many of a job's dependencies are done. */
 
-import type { StoredDependent } from "../model/dependent.ts";
+import type { StoredDependent } from "../model/timers/dependent.ts";
 import type { DependencyCondition } from "../options/depends-on.ts";
-import { type Dependent, meetsCondition } from "../state/dependency-table.ts";
+import { type Dependent, meetsCondition } from "../state/timers/dependency-table.ts";
 
 /** How far along a job's dependencies are. */
 export interface DependencyProgress {

@@ -5,8 +5,8 @@
  * payloads are free-form, so they only get the best-effort treatment in `redact-text.ts`.
  */
 
-import { type CommandTarget, type HttpTarget, isEnvReference, type TargetSpec } from "../model/definition.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import { type CommandTarget, type HttpTarget, isEnvReference, type TargetSpec } from "../model/timers/definition.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { isPlainObject, optionError } from "../options/option-parser.ts";
 import { isSecretName, redactCommandLine, redactedPlaceholder, redactText, redactUrls } from "./redact-text.ts";
 

@@ -5,8 +5,8 @@
 
 import { describe } from "../../primitives/describe.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
-import type { RunOutcome } from "../model/outcome.ts";
-import { parseRunId } from "../model/run.ts";
+import type { RunOutcome } from "../model/runs/outcome.ts";
+import { parseRunId } from "../model/runs/run.ts";
 import { parseTags } from "../model/tags.ts";
 import { optionError } from "../options/option-parser.ts";
 import { parseDuration } from "../time/duration.ts";

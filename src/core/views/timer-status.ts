@@ -1,6 +1,6 @@
 /** Decides which state a job or timer is in. Every view, count, filter, and health check starts from `statusOf`. */
 
-import type { LoggedError } from "../model/logged-error.ts";
+import type { LoggedError } from "../model/runs/logged-error.ts";
 import {
   type FinishedState,
   finishedStateOf,
@@ -8,11 +8,11 @@ import {
   isFinishedStatus,
   outcomeOf,
   Status,
-} from "../model/outcome.ts";
-import { isBackingOff, type Run } from "../model/run.ts";
+} from "../model/runs/outcome.ts";
+import { isBackingOff, type Run } from "../model/runs/run.ts";
 import { jitterOf } from "../plan/recurrence.ts";
-import { isReboot } from "../state/definition-table.ts";
 import type { State } from "../state/state.ts";
+import { isReboot } from "../state/timers/definition-table.ts";
 import type { RunView, TimerState } from "./views.ts";
 
 /**

@@ -1,12 +1,12 @@
 /** The user-facing shapes of timers, runs, and history. Times are in epoch milliseconds. */
 
-import type { TargetSpec } from "../model/definition.ts";
-import type { HistoryGaps } from "../model/history.ts";
 import type { Tenant } from "../model/ids.ts";
-import type { LoggedDetails } from "../model/logged-error.ts";
-import type { AttemptOutcome, RunOutcome, Termination } from "../model/outcome.ts";
-import type { LogLine, ProcessName, WaitReason } from "../model/run-details.ts";
-import type { TimerDefinition } from "../model/timer-definition.ts";
+import type { HistoryGaps } from "../model/runs/history.ts";
+import type { LoggedDetails } from "../model/runs/logged-error.ts";
+import type { AttemptOutcome, RunOutcome, Termination } from "../model/runs/outcome.ts";
+import type { LogLine, ProcessName, WaitReason } from "../model/runs/run-details.ts";
+import type { TargetSpec } from "../model/timers/definition.ts";
+import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import type { ScheduleOptions } from "../options/timer-options.ts";
 
 /**

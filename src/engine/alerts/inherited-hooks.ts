@@ -7,11 +7,11 @@
  * backup.
  */
 
-import { isEnvReference } from "../../core/model/definition.ts";
-import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
-import { isFinishedStatus } from "../../core/model/outcome.ts";
 import { Kind, type LogRecord, type NotifyRule } from "../../core/model/record.ts";
 import { timerEdited } from "../../core/model/record-builders.ts";
+import { isFinishedStatus } from "../../core/model/runs/outcome.ts";
+import { isEnvReference } from "../../core/model/timers/definition.ts";
+import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
 import { planCancel } from "../../core/plan/change-plans.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Logger } from "../../ports.ts";

@@ -43,12 +43,12 @@
  * link with `KRON_IPC_PROTOCOL`.
  */
 
-import { type AbortReason, abortRules } from "../../core/model/abort-reasons.ts";
-import type { TargetSpec } from "../../core/model/definition.ts";
-import { isLoggedDetails, type LoggedError } from "../../core/model/logged-error.ts";
-import { isTermination } from "../../core/model/outcome.ts";
 import { encodeResult, maxResultBytes, type StoredResult } from "../../core/model/payload.ts";
-import { formatRunId, idempotencyKeyOf } from "../../core/model/run.ts";
+import { type AbortReason, abortRules } from "../../core/model/runs/abort-reasons.ts";
+import { isLoggedDetails, type LoggedError } from "../../core/model/runs/logged-error.ts";
+import { isTermination } from "../../core/model/runs/outcome.ts";
+import { formatRunId, idempotencyKeyOf } from "../../core/model/runs/run.ts";
+import type { TargetSpec } from "../../core/model/timers/definition.ts";
 import { isNonNegativeInteger } from "../../core/options/option-parser.ts";
 import { type EncodedValue, parseEncodedValue } from "../../core/values/encoded-value.ts";
 import type { AttemptSpan, CancelWait, Clock, Link } from "../../ports.ts";

@@ -1,6 +1,6 @@
 /** An attached app and its connection. `apps.ts` describes their lifecycle. */
 
-import type { Run } from "../../core/model/run.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { Link } from "../../ports.ts";
 import type { KronError } from "../../primitives/errors.ts";

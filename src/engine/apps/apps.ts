@@ -19,12 +19,12 @@
  */
 
 import { outlivesRuntime } from "../../core/apply/apply.ts";
-import { type AbortReason, abortError } from "../../core/model/abort-reasons.ts";
-import { cursorRejectionCodes, maxCursorBytes, staleCursorError } from "../../core/model/cursor.ts";
-import { toLoggedError } from "../../core/model/logged-error.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
 import { Kind } from "../../core/model/record.ts";
-import type { Run } from "../../core/model/run.ts";
+import { type AbortReason, abortError } from "../../core/model/runs/abort-reasons.ts";
+import { cursorRejectionCodes, maxCursorBytes, staleCursorError } from "../../core/model/runs/cursor.ts";
+import { toLoggedError } from "../../core/model/runs/logged-error.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import { appLeaseMs, isAppId } from "../../core/state/worker-table.ts";

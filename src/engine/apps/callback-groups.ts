@@ -4,7 +4,7 @@
  */
 
 import { floatColumn, wordColumn } from "../../core/state/column.ts";
-import type { TimerTable } from "../../core/state/timer-table.ts";
+import type { TimerTable } from "../../core/state/timers/timer-table.ts";
 
 /** Timers whose callbacks are in the same set of apps. */
 export interface CallbackGroup<App> {

@@ -12,9 +12,9 @@
 import { backlogAdvice, describeBacklog } from "../../core/health/describe-backlog.ts";
 import type { BacklogResource, BacklogUsage } from "../../core/health/health.ts";
 import { Kind, type LogRecord, payloadBytesOf, timerOf } from "../../core/model/record.ts";
-import { estimateDependencyBytes } from "../../core/state/dependency-table.ts";
 import { baseRunBytes } from "../../core/state/run-table.ts";
 import type { State } from "../../core/state/state.ts";
+import { estimateDependencyBytes } from "../../core/state/timers/dependency-table.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { TaskQuota, type TenantNames } from "./task-quota.ts";
 

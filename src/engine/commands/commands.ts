@@ -4,9 +4,7 @@ import { type Outcome, type Rejection, rejected } from "../../core/apply/applied
 import { checkDependencies } from "../../core/apply/apply-dependencies.ts";
 import { canReopen } from "../../core/apply/apply-run.ts";
 import { wouldRedirectPayload } from "../../core/apply/apply-timer.ts";
-import { definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { tenantOf } from "../../core/model/ids.ts";
-import { Status } from "../../core/model/outcome.ts";
 import {
   atomicBatch,
   CancelMode,
@@ -19,8 +17,10 @@ import {
   timerOf,
 } from "../../core/model/record.ts";
 import { runTriggered } from "../../core/model/record-builders.ts";
-import { formatRunId } from "../../core/model/run.ts";
-import { isEnqueued } from "../../core/model/timer-definition.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
+import { formatRunId } from "../../core/model/runs/run.ts";
+import { definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
+import { isEnqueued } from "../../core/model/timers/timer-definition.ts";
 import {
   type ChangePlan,
   planCancel,
@@ -32,8 +32,8 @@ import {
 } from "../../core/plan/change-plans.ts";
 import { declaredTimeOf, type PlanContext, planSchedule, type SchedulePlan } from "../../core/plan/schedule-plan.ts";
 import { type AllowedTargets, checkMayPassPayload } from "../../core/policy/privileges.ts";
-import { isReboot } from "../../core/state/definition-table.ts";
 import { rejectedOutcome } from "../../core/state/session-table.ts";
+import { isReboot } from "../../core/state/timers/definition-table.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { AdmissionQueue } from "../../primitives/admission-queue.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";

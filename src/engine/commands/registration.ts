@@ -3,17 +3,17 @@
  * change.
  */
 
-import { definitionKey } from "../../core/model/definition-codec.ts";
 import { scopedId, splitScopedId, tenantOf } from "../../core/model/ids.ts";
 import { Kind, type TimerBlocked } from "../../core/model/record.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import { definitionKey } from "../../core/model/timers/definition-codec.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { type ParsedDependsOn, parseDependsOn } from "../../core/options/depends-on.ts";
 import { isPlainObject, optionError, parseBoolean } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { TimerRequest } from "../../core/plan/schedule-plan.ts";
 import { clockToleranceMs } from "../../core/state/clock-history.ts";
-import type { Tombstone } from "../../core/state/tombstones.ts";
+import type { Tombstone } from "../../core/state/timers/tombstones.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import { rejectRedacted } from "../../core/views/redact.ts";
 import type { Clock } from "../../ports.ts";

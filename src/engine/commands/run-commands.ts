@@ -1,12 +1,12 @@
 /** Cancels and retries individual runs. */
 
 import { canReopen } from "../../core/apply/apply-run.ts";
-import { type HistorySource, newestRun } from "../../core/model/history.ts";
-import { wellFormed } from "../../core/model/logged-error.ts";
 import { noPayload } from "../../core/model/payload.ts";
 import { Kind, type LogRecord } from "../../core/model/record.ts";
 import { runCancelRequested } from "../../core/model/record-builders.ts";
-import { formatRunId, isBackingOff, keyRunOf, parseRunId, type Run } from "../../core/model/run.ts";
+import { type HistorySource, newestRun } from "../../core/model/runs/history.ts";
+import { wellFormed } from "../../core/model/runs/logged-error.ts";
+import { formatRunId, isBackingOff, keyRunOf, parseRunId, type Run } from "../../core/model/runs/run.ts";
 import { type ChangePlan, stateError } from "../../core/plan/change-plans.ts";
 import { isPrivilegeChange } from "../../core/policy/privileges.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";

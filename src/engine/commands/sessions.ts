@@ -16,7 +16,7 @@
 import type { Tenant } from "../../core/model/ids.ts";
 import { type CallRecorded, Kind, type LogRecord } from "../../core/model/record.ts";
 import { type ParsedRequestId, parseRequestId } from "../../core/model/request-id.ts";
-import { formatRunId } from "../../core/model/run.ts";
+import { formatRunId } from "../../core/model/runs/run.ts";
 import { type CallId, CallStage, onlyCall, type RecordedCall } from "../../core/state/session-table.ts";
 import type { State } from "../../core/state/state.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";

@@ -6,11 +6,11 @@
  * Remote workers' tasks contribute only their tags. Those are in the log, so the next leader has them too.
  */
 
-import type { CronSpec } from "../../core/model/definition.ts";
-import { definitionKey, encodeDefinition } from "../../core/model/definition-codec.ts";
 import { type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { Kind, type TimerOptionsInherited } from "../../core/model/record.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import type { CronSpec } from "../../core/model/timers/definition.ts";
+import { definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import type { RawOptions } from "../../core/options/option-parser.ts";
 import { withTaskOptions } from "../../core/options/options.ts";
 import type { State } from "../../core/state/state.ts";

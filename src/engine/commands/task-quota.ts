@@ -9,7 +9,7 @@
 
 import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
 import { Kind, type LogRecord, timerOf } from "../../core/model/record.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { maxTenantNames, type QueueDeclaration, queueKey } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";

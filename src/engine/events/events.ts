@@ -2,10 +2,7 @@
 
 import type { Applied, Outcome } from "../../core/apply/applied.ts";
 import { type IssueReport, issueOf } from "../../core/health/issue-report.ts";
-import { type RunSubject, subjectOf } from "../../core/model/attempt-info.ts";
 import { noTenant, splitScopedId, tenantOf } from "../../core/model/ids.ts";
-import { copyDetails, type LoggedError } from "../../core/model/logged-error.ts";
-import type { Termination } from "../../core/model/outcome.ts";
 import {
   durationUsOf,
   type Entry,
@@ -17,7 +14,10 @@ import {
   type RecordsOf,
   startsAttempt,
 } from "../../core/model/record.ts";
-import { formatRunId, outcomeFrom, type Run } from "../../core/model/run.ts";
+import { type RunSubject, subjectOf } from "../../core/model/runs/attempt-info.ts";
+import { copyDetails, type LoggedError } from "../../core/model/runs/logged-error.ts";
+import type { Termination } from "../../core/model/runs/outcome.ts";
+import { formatRunId, outcomeFrom, type Run } from "../../core/model/runs/run.ts";
 import { isPlainObject } from "../../core/options/option-parser.ts";
 import { formatQueueLimits, type QueueLimitOptions } from "../../core/options/queue-options.ts";
 import { noLimits } from "../../core/policy/queue.ts";

@@ -7,15 +7,22 @@
  * returns or its run is cancelled.
  */
 
-import { type AbortReason, abortError, abortRules, isCancellation } from "../../core/model/abort-reasons.ts";
-import { isHandlerTarget, type NotificationFormat, type TargetSpec } from "../../core/model/definition.ts";
 import { tenantOf } from "../../core/model/ids.ts";
-import { toLoggedError, withDetailsOf } from "../../core/model/logged-error.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
-import type { AttemptOutcome, Termination } from "../../core/model/outcome.ts";
 import { payloadToSend } from "../../core/model/render-notification.ts";
-import { attemptLimitOf, formatRunId, idempotencyKeyOf, keyRunOf, limitsOf, type Run } from "../../core/model/run.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import { type AbortReason, abortError, abortRules, isCancellation } from "../../core/model/runs/abort-reasons.ts";
+import { toLoggedError, withDetailsOf } from "../../core/model/runs/logged-error.ts";
+import type { AttemptOutcome, Termination } from "../../core/model/runs/outcome.ts";
+import {
+  attemptLimitOf,
+  formatRunId,
+  idempotencyKeyOf,
+  keyRunOf,
+  limitsOf,
+  type Run,
+} from "../../core/model/runs/run.ts";
+import { isHandlerTarget, type NotificationFormat, type TargetSpec } from "../../core/model/timers/definition.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { payloadOfRun, type State } from "../../core/state/state.ts";

@@ -7,9 +7,9 @@
  * explains how attempts are stopped.
  */
 
-import type { AbortReason } from "../../core/model/abort-reasons.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
-import type { Run } from "../../core/model/run.ts";
+import type { AbortReason } from "../../core/model/runs/abort-reasons.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import type { Clock, Logger, Runner } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import type { Apps } from "../apps/apps.ts";

@@ -1,5 +1,5 @@
-import type { LoggedError } from "../../core/model/logged-error.ts";
 import { Kind, type LogRecord } from "../../core/model/record.ts";
+import type { LoggedError } from "../../core/model/runs/logged-error.ts";
 import { maxInstantMs } from "../../core/time/instant.ts";
 
 const unstorableError: LoggedError = ["Error", "The error could not be stored", null, null];

@@ -14,12 +14,12 @@
  * process we can inspect, so it keeps or loses all of its leases together.
  */
 
-import type { AbortReason } from "../../core/model/abort-reasons.ts";
-import { toLoggedError } from "../../core/model/logged-error.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
-import type { Termination } from "../../core/model/outcome.ts";
 import { Kind } from "../../core/model/record.ts";
-import type { Run } from "../../core/model/run.ts";
+import type { AbortReason } from "../../core/model/runs/abort-reasons.ts";
+import { toLoggedError } from "../../core/model/runs/logged-error.ts";
+import type { Termination } from "../../core/model/runs/outcome.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";

@@ -5,9 +5,9 @@
  * a new leader asks every process again.
  */
 
-import type { LoggedError } from "../../core/model/logged-error.ts";
-import { doubledMs, isSchemaMismatch } from "../../core/model/retry.ts";
-import type { Run } from "../../core/model/run.ts";
+import type { LoggedError } from "../../core/model/runs/logged-error.ts";
+import type { Run } from "../../core/model/runs/run.ts";
+import { doubledMs, isSchemaMismatch } from "../../core/model/timers/retry.ts";
 
 const baseDelayMs = 100;
 const maxDelayMs = 60_000;

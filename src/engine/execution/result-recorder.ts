@@ -3,10 +3,6 @@
  * the history.
  */
 
-import { type AbortReason, isCancellation } from "../../core/model/abort-reasons.ts";
-import { maskValues, summarizeMessage } from "../../core/model/error-fingerprint.ts";
-import { type LoggedError, maxDetailsBytes } from "../../core/model/logged-error.ts";
-import type { Termination } from "../../core/model/outcome.ts";
 import type { StoredResult } from "../../core/model/payload.ts";
 import {
   type CancelReason,
@@ -17,6 +13,11 @@ import {
   type RunSucceeded,
 } from "../../core/model/record.ts";
 import { runCancelled, runFailed, runSucceeded } from "../../core/model/record-builders.ts";
+import { type AbortReason, isCancellation } from "../../core/model/runs/abort-reasons.ts";
+import { maskValues, summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
+import { type LoggedError, maxDetailsBytes } from "../../core/model/runs/logged-error.ts";
+import type { Termination } from "../../core/model/runs/outcome.ts";
+import { attemptLimitOf, chargedInterruptionsOf, formatRunId, type Run } from "../../core/model/runs/run.ts";
 import {
   delayMs,
   interruptionDelayMs,
@@ -24,8 +25,7 @@ import {
   maxInterruptionsOf,
   retryDelayMs,
   snoozeMsOf,
-} from "../../core/model/retry.ts";
-import { attemptLimitOf, chargedInterruptionsOf, formatRunId, type Run } from "../../core/model/run.ts";
+} from "../../core/model/timers/retry.ts";
 import { isFixedDelay } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock, Logger } from "../../ports.ts";

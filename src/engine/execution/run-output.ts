@@ -5,10 +5,10 @@
  * are proposed ahead of the attempt's result, so that they end up in the history.
  */
 
-import { staleCursorError } from "../../core/model/cursor.ts";
 import { Kind, type RunLogged } from "../../core/model/record.ts";
-import type { Run } from "../../core/model/run.ts";
-import { appendLog, charsOf, type RunMetadata, type StoredLog } from "../../core/model/run-details.ts";
+import { staleCursorError } from "../../core/model/runs/cursor.ts";
+import type { Run } from "../../core/model/runs/run.ts";
+import { appendLog, charsOf, type RunMetadata, type StoredLog } from "../../core/model/runs/run-details.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { CancelWait, Clock } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";

@@ -4,8 +4,8 @@
  * nothing, unless it's at-most-once, so those keep the whole drain timeout.
  */
 
-import { maxInterruptionsOf } from "../../core/model/retry.ts";
-import { parseRunId, type Run } from "../../core/model/run.ts";
+import { parseRunId, type Run } from "../../core/model/runs/run.ts";
+import { maxInterruptionsOf } from "../../core/model/timers/retry.ts";
 import { defaultDrainMs } from "../../core/options/option-parser.ts";
 import type { State } from "../../core/state/state.ts";
 import { runStatusOf, statusOf } from "../../core/views/timer-status.ts";

@@ -8,11 +8,11 @@
  * timed-out handler is overdue instead, for as long as the worker's heartbeats list its run.
  */
 
-import { type AbortReason, abortError } from "../../core/model/abort-reasons.ts";
 import { splitScopedId } from "../../core/model/ids.ts";
 import type { NotificationContext } from "../../core/model/notification.ts";
 import { Kind, type LogRecord } from "../../core/model/record.ts";
-import type { Run } from "../../core/model/run.ts";
+import { type AbortReason, abortError } from "../../core/model/runs/abort-reasons.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import type { State } from "../../core/state/state.ts";
 import { isAppId, type Worker } from "../../core/state/worker-table.ts";

@@ -4,8 +4,8 @@
  */
 
 import { canReopen } from "../../core/apply/apply-run.ts";
-import type { FinishedRun, HistorySource } from "../../core/model/history.ts";
-import { Status } from "../../core/model/outcome.ts";
+import type { FinishedRun, HistorySource } from "../../core/model/runs/history.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
 import type { State } from "../../core/state/state.ts";
 import type { BackPressure, Growth } from "../commands/back-pressure.ts";
 import { type EvictedTimer, evictedTimerOf } from "./evicted-timers.ts";

@@ -5,14 +5,14 @@
  */
 
 import { restoreTimer } from "../../core/apply/apply-eviction.ts";
-import { encodeDefinition } from "../../core/model/definition-codec.ts";
 import { maxFormat } from "../../core/model/format.ts";
-import { type FinishedRun, type HistoryFilter, type HistorySource, newestRun } from "../../core/model/history.ts";
-import type { FinishedState, RunOutcome } from "../../core/model/outcome.ts";
 import { Kind, type TimerRestored } from "../../core/model/record.ts";
-import { keyRunOf } from "../../core/model/run.ts";
+import { type FinishedRun, type HistoryFilter, type HistorySource, newestRun } from "../../core/model/runs/history.ts";
+import type { FinishedState, RunOutcome } from "../../core/model/runs/outcome.ts";
+import { keyRunOf } from "../../core/model/runs/run.ts";
+import { encodeDefinition } from "../../core/model/timers/definition-codec.ts";
 import { State } from "../../core/state/state.ts";
-import { stateOfTombstone, type Tombstone } from "../../core/state/tombstones.ts";
+import { stateOfTombstone, type Tombstone } from "../../core/state/timers/tombstones.ts";
 import type { TimerRow } from "../../core/views/views.ts";
 import { quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";

@@ -3,8 +3,8 @@
  * scanning it for each retry would be quadratic. There may be millions, so this is a chained hash table in columns.
  */
 
-import type { FinishedRun, HistorySource } from "../../core/model/history.ts";
-import { Status } from "../../core/model/outcome.ts";
+import type { FinishedRun, HistorySource } from "../../core/model/runs/history.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
 import { floatColumn } from "../../core/state/column.ts";
 import { stableHash } from "../../primitives/hash.ts";
 

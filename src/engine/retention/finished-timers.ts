@@ -5,10 +5,10 @@
  */
 
 import type { Applied } from "../../core/apply/applied.ts";
-import { defaultRetention, type HistorySource, retentionMsOf } from "../../core/model/history.ts";
-import { finishedStateOf, Status } from "../../core/model/outcome.ts";
 import { Kind, payloadBytesOf } from "../../core/model/record.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import { defaultRetention, type HistorySource, retentionMsOf } from "../../core/model/runs/history.ts";
+import { finishedStateOf, Status } from "../../core/model/runs/outcome.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { correctedMs } from "../../core/state/clock-corrections.ts";
 import type { State } from "../../core/state/state.ts";

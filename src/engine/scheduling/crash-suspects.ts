@@ -12,9 +12,9 @@
  * a probation too.
  */
 
-import { isHandlerTarget } from "../../core/model/definition.ts";
-import { maxInterruptionsOf } from "../../core/model/retry.ts";
-import { chargedInterruptionsOf, type Run } from "../../core/model/run.ts";
+import { chargedInterruptionsOf, type Run } from "../../core/model/runs/run.ts";
+import { isHandlerTarget } from "../../core/model/timers/definition.ts";
+import { maxInterruptionsOf } from "../../core/model/timers/retry.ts";
 import type { State } from "../../core/state/state.ts";
 import { hourMs, minuteMs } from "../../core/time/units.ts";
 import type { Clock } from "../../ports.ts";

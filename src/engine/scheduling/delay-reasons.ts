@@ -1,9 +1,9 @@
 /** Explains why due work is waiting, by checking the same limits as the scheduler (see `Gate`). */
 
-import { parseRunId } from "../../core/model/run.ts";
+import { parseRunId } from "../../core/model/runs/run.ts";
 import { formatRate } from "../../core/options/queue-options.ts";
 import type { QueuePause } from "../../core/policy/queue.ts";
-import { formatPause, type Pause } from "../../core/state/pauses.ts";
+import { formatPause, type Pause } from "../../core/state/queues/pauses.ts";
 import type { State } from "../../core/state/state.ts";
 import { formatInstant } from "../../core/time/instant.ts";
 import { quote } from "../../primitives/describe.ts";

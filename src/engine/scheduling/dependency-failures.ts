@@ -5,7 +5,7 @@
 
 import { canFail } from "../../core/apply/apply-dependencies.ts";
 import { Kind } from "../../core/model/record.ts";
-import type { Dependent } from "../../core/state/dependency-table.ts";
+import type { Dependent } from "../../core/state/timers/dependency-table.ts";
 import type { LogWriter } from "../log-writer.ts";
 
 const maxBatchSize = 256;

@@ -4,7 +4,7 @@
  */
 
 import { isSameRate, type Queue, type Rate } from "../../core/policy/queue.ts";
-import type { GroupStarts } from "../../core/state/group-starts.ts";
+import type { GroupStarts } from "../../core/state/queues/group-starts.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 import { Heap } from "../../primitives/heap.ts";

@@ -3,7 +3,7 @@
  * integer.
  */
 
-import type { Run } from "../../core/model/run.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import { PairingHeaps } from "../../core/plan/pairing-heaps.ts";
 import { floatColumn, wordColumn } from "../../core/state/column.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";

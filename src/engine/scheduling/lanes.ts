@@ -18,7 +18,7 @@
 
 import { groupKeyOf } from "../../core/model/group.ts";
 import type { Tenant, TenantScope } from "../../core/model/ids.ts";
-import type { Run } from "../../core/model/run.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import type { PairingHeap } from "../../core/plan/pairing-heaps.ts";
 import { isSameRate, type Queue } from "../../core/policy/queue.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";

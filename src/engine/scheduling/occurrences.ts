@@ -2,8 +2,8 @@
 
 import type { LogRecord } from "../../core/model/record.ts";
 import { type DueRun, runCancelRequested, runMissed } from "../../core/model/record-builders.ts";
-import type { Run } from "../../core/model/run.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import type { Run } from "../../core/model/runs/run.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { type DueSpan, fixedDelayDueMs, missedOrSkippedRecord, planMisfires } from "../../core/plan/misfire.ts";
 import { isFixedDelay, isOneShot, jitterOf, type Recurrence } from "../../core/plan/recurrence.ts";
 import { planStaleDueTime } from "../../core/plan/schedule-plan.ts";

@@ -24,9 +24,9 @@
  */
 
 import { Kind } from "../../core/model/record.ts";
-import { maxInterruptionsOf } from "../../core/model/retry.ts";
-import { chargedInterruptionsOf, type Run } from "../../core/model/run.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import { chargedInterruptionsOf, type Run } from "../../core/model/runs/run.ts";
+import { maxInterruptionsOf } from "../../core/model/timers/retry.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { Clock } from "../../ports.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";

@@ -1,7 +1,7 @@
 /** Builds timers' recurrence rules. Each cron expression is compiled once and shared. */
 
-import type { CronSpec } from "../../core/model/definition.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import type { CronSpec } from "../../core/model/timers/definition.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import type { Recurrence } from "../../core/plan/recurrence.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Cron } from "../../core/time/cron.ts";

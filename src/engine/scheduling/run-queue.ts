@@ -3,7 +3,7 @@
  * the same timer.
  */
 
-import type { Run } from "../../core/model/run.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import { TimedSet } from "../../core/plan/due-queue.ts";
 import { ChurnMap } from "../../primitives/churn-map.ts";
 

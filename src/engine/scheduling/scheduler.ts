@@ -15,7 +15,7 @@
 import type { Outcome } from "../../core/apply/applied.ts";
 import { decodeTenant, encodeTenant, type Tenant } from "../../core/model/ids.ts";
 import { Kind, type LogRecord, runOf, timerOf } from "../../core/model/record.ts";
-import type { Run } from "../../core/model/run.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import type { State } from "../../core/state/state.ts";
 import { dependencyProgressOf, formatDependencyProgress } from "../../core/views/dependency-progress.ts";
 import { closedProcessGates, describeDelay } from "./delay-reasons.ts";

@@ -1,6 +1,6 @@
 /** An attempt's slot, and the pools that it counts in. `slots.ts` explains the limits. */
 
-import type { Run } from "../../core/model/run.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import type { GroupWindow } from "./group-rates.ts";
 import type { GroupState } from "./lanes.ts";
 import type { RateWindow } from "./rate-window.ts";

@@ -11,7 +11,7 @@
  */
 
 import type { LogRecord } from "../../core/model/record.ts";
-import type { Run } from "../../core/model/run.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import { wordColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Clock } from "../../ports.ts";

@@ -11,8 +11,8 @@ import {
   type TimerCreated,
 } from "../../core/model/record.ts";
 import { runClaimed, runDue, runStarted } from "../../core/model/record-builders.ts";
-import type { Run } from "../../core/model/run.ts";
-import type { TimerDefinition } from "../../core/model/timer-definition.ts";
+import type { Run } from "../../core/model/runs/run.ts";
+import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { oldestToRunMs } from "../../core/plan/misfire.ts";
 import { isRateLimited } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";

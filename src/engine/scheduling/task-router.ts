@@ -9,7 +9,7 @@
 
 import type { GroupAddress } from "../../core/model/group.ts";
 import type { Tenant, TenantScope } from "../../core/model/ids.ts";
-import { bypassesConcurrencyLimit } from "../../core/model/timer-definition.ts";
+import { bypassesConcurrencyLimit } from "../../core/model/timers/timer-definition.ts";
 import type { Queue, QueuePause } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";

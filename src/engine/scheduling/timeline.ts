@@ -7,16 +7,16 @@
 
 import type { Outcome } from "../../core/apply/applied.ts";
 import { awaitsTrustedClock } from "../../core/apply/apply-clock.ts";
-import { Status } from "../../core/model/outcome.ts";
 import { RunStart } from "../../core/model/record.ts";
 import { type DueRun, runDue } from "../../core/model/record-builders.ts";
-import type { Run } from "../../core/model/run.ts";
+import { Status } from "../../core/model/runs/outcome.ts";
+import type { Run } from "../../core/model/runs/run.ts";
 import { DueQueue } from "../../core/plan/due-queue.ts";
 import { isOneShot, jitterOf } from "../../core/plan/recurrence.ts";
 import { type Span, stepConfirmMs } from "../../core/state/clock-history.ts";
 import { byteColumn } from "../../core/state/column.ts";
-import { isReboot } from "../../core/state/definition-table.ts";
 import type { State } from "../../core/state/state.ts";
+import { isReboot } from "../../core/state/timers/definition-table.ts";
 import { describeDelay } from "./delay-reasons.ts";
 import { isDelayedByRun, orphanSweepMs, overlapAllowsStart } from "./occurrences.ts";
 import { canPrefetchJob } from "./prefetch.ts";

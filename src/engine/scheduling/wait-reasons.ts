@@ -1,6 +1,6 @@
 /** Tracks what's delaying a run's first attempt. If the attempt starts late, its start record includes the reason. */
 
-import { type WaitReason, waitCode } from "../../core/model/run-details.ts";
+import { type WaitReason, waitCode } from "../../core/model/runs/run-details.ts";
 import { jitterOf } from "../../core/plan/recurrence.ts";
 import { byteColumn } from "../../core/state/column.ts";
 import type { State } from "../../core/state/state.ts";

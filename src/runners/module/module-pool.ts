@@ -6,7 +6,7 @@
 import { EventEmitter } from "node:events";
 import { MessageChannel, type MessagePort, receiveMessageOnPort } from "node:worker_threads";
 import { Piscina } from "piscina";
-import { toLoggedError } from "../../core/model/logged-error.ts";
+import { toLoggedError } from "../../core/model/runs/logged-error.ts";
 import type { Clock } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
 import { IdleTimeout, resolvesWithin } from "../../system/waiting.ts";

@@ -6,8 +6,8 @@
  */
 
 import { availableParallelism } from "node:os";
-import { type LoggedError, toLoggedError } from "../../core/model/logged-error.ts";
 import type { StoredResult } from "../../core/model/payload.ts";
+import { type LoggedError, toLoggedError } from "../../core/model/runs/logged-error.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import type { ContextSpec, OutputFile } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";

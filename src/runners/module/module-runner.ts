@@ -7,9 +7,9 @@
  * starve the others.
  */
 
-import type { ModuleTarget } from "../../core/model/definition.ts";
-import { fromLoggedError, toLoggedError } from "../../core/model/logged-error.ts";
-import type { Termination } from "../../core/model/outcome.ts";
+import { fromLoggedError, toLoggedError } from "../../core/model/runs/logged-error.ts";
+import type { Termination } from "../../core/model/runs/outcome.ts";
+import type { ModuleTarget } from "../../core/model/timers/definition.ts";
 import { type EncodedValue, encodeTrusted } from "../../core/values/encoded-value.ts";
 import type {
   AttemptHandle,

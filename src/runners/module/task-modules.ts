@@ -9,10 +9,10 @@
  * and another process can take them.
  */
 
-import type { ModuleTarget } from "../../core/model/definition.ts";
 import { lookupId } from "../../core/model/ids.ts";
-import { fromLoggedError, toLoggedError, withInstruction } from "../../core/model/logged-error.ts";
 import { encodePayload } from "../../core/model/payload.ts";
+import { fromLoggedError, toLoggedError, withInstruction } from "../../core/model/runs/logged-error.ts";
+import type { ModuleTarget } from "../../core/model/timers/definition.ts";
 import { decodeValue } from "../../core/values/encoded-value.ts";
 import type { AttemptResult, AttemptSpec, Clock, ContextSpec, Logger, TargetRunner } from "../../ports.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";

@@ -1,11 +1,11 @@
 /** Server-level routes: health, metrics, cluster membership, the OpenAPI document, and the event stream. */
 
 import { Readable } from "node:stream";
-import { jsonSchemaOf, toJson } from "../../api/contract/json-codec.ts";
 import type { ApiEvent, ApiEventType, EventBatch, EventFeed, EventsQuery, Sample } from "../../api/contract/results.ts";
 import { type HttpName, querySchema, type Route, routes } from "../../api/contract/routes.ts";
-import type { JsonSchema } from "../../api/contract/schema.ts";
-import { errorResponse, event } from "../../api/contract/server-schemas.ts";
+import { jsonSchemaOf, toJson } from "../../api/contract/schemas/json-codec.ts";
+import type { JsonSchema } from "../../api/contract/schemas/schema.ts";
+import { errorResponse, event } from "../../api/contract/schemas/server-schemas.ts";
 import type { ServerApi } from "../../api/handlers/engine-api.ts";
 import {
   counter,

@@ -5,13 +5,13 @@
  */
 
 import { toRunResult } from "../../api/contract/finished.ts";
-import { toCamelCase } from "../../api/contract/json-codec.ts";
+import { readChangedTimer } from "../../api/contract/handles/read-changed-timer.ts";
 import type { ListName } from "../../api/contract/operations.ts";
 import { type InputOf, type OutputOf, operations } from "../../api/contract/operations.ts";
-import { readChangedTimer } from "../../api/contract/read-changed-timer.ts";
 import type { Page } from "../../api/contract/results.ts";
 import type { HttpName, RouteOutput } from "../../api/contract/routes.ts";
-import { maxPageItems, type TimerBody, type TimerResponse } from "../../api/contract/timer-schemas.ts";
+import { toCamelCase } from "../../api/contract/schemas/json-codec.ts";
+import { maxPageItems, type TimerBody, type TimerResponse } from "../../api/contract/schemas/timer-schemas.ts";
 import type { ServerApi } from "../../api/handlers/engine-api.ts";
 import { type HandlerName, handlers } from "../../api/handlers/handlers.ts";
 import {

@@ -1,13 +1,13 @@
 /** The routes that workers use to claim runs and report results. */
 
-import { toJson } from "../../api/contract/json-codec.ts";
+import type { Claim, ClaimRequest, Report } from "../../api/contract/handles/work-api.ts";
 import type { HttpName, RouteOutput } from "../../api/contract/routes.ts";
-import { claims as claimsSchema } from "../../api/contract/run-schemas.ts";
-import type { Claim, ClaimRequest, Report } from "../../api/contract/work-api.ts";
+import { toJson } from "../../api/contract/schemas/json-codec.ts";
+import { claims as claimsSchema } from "../../api/contract/schemas/run-schemas.ts";
 import type { ServerApi } from "../../api/handlers/engine-api.ts";
 import type { HandlerName } from "../../api/handlers/handlers.ts";
 import type { TenantScope } from "../../core/model/ids.ts";
-import { formatProcess } from "../../core/model/run-details.ts";
+import { formatProcess } from "../../core/model/runs/run-details.ts";
 import { parseTags } from "../../core/model/tags.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import { parseQueueLimits, parseQueueName } from "../../core/options/queue-options.ts";

@@ -24,8 +24,8 @@ import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import { type AdminLists, adminListsOf, restoreAdminLists } from "../../core/state/admin-lists.ts";
 import type { AlertLists } from "../../core/state/alerts.ts";
 import { type Span, type UntrustedClockFields, untrustedClockFields } from "../../core/state/clock-history.ts";
-import { type Pause, pauseOf } from "../../core/state/pauses.ts";
-import type { QueueLists } from "../../core/state/queue-table.ts";
+import { type Pause, pauseOf } from "../../core/state/queues/pauses.ts";
+import type { QueueLists } from "../../core/state/queues/queue-table.ts";
 import type { Restart } from "../../core/state/restarts.ts";
 import type { SessionLists } from "../../core/state/session-table.ts";
 import type { AppliedRequest, Starts, State, Streak, StreakKey } from "../../core/state/state.ts";
@@ -35,7 +35,7 @@ import {
   type TombstoneChanges,
   type Tombstones,
   type TombstonesHeader,
-} from "../../core/state/tombstones.ts";
+} from "../../core/state/timers/tombstones.ts";
 import type { Worker } from "../../core/state/worker-table.ts";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import type { SnapshotBackend, SnapshotBatch } from "../../ports.ts";

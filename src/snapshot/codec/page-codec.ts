@@ -12,14 +12,14 @@
  * Most numeric fields are 0 and cost a single bit. Timestamps take six bytes.
  */
 
-import { type Attachment, Failures } from "../../core/model/failures.ts";
 import { maxTimerIdBytes } from "../../core/model/ids.ts";
-import type { LoggedError } from "../../core/model/logged-error.ts";
 import type { CancelReason } from "../../core/model/record.ts";
-import type { Run, RunState } from "../../core/model/run.ts";
+import { type Attachment, Failures } from "../../core/model/runs/failures.ts";
+import type { LoggedError } from "../../core/model/runs/logged-error.ts";
+import type { Run, RunState } from "../../core/model/runs/run.ts";
 import { timersPerPage } from "../../core/state/changes.ts";
-import { isStoredDependent } from "../../core/state/dependency-table.ts";
 import type { State } from "../../core/state/state.ts";
+import { isStoredDependent } from "../../core/state/timers/dependency-table.ts";
 import type { EncodedValue } from "../../core/values/encoded-value.ts";
 import { packValue } from "../../journal/format/codec.ts";
 import { assert } from "../../primitives/assert.ts";

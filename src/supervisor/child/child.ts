@@ -3,7 +3,7 @@
  * delay, and when to give up. All times are monotonic.
  */
 
-import { doubledMs } from "../../core/model/retry.ts";
+import { doubledMs } from "../../core/model/timers/retry.ts";
 import { defaultDrainMs } from "../../core/options/option-parser.ts";
 
 /** How a process exited. */

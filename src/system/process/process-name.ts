@@ -2,7 +2,7 @@
 
 import { hostname, userInfo } from "node:os";
 import { basename, dirname, extname } from "node:path";
-import type { ProcessName } from "../../core/model/run-details.ts";
+import type { ProcessName } from "../../core/model/runs/run-details.ts";
 
 /** The properties of `process` that we derive names from. */
 type ProcessInfo = Pick<NodeJS.Process, "env" | "argv" | "argv0" | "title" | "platform" | "pid">;

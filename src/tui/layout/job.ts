@@ -9,7 +9,7 @@ import {
   listRelatedJobs,
   type RelatedJobList,
 } from "../../api/dashboard/job-text.ts";
-import { summarizeMessage } from "../../core/model/error-fingerprint.ts";
+import { summarizeMessage } from "../../core/model/runs/error-fingerprint.ts";
 import { type Tone, toneOf } from "../../text/palette.ts";
 import { formatDurationLabel } from "../../text/prose.ts";
 import { wrapText } from "../../text/width.ts";

@@ -3,7 +3,7 @@
 import { formatTotal, jobStateText } from "../../api/dashboard/job-text.ts";
 import { formatLimits } from "../../api/dashboard/queue-text.ts";
 import { describeIssue } from "../../core/health/describe.ts";
-import { formatPause } from "../../core/state/pauses.ts";
+import { formatPause } from "../../core/state/queues/pauses.ts";
 import { unreachable } from "../../primitives/assert.ts";
 import { formatCount } from "../../text/format.ts";
 import { displayWidth, truncateToWidth } from "../../text/width.ts";

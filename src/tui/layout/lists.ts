@@ -1,6 +1,6 @@
 /** Renders the list views: timers, unfinished runs, and search results. */
 
-import type { RunOutcome } from "../../core/model/outcome.ts";
+import type { RunOutcome } from "../../core/model/runs/outcome.ts";
 import { formatCount, formatElapsed, pluralize } from "../../text/format.ts";
 import { toneOf } from "../../text/palette.ts";
 import { displayWidth } from "../../text/width.ts";

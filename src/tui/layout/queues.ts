@@ -1,7 +1,7 @@
 /** Renders the Queues view and the queue view, which lists one queue's jobs. */
 
 import type { JobRow, QueueDetails } from "../../api/contract/job-views.ts";
-import type { QueueView } from "../../api/contract/queue-schemas.ts";
+import type { QueueView } from "../../api/contract/schemas/queue-schemas.ts";
 import { describeJobRow, describePause, formatTotal, jobStateText } from "../../api/dashboard/job-text.ts";
 import { drainsIn, formatLimits, queueStatus, type StatusLabel } from "../../api/dashboard/queue-text.ts";
 import { describeIssue } from "../../core/health/describe.ts";

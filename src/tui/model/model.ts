@@ -1,8 +1,8 @@
 /** The terminal UI's state: a single immutable value that `update` replaces on each event and `layout` renders. */
 
 import type { JobPage, JobState, QueueDetails } from "../../api/contract/job-views.ts";
-import type { QueueView } from "../../api/contract/queue-schemas.ts";
 import type { RuntimeStats, TaskView } from "../../api/contract/results.ts";
+import type { QueueView } from "../../api/contract/schemas/queue-schemas.ts";
 import type { Activity, ActivityRange } from "../../api/dashboard/activity-view.ts";
 import type { Health } from "../../core/health/health.ts";
 import type { Zone } from "../../core/time/zone.ts";

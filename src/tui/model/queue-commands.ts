@@ -3,7 +3,7 @@
  * dashboard.
  */
 
-import type { QueueView } from "../../api/contract/queue-schemas.ts";
+import type { QueueView } from "../../api/contract/schemas/queue-schemas.ts";
 import { activityRanges } from "../../api/dashboard/activity-view.ts";
 import {
   confirmCopy,

@@ -4,7 +4,7 @@
  */
 
 import { type JobRow, type JobState, jobStates } from "../../api/contract/job-views.ts";
-import type { QueueView } from "../../api/contract/queue-schemas.ts";
+import type { QueueView } from "../../api/contract/schemas/queue-schemas.ts";
 import { defaultJobState, filterQueues, queueStatus, sortByUrgency } from "../../api/dashboard/queue-text.ts";
 import type { Health, HealthIssue } from "../../core/health/health.ts";
 import { lookupId } from "../../core/model/ids.ts";

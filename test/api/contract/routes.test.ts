@@ -1,9 +1,9 @@
 /** HTTP request and response encoding, shared by the client and the server. */
 
 import * as assert from "uvu/assert";
-import { fromJson, jsonSchemaOf, toJson } from "../../../src/api/contract/json-codec.ts";
 import { buildRequest, routes } from "../../../src/api/contract/routes.ts";
-import { array, instant, nullable, object, optional, string } from "../../../src/api/contract/schema.ts";
+import { fromJson, jsonSchemaOf, toJson } from "../../../src/api/contract/schemas/json-codec.ts";
+import { array, instant, nullable, object, optional, string } from "../../../src/api/contract/schemas/schema.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -1,5 +1,5 @@
 import { equal, is, match } from "uvu/assert";
-import type { QueueView } from "../../../src/api/contract/queue-schemas.ts";
+import type { QueueView } from "../../../src/api/contract/schemas/queue-schemas.ts";
 import { arrivalsPerMinute, drainsIn, previewLimits, queueStatus } from "../../../src/api/dashboard/queue-text.ts";
 import type { Health } from "../../../src/core/health/health.ts";
 import { suite } from "../../support/suite.ts";

@@ -13,7 +13,7 @@ import {
   type operations,
 } from "../../../src/api/contract/operations.ts";
 import { createServiceMethods } from "../../../src/api/handlers/service.ts";
-import { formatRunId } from "../../../src/core/model/run.ts";
+import { formatRunId } from "../../../src/core/model/runs/run.ts";
 import { sessionLimits } from "../../../src/core/state/session-table.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
 import { ServiceRig } from "../../support/service-rig.ts";

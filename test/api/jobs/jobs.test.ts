@@ -9,7 +9,7 @@ import { executeOperation, type HandlerName } from "../../../src/api/handlers/ha
 import { changedSinceSelected } from "../../../src/api/jobs/bulk-progress.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import { NonRetriableError } from "../../../src/core/model/retry.ts";
+import { NonRetriableError } from "../../../src/core/model/timers/retry.ts";
 import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { EngineRig } from "../../support/engine-rig.ts";

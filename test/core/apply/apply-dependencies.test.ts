@@ -5,9 +5,9 @@ import { selectTimers } from "../../../src/admin/export.ts";
 import { lateAtMs, latenessOf } from "../../../src/core/apply/apply-alerts.ts";
 import { checkDependencies } from "../../../src/core/apply/apply-dependencies.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
-import { Status } from "../../../src/core/model/outcome.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import { isStoredDependent } from "../../../src/core/state/dependency-table.ts";
+import { Status } from "../../../src/core/model/runs/outcome.ts";
+import { isStoredDependent } from "../../../src/core/state/timers/dependency-table.ts";
 import { onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -3,18 +3,18 @@
  */
 
 import * as assert from "uvu/assert";
-import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
-import { Status } from "../../../src/core/model/outcome.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { CancelMode, JobIntent, Kind, type LogRecord } from "../../../src/core/model/record.ts";
-import { noRetry } from "../../../src/core/model/retry.ts";
+import { Status } from "../../../src/core/model/runs/outcome.ts";
 import {
   chargedInterruptionsOf,
   idempotencyKeyOf,
   isBackingOff,
   keyRunOf,
   type Run,
-} from "../../../src/core/model/run.ts";
+} from "../../../src/core/model/runs/run.ts";
+import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
+import { noRetry } from "../../../src/core/model/timers/retry.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { boom, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";

@@ -12,7 +12,7 @@ import { delayedTimers } from "../../../src/core/apply/apply-clock.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { type Entry, Kind, type LogRecord, maxSkippedRecordNumber } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";
-import type { Run } from "../../../src/core/model/run.ts";
+import type { Run } from "../../../src/core/model/runs/run.ts";
 import { isOneShot } from "../../../src/core/plan/recurrence.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import type { State, StateLimits } from "../../../src/core/state/state.ts";

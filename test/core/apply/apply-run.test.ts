@@ -1,11 +1,11 @@
 import * as assert from "uvu/assert";
-import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
-import { outcomeOf, Status } from "../../../src/core/model/outcome.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
-import { defaultRetry, noRetry } from "../../../src/core/model/retry.ts";
-import type { Run } from "../../../src/core/model/run.ts";
-import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
+import { outcomeOf, Status } from "../../../src/core/model/runs/outcome.ts";
+import type { Run } from "../../../src/core/model/runs/run.ts";
+import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
+import { defaultRetry, noRetry } from "../../../src/core/model/timers/retry.ts";
+import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { boom, boomWith, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";

@@ -1,10 +1,10 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
-import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
-import { outcomeOf, Status } from "../../../src/core/model/outcome.ts";
 import { JobIntent, Kind, type LogRecord, previousTimer } from "../../../src/core/model/record.ts";
-import { noRetry } from "../../../src/core/model/retry.ts";
-import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
+import { outcomeOf, Status } from "../../../src/core/model/runs/outcome.ts";
+import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
+import { noRetry } from "../../../src/core/model/timers/retry.ts";
+import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
 import { parseTarget } from "../../../src/core/options/target-options.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { cronOf, definitionOf, onceOf, StateLab, storedValue } from "../../support/state-lab.ts";

@@ -1,8 +1,8 @@
 import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
 import { checkState } from "../../../src/core/checks/invariants.ts";
-import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { type Entry, Kind } from "../../../src/core/model/record.ts";
+import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import { defaultWorkerLimits } from "../../../src/core/state/worker-table.ts";
 import { boom, definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import type { Run } from "../../../src/core/model/run.ts";
+import type { Run } from "../../../src/core/model/runs/run.ts";
 import { definitionOf, StateLab } from "../../support/state-lab.ts";
 import { suite } from "../../support/suite.ts";
 

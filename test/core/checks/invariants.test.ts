@@ -1,11 +1,11 @@
 import * as assert from "uvu/assert";
 import { checkState } from "../../../src/core/checks/invariants.ts";
-import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
-import { Failures } from "../../../src/core/model/failures.ts";
-import { Status } from "../../../src/core/model/outcome.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import { noRetry } from "../../../src/core/model/retry.ts";
-import type { Run } from "../../../src/core/model/run.ts";
+import { Failures } from "../../../src/core/model/runs/failures.ts";
+import { Status } from "../../../src/core/model/runs/outcome.ts";
+import type { Run } from "../../../src/core/model/runs/run.ts";
+import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
+import { noRetry } from "../../../src/core/model/timers/retry.ts";
 import type { State } from "../../../src/core/state/state.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { boom, cronOf, definitionOf, onceOf, StateLab } from "../../support/state-lab.ts";

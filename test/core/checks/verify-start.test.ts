@@ -3,10 +3,10 @@
 import * as assert from "uvu/assert";
 import { apply } from "../../../src/core/apply/apply.ts";
 import { LogVerifier } from "../../../src/core/checks/verify.ts";
-import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { type Entry, JobIntent, Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";
-import { defaultRetry } from "../../../src/core/model/retry.ts";
+import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
+import { defaultRetry } from "../../../src/core/model/timers/retry.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { fc } from "../../support/fast-check.ts";

@@ -1,12 +1,12 @@
 import * as assert from "uvu/assert";
 import { LogVerifier, RunVerifier } from "../../../src/core/checks/verify.ts";
 import { Findings, maxFindings, type RecurrenceOf, TimerVerifier } from "../../../src/core/checks/verify-timers.ts";
-import { encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
 import { checkEntry } from "../../../src/core/model/record-shape.ts";
-import { defaultRetry } from "../../../src/core/model/retry.ts";
-import type { Run } from "../../../src/core/model/run.ts";
-import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
+import type { Run } from "../../../src/core/model/runs/run.ts";
+import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
+import { defaultRetry } from "../../../src/core/model/timers/retry.ts";
+import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
 import type { State, StateLimits } from "../../../src/core/state/state.ts";
 import { CronCache } from "../../../src/core/time/cron.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";

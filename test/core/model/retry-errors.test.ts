@@ -1,6 +1,11 @@
 import * as assert from "uvu/assert";
-import { fromLoggedError, toLoggedError } from "../../../src/core/model/logged-error.ts";
-import { isNonRetriable, NonRetriableError, RetryAfterError, retryDelayMs } from "../../../src/core/model/retry.ts";
+import { fromLoggedError, toLoggedError } from "../../../src/core/model/runs/logged-error.ts";
+import {
+  isNonRetriable,
+  NonRetriableError,
+  RetryAfterError,
+  retryDelayMs,
+} from "../../../src/core/model/timers/retry.ts";
 import { suite } from "../../support/suite.ts";
 
 const test = suite("retry errors");

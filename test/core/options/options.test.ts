@@ -1,8 +1,13 @@
 import * as assert from "uvu/assert";
-import { type CronSpec, defaultMisfire, type ScheduleSpec } from "../../../src/core/model/definition.ts";
-import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { maxPayloadBytes } from "../../../src/core/model/payload.ts";
-import { defaultMaxInterruptions, defaultRetry, maxInterruptionsOf, noRetry } from "../../../src/core/model/retry.ts";
+import { type CronSpec, defaultMisfire, type ScheduleSpec } from "../../../src/core/model/timers/definition.ts";
+import { decodeDefinition, definitionKey, encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
+import {
+  defaultMaxInterruptions,
+  defaultRetry,
+  maxInterruptionsOf,
+  noRetry,
+} from "../../../src/core/model/timers/retry.ts";
 import { scheduleOptionsOf } from "../../../src/core/options/definition-options.ts";
 import {
   type ParsedScheduleOptions,

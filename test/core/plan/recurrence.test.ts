@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import { defaultMisfire, type MisfirePolicy } from "../../../src/core/model/definition.ts";
-import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
+import { defaultMisfire, type MisfirePolicy } from "../../../src/core/model/timers/definition.ts";
+import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
 import {
   fixedDelayDueMs,
   lateGraceMs,

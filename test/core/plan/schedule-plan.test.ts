@@ -1,11 +1,11 @@
 import * as assert from "uvu/assert";
-import type { ScheduleSpec } from "../../../src/core/model/definition.ts";
-import { definitionKey, encodeDefinition } from "../../../src/core/model/definition-codec.ts";
 import { maxFormat } from "../../../src/core/model/format.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import { noRetry } from "../../../src/core/model/retry.ts";
-import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
+import type { ScheduleSpec } from "../../../src/core/model/timers/definition.ts";
+import { definitionKey, encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
+import { noRetry } from "../../../src/core/model/timers/retry.ts";
+import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
 import { jitterMs } from "../../../src/core/plan/recurrence.ts";
 import { type PlanContext, planMissedOccurrences, planSchedule } from "../../../src/core/plan/schedule-plan.ts";
 import { Zones } from "../../../src/core/time/zone.ts";

@@ -1,7 +1,7 @@
 /** Tests `planSync` with examples, and with a property test against a model that applies each plan. */
 
 import * as assert from "uvu/assert";
-import type { TimerDefinition } from "../../../src/core/model/timer-definition.ts";
+import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
 import { parseScheduleOptions } from "../../../src/core/options/options.ts";
 import type { ScheduleOptions } from "../../../src/core/options/timer-options.ts";
 import {

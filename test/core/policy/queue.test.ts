@@ -1,7 +1,7 @@
 import { equal, is, throws } from "uvu/assert";
 import { formatQueueLimits, parseQueueChanges, parseQueueLimits } from "../../../src/core/options/queue-options.ts";
 import { DeclaredQueues, isQueueDeclaration, queueKey, resolveQueue } from "../../../src/core/policy/queue.ts";
-import { QueueTable } from "../../../src/core/state/queue-table.ts";
+import { QueueTable } from "../../../src/core/state/queues/queue-table.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -1,7 +1,7 @@
 import * as assert from "uvu/assert";
-import { type AttemptRecord, Failures } from "../../../src/core/model/failures.ts";
 import { Kind } from "../../../src/core/model/record.ts";
-import type { Run } from "../../../src/core/model/run.ts";
+import { type AttemptRecord, Failures } from "../../../src/core/model/runs/failures.ts";
+import type { Run } from "../../../src/core/model/runs/run.ts";
 import { digest } from "../../../src/core/state/digest.ts";
 import { encodeTrusted } from "../../../src/core/values/encoded-value.ts";
 import { fc } from "../../support/fast-check.ts";

@@ -1,5 +1,5 @@
 import * as assert from "uvu/assert";
-import type { Run } from "../../../src/core/model/run.ts";
+import type { Run } from "../../../src/core/model/runs/run.ts";
 import { RunTable } from "../../../src/core/state/run-table.ts";
 import { suite } from "../../support/suite.ts";
 

@@ -1,9 +1,9 @@
 import { Readable } from "node:stream";
 import * as assert from "uvu/assert";
-import { overlapPolicies } from "../../../src/core/model/definition.ts";
-import type { HistoryFilter } from "../../../src/core/model/history.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
-import { formatRunId } from "../../../src/core/model/run.ts";
+import type { HistoryFilter } from "../../../src/core/model/runs/history.ts";
+import { formatRunId } from "../../../src/core/model/runs/run.ts";
+import { overlapPolicies } from "../../../src/core/model/timers/definition.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { isKronError, type KronErrorCode } from "../../../src/primitives/errors.ts";
 import { EngineRig, Work } from "../../support/engine-rig.ts";

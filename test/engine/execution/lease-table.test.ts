@@ -1,7 +1,7 @@
 import { equal, is } from "uvu/assert";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { Kind, type LogRecord } from "../../../src/core/model/record.ts";
-import type { Run } from "../../../src/core/model/run.ts";
+import type { Run } from "../../../src/core/model/runs/run.ts";
 import { BackPressure } from "../../../src/engine/commands/back-pressure.ts";
 import { attemptAgeMs, LeaseTable } from "../../../src/engine/execution/lease-table.ts";
 import { PayloadRejections } from "../../../src/engine/execution/payload-rejections.ts";

@@ -5,7 +5,7 @@
 
 import { equal, is, ok } from "uvu/assert";
 import type { Rate } from "../../../src/core/policy/queue.ts";
-import { GroupStarts } from "../../../src/core/state/group-starts.ts";
+import { GroupStarts } from "../../../src/core/state/queues/group-starts.ts";
 import { State } from "../../../src/core/state/state.ts";
 import { BackPressure } from "../../../src/engine/commands/back-pressure.ts";
 import { GroupRates } from "../../../src/engine/scheduling/group-rates.ts";

@@ -1,6 +1,6 @@
 import * as assert from "uvu/assert";
-import type { OverlapPolicy } from "../../../src/core/model/definition.ts";
 import { Kind } from "../../../src/core/model/record.ts";
+import type { OverlapPolicy } from "../../../src/core/model/timers/definition.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";

@@ -3,7 +3,7 @@ import { clearQueue } from "../../../src/api/jobs/change-jobs.ts";
 import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { kindName } from "../../../src/core/model/record.ts";
-import { formatRunId, type Run } from "../../../src/core/model/run.ts";
+import { formatRunId, type Run } from "../../../src/core/model/runs/run.ts";
 import type { Apps } from "../../../src/engine/apps/apps.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";

@@ -1,6 +1,6 @@
 import { equal, is, match, ok } from "uvu/assert";
 import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
-import { type HistoryFilter, unlimitedRetention } from "../../../src/core/model/history.ts";
+import { type HistoryFilter, unlimitedRetention } from "../../../src/core/model/runs/history.ts";
 import { inspectHistory } from "../../../src/history/archive.ts";
 import { History } from "../../../src/history/history.ts";
 import { HistoryWriter } from "../../../src/history/history-writer.ts";

@@ -1,7 +1,7 @@
 /** ModuleRunner against a fake pool. */
 
 import * as assert from "uvu/assert";
-import { toLoggedError } from "../../../src/core/model/logged-error.ts";
+import { toLoggedError } from "../../../src/core/model/runs/logged-error.ts";
 import { decodeValue } from "../../../src/core/values/encoded-value.ts";
 import type { Execution, ExecutionResult, PoolRequest } from "../../../src/runners/module/module-protocol.ts";
 import { ModuleRunner } from "../../../src/runners/module/module-runner.ts";

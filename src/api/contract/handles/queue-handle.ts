@@ -1,0 +1,123 @@
+/** The object that `kron.queue()` and `client.queue()` return. */
+
+import { parseGroup } from "../../../core/model/group.ts";
+import { validateOptions } from "../../../core/options/option-parser.ts";
+import { parseQueueChanges, type QueueChanges } from "../../../core/options/queue-options.ts";
+import { parseDuration } from "../../../core/time/duration.ts";
+import { parseInstant } from "../../../core/time/instant.ts";
+import { withCallerStacks } from "../../../system/caller-stack.ts";
+import type { InputOf, MethodName, OutputOf } from "../operations.ts";
+import { type PauseAllOptions, parseInput } from "../params.ts";
+import type {
+  clearableStates,
+  QueueChangeResult,
+  QueueClearResult,
+  QueueCounts,
+  QueueView,
+} from "../schemas/queue-schemas.ts";
+
+/** Options for a queue's `pause()`. Without `for` or `until`, the pause lasts until `resume()`. */
+export interface QueuePauseOptions extends Omit<PauseAllOptions, "dryRun"> {
+  /**
+   * Pauses only this group's jobs, including its future ones. An explicit `undefined` is rejected, so it can't pause
+   * the whole queue.
+   */
+  readonly group?: string | undefined;
+}
+
+/** Options for a queue's `clear()`. */
+export interface QueueClearOptions {
+  /** Only clears jobs in this state. By default, it clears every pending or paused job, and no dead ones. */
+  readonly state?: (typeof clearableStates)[number] | undefined;
+  /** Counts the jobs without changing anything. */
+  readonly dryRun?: boolean | undefined;
+}
+
+/**
+ * Inspects and operates one queue, across all processes. Every method rejects with `KRON_QUEUE_NOT_FOUND` if there's no
+ * such queue. See [Queues, priorities, and fairness](docs/guide/queues.md).
+ */
+export interface Queue {
+  readonly name: string;
+  /** Returns how many jobs are in each state. It's cheap enough to poll, however long the queue is. */
+  counts(): Promise<QueueCounts>;
+  /** Returns the counts along with the queue's tasks, limits, and pause. */
+  status(): Promise<QueueView>;
+  /**
+   * Stops the queue from starting attempts, even after a restart. Running attempts continue, while retries and new jobs
+   * wait. Calling it again can extend the pause, but never shortens it. With `group`, the other groups keep running.
+   *
+   * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, or `KRON_QUEUE_FULL` if 10,000 groups are already paused.
+   */
+  pause(options?: QueuePauseOptions): Promise<QueueChangeResult>;
+  /** Ends the queue's pause or, with `group`, that group's. Each is independent of the other. */
+  resume(options?: Pick<QueuePauseOptions, "group">): Promise<QueueChangeResult>;
+  /**
+   * Overrides limits. An override survives restarts and deploys until you set it to null. Lowering a limit doesn't stop
+   * running attempts.
+   *
+   * @throws `KRON_OPTION_INVALID`, `KRON_DURATION_INVALID`, or `KRON_FORBIDDEN` if a tenant tries to change a shared
+   *   queue.
+   */
+  update(limits: QueueChanges): Promise<QueueChangeResult>;
+  /**
+   * Cancels every pending or paused job, recording each in the history. With `state: "dead"`, it removes the dead jobs
+   * instead, which frees their IDs. Running jobs and recurring timers aren't affected. It works in batches, so pause
+   * the queue first if no job may start in the meantime, and await this call before you resume.
+   */
+  clear(options?: QueueClearOptions): Promise<QueueClearResult>;
+}
+
+/** The operations on a single queue. */
+export type QueueOperationName = Exclude<MethodName & `queue.${string}`, "queue.list" | "queue.details">;
+
+/** Executes a queue operation. */
+export type QueueCaller = <Name extends QueueOperationName>(
+  name: Name,
+  input: InputOf<Name>,
+) => Promise<OutputOf<Name>>;
+
+const clearOptionNames: ReadonlySet<string> = new Set(["state", "dryRun"]);
+const pauseOptionNames: ReadonlySet<string> = new Set(["group", "for", "until", "reason"]);
+const resumeOptionNames: ReadonlySet<string> = new Set(["group"]);
+
+/** Creates the handle for a queue whose name has been validated. */
+export function createQueueHandle(queue: string, call: QueueCaller): Queue {
+  return withCallerStacks<Queue>({
+    name: queue,
+    async counts() {
+      const view = await call("queue.get", { queue });
+      const { waiting, scheduled, blocked, running, retrying, dead, oldestWaitingMs, isPaused } = view;
+      return { waiting, scheduled, blocked, running, retrying, dead, oldestWaitingMs, isPaused };
+    },
+    status: async () => call("queue.get", { queue }),
+    async pause(options = {}) {
+      validateOptions(options, "the pause() options", "", pauseOptionNames);
+      const { for: length, until, reason } = options;
+      const times = {
+        for: length === undefined ? undefined : parseDuration(length, "for", { minMs: 1 }),
+        until: until === undefined ? undefined : parseInstant(until, "until"),
+      };
+      return call("queue.pause", parseInput("queue.pause", { queue, reason, ...groupOf(options), ...times }));
+    },
+    async resume(options = {}) {
+      validateOptions(options, "the resume() options", "", resumeOptionNames);
+      return call("queue.resume", { queue, ...groupOf(options) });
+    },
+    async clear(options = {}) {
+      const { state, dryRun } = validateOptions(options, "the clear() options", "", clearOptionNames);
+      return call(
+        "queue.clear",
+        parseInput("queue.clear", { queue, dryRun, state: state === undefined ? state : [state] }),
+      );
+    },
+    async update(limits) {
+      parseQueueChanges(limits);
+      return call("queue.update", { queue, limits: { ...limits } });
+    },
+  });
+}
+
+function groupOf(options: QueuePauseOptions): { readonly group?: string } {
+  return "group" in options ? { group: parseGroup(options.group) } : {};
+}

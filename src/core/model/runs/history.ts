@@ -1,0 +1,211 @@
+/**
+ * Run history. `apply` gives each finished occurrence a sequence number, passes it to a sink, and never reads it again.
+ * `src/history/` stores the rows, and all reads go through `HistorySource`.
+ */
+
+import type { EncodedValue } from "../../values/encoded-value.ts";
+import type { TenantScope } from "../ids.ts";
+import type { Retention } from "../timers/definition.ts";
+import type { TimerDefinition } from "../timers/timer-definition.ts";
+import type { AttemptRecord } from "./failures.ts";
+import type { RunOutcome, Termination } from "./outcome.ts";
+import type { RunMetadata } from "./run-details.ts";
+
+/**
+ * Optional row data. It's stored as a map, so adding a field needs no other change. Omit fields rather than setting
+ * them to undefined.
+ */
+export interface HistoryDetail extends RunMetadata {
+  readonly failures?: readonly AttemptRecord[];
+  readonly encodedResult?: EncodedValue;
+  /** Why the handler's result wasn't stored. */
+  readonly resultOmittedReason?: string;
+  /** Why occurrences were missed or the run was cancelled. */
+  readonly reason?: string;
+  /** How a cancelled run's last attempt was forcibly stopped. */
+  readonly termination?: Termination;
+  /** The tenant-scoped ID of the worker that ran the last attempt, and that attempt's fencing token. */
+  readonly worker?: string;
+  readonly token?: number;
+}
+
+/** One finished run, or `count` occurrences that were missed or skipped together. */
+export interface HistoryRow {
+  readonly outcome: RunOutcome;
+  /** The run ID, or 0 if no run was created. */
+  readonly run: number;
+  readonly isManual: boolean;
+  readonly attempts: number;
+  readonly scheduledAtMs: number;
+  /** The scheduled time of the last of the `count` occurrences. Equals `scheduledAtMs` if `count` is 1. */
+  readonly lastScheduledAtMs: number;
+  readonly dueAtMs: number;
+  readonly startedAtMs: number;
+  readonly finishedAtMs: number;
+  /** The duration of the last attempt, in microseconds. */
+  readonly durationUs: number;
+  /** How many occurrences this row covers. Always 1 for a run. */
+  readonly count: number;
+  readonly missedCount: number;
+  /** The process that ran the last attempt, or "" if there was none. */
+  readonly process: string;
+  /** What delayed the run, as a `waitCode` from 0 to 15. 0 means nothing did. */
+  readonly waitedFor: number;
+  readonly detail: HistoryDetail | undefined;
+}
+
+/** Receives each new row during `apply`. It must not throw or change the state. */
+export interface HistorySink {
+  /** The row's sequence number is `State.historyCount`. `ownPayload` is the run's `Run.payload`. */
+  add(timerIndex: number, row: HistoryRow, ownPayload: EncodedValue | null): void;
+}
+
+/**
+ * A stored row, with its timer's details as of when the row was added. Some properties are getters, so spreading won't
+ * copy them. `payload`, `detail`, and `definition` are much more expensive to read than the rest.
+ */
+export interface FinishedRun extends HistoryRow {
+  /** The row's sequence number, starting at 1. It's the same on every node. */
+  readonly seq: number;
+  /** Includes the tenant. */
+  readonly timerId: string;
+  readonly task: string | undefined;
+  readonly tags: readonly string[];
+  readonly group?: string | undefined;
+  readonly isOneShot: boolean;
+  /**
+   * Undefined if there's none. A recurring timer's large payload (see `payload-table.ts`) is only stored for dead runs.
+   */
+  readonly payload: EncodedValue | undefined;
+  /** Whether the payload belongs to this run rather than to its timer. */
+  readonly hasOwnPayload: boolean;
+  /** Only set for one-time timers. Contains unredacted secrets. */
+  readonly definition: TimerDefinition | undefined;
+  /** Only set for one-time timers, and 0 otherwise. */
+  readonly createdAtMs: number;
+  readonly anchorMs: number;
+}
+
+/** A row must match every field that's set. */
+export interface HistoryFilter {
+  /** Null selects timers without a tenant. */
+  readonly tenant?: TenantScope;
+  /** Includes the tenant. */
+  readonly timerId?: string | undefined;
+  readonly run?: number | undefined;
+  readonly task?: string | undefined;
+  /** Matches rows that have all of these tags. */
+  readonly tags?: readonly string[] | undefined;
+  /** Matches rows that have any of these outcomes. */
+  readonly outcomes?: readonly RunOutcome[] | undefined;
+  /** The earliest finish time, inclusive. */
+  readonly sinceMs?: number | undefined;
+  /** The latest finish time, exclusive. */
+  readonly beforeMs?: number | undefined;
+  /** An exclusive upper bound on the sequence number. */
+  readonly below?: number | undefined;
+  /** An exclusive lower bound on the sequence number. */
+  readonly above?: number | undefined;
+  /**
+   * Also matches rows that are past their `history.age` but still stored, for statistics and dependents' results.
+   */
+  readonly includesExpired?: boolean | undefined;
+  /**
+   * A prefilter that can skip a whole block without decoding it. It's called with the block's IDs, tasks, tags, and
+   * processes in UTF-8, then with its payloads and details in msgpack. The block is skipped if both calls return false.
+   */
+  readonly mayContain?: ((bytes: Uint8Array) => boolean) | undefined;
+}
+
+/** A batch of rows, newest first. May be empty. */
+export interface HistoryBatch {
+  readonly rows: readonly FinishedRun[];
+  /**
+   * Every row from this sequence number up has been scanned. Pass it as `HistoryFilter.below` to resume after this
+   * batch.
+   */
+  readonly below: number;
+  /** Roughly when the oldest scanned row finished, or undefined if that isn't known yet. */
+  readonly reachedMs: number | undefined;
+}
+
+/** Explains why a query may not have found every finished run. Both properties are absent if nothing is missing. */
+export interface HistoryGaps {
+  /**
+   * Runs that finished up to this time may have been pruned by the `history` limits. Present only if the query reaches
+   * back that far.
+   */
+  readonly prunedUntilMs?: number;
+  /** Some history is damaged or missing. `kron doctor` has the details. */
+  readonly isDamaged?: true;
+}
+
+/** The part of the history that a query has covered. */
+export interface HistoryScope extends Pick<HistoryFilter, "outcomes" | "sinceMs"> {
+  /** Set if the query is about a single timer. */
+  readonly isOneShot?: boolean | undefined;
+  /** That timer's own `history.age`. */
+  readonly ageMs?: number | undefined;
+}
+
+/** Reads finished runs, regardless of where they're stored. */
+export interface HistorySource {
+  /** The sequence number of the newest row. */
+  readonly count: number;
+  readonly retention: Retention;
+  /**
+   * The sequence numbers through which all non-dead job rows, and all dead rows, have been pruned. Both are 0 until the
+   * first checkpoint. Through `completed`, every successful job has expired, though its file may be kept for other rows.
+   */
+  readonly droppedThrough: { readonly jobs: number; readonly dead: number; readonly completed: number };
+  /** The trusted time as of which retention was last enforced, or 0 if it hasn't been yet. */
+  readonly prunedAtMs: number;
+  /** Whether rows are known to be damaged or missing. Missing files only show up here once `gaps` has resolved. */
+  readonly isDamaged: boolean;
+  /**
+   * Set while rows are being added faster than they can be stored, and resolves once the history has caught up. Work
+   * that adds many rows should wait for it. It never rejects, and it's undefined while writes are failing.
+   */
+  readonly catchingUp: Promise<void> | undefined;
+  /**
+   * Reports what a query may have missed. Call it after `read`, which is what finds damaged blocks. Rejects as `read`
+   * does.
+   */
+  gaps(scope?: HistoryScope): Promise<HistoryGaps>;
+  /**
+   * Yields the matching rows that exist at the time of the call, newest first, skipping damaged ones. Works in time
+   * slices so that it doesn't delay runs. Rejects on a disk or database error.
+   */
+  read(filter: HistoryFilter): AsyncIterable<HistoryBatch>;
+}
+
+/** Resolves to the newest matching row, if any. Rejects as `HistorySource.read` does. */
+export async function newestRun(history: HistorySource, filter: HistoryFilter): Promise<FinishedRun | undefined> {
+  for await (const { rows } of history.read(filter)) if (rows.length > 0) return rows[0];
+  return undefined;
+}
+
+// Retention limits, enforced by `src/history/pruning.ts`.
+
+/** 30 days, up to 256 MiB. */
+export const defaultRetention: Retention = {
+  count: Number.POSITIVE_INFINITY,
+  ageMs: 30 * 86_400_000,
+  bytes: 256 * 2 ** 20,
+};
+
+/**
+ * Returns how long a finished run is kept, given its timer's own `history.age`, if any. A short age only applies to
+ * successes, because any other run is work that wasn't done, and someone may still want to retry it.
+ */
+export function retentionMsOf(isSuccess: boolean, ownAgeMs: number | undefined, schedulerAgeMs: number): number {
+  if (isSuccess) return ownAgeMs ?? schedulerAgeMs;
+  return Math.max(ownAgeMs ?? 0, schedulerAgeMs, defaultRetention.ageMs);
+}
+
+/** No limits, apart from each timer's own. Used when the configured retention is unknown, since it isn't in the log. */
+export const unlimitedRetention: Retention = {
+  count: Number.POSITIVE_INFINITY,
+  ageMs: Number.POSITIVE_INFINITY,
+  bytes: Number.POSITIVE_INFINITY,
+};

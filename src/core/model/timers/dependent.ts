@@ -1,0 +1,25 @@
+/** A dependent is a job that waits for other jobs. `DependencyTable` tracks them. */
+
+import type { DependencyCondition } from "../../options/depends-on.ts";
+
+/**
+ * Where a dependent is in its life.
+ *
+ * - `blocked`: Its pending run can't start.
+ * - `released`: It no longer waits for its dependencies, and hasn't finished.
+ * - `finished`: It finished after its release.
+ * - `failed`: It's dead because of a dependency, and retrying that one blocks it again.
+ * - `withdrawn`: It was cancelled while blocked, or dismissed after it failed. Only its own retry blocks it again.
+ */
+export type DependentPhase = (typeof phases)[number];
+
+/** Every `DependentPhase`. */
+export const phases = ["blocked", "released", "finished", "failed", "withdrawn"] as const;
+
+/** A dependent as it's stored in snapshots, history rows, and `TIMER_RESTORED`. */
+export type StoredDependent = readonly [
+  phase: DependentPhase,
+  on: DependencyCondition,
+  dueMs: number,
+  dependencies: readonly (readonly [id: string, status: number, row: number])[],
+];

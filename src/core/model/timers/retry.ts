@@ -1,0 +1,264 @@
+/**
+ * Retry policies. A failed attempt (an error or a timeout) counts toward `maxAttempts`. An interrupted attempt, cut
+ * short by a crash, counts toward `maxInterruptions` instead. A graceful shutdown counts toward neither. Jitter is
+ * seeded from the log, so all nodes agree on it.
+ */
+
+import { unreachable } from "../../../primitives/assert.ts";
+import { type DurationInput, maxDurationMs, parseDuration } from "../../time/duration.ts";
+import { httpDateToRfc3339, parseInstant } from "../../time/instant.ts";
+import { type LoggedError, retryInstruction } from "../runs/logged-error.ts";
+
+/** How many times a run is attempted, and how long to wait between attempts. */
+export interface RetryPolicy {
+  /** Total attempts, including the first but excluding interrupted ones. At least 1. */
+  readonly maxAttempts: number;
+  /** How many interruptions a run survives. See `maxInterruptionsOf` for the default. */
+  readonly maxInterruptions?: number;
+  readonly backoff: "fixed" | "linear" | "exponential";
+  /** The delay before attempt 2, in milliseconds. */
+  readonly baseMs: number;
+  /** The cap on the backoff delay, in milliseconds. */
+  readonly maxDelayMs: number;
+  /** Whether to randomize each delay between 0 and its full length ("full jitter"), which spreads out retries. */
+  readonly jitter: boolean;
+}
+
+/** Three attempts, with delays of 30 and 60 seconds. With more attempts, the delay keeps doubling up to an hour. */
+export const defaultRetry: RetryPolicy = Object.freeze({
+  maxAttempts: 3,
+  backoff: "exponential",
+  baseMs: 30_000,
+  maxDelayMs: 3_600_000,
+  jitter: false,
+});
+
+/** How many crashes a run survives unless its policy says otherwise. */
+export const defaultMaxInterruptions = 10;
+/**
+ * This many interruptions are retried immediately. Beyond that we back off, since the run itself may be crashing its
+ * process.
+ */
+const immediateInterruptionRetries = 2;
+
+/** A single attempt, at most once. The delay settings are unused. */
+export const noRetry: RetryPolicy = Object.freeze({ ...defaultRetry, maxAttempts: 1 });
+
+/**
+ * Each retry option's bit in `TimerDefinition.inheritedOptions`. They're inherited separately, and the bits can never
+ * change.
+ */
+export const retryInheritBits = {
+  maxAttempts: 1,
+  maxInterruptions: 64,
+  backoff: 128,
+  base: 256,
+  maxDelay: 512,
+  jitter: 1_024,
+} as const;
+
+/** The sum of `retryInheritBits`. */
+export const allRetryInheritBits: number = Object.values(retryInheritBits).reduce((sum, bit) => sum + bit, 0);
+
+/**
+ * Combines a timer's policy with its task's, taking the options in `inheritedOptions` from `task`. If `base` would
+ * exceed `maxDelay`, the one that the timer set wins.
+ */
+export function inheritRetry(own: RetryPolicy, task: RetryPolicy, inheritedOptions = 0): RetryPolicy {
+  if ((inheritedOptions & allRetryInheritBits) === allRetryInheritBits) return task;
+
+  const sourceOf = (name: keyof typeof retryInheritBits) => (inheritedOptions & retryInheritBits[name] ? task : own);
+  const source = sourceOf("maxInterruptions");
+  // With one attempt, leaving the limit unset would mean at most once.
+  const needsLimit = sourceOf("maxAttempts") === own && own.maxAttempts === 1 && own.maxInterruptions !== undefined;
+  const maxInterruptions = needsLimit ? maxInterruptionsOf(source) : source.maxInterruptions;
+
+  const { baseMs } = sourceOf("base");
+  const maxDelayMs = sourceOf("maxDelay") === own ? own.maxDelayMs : Math.max(task.maxDelayMs, baseMs);
+
+  return {
+    maxAttempts: sourceOf("maxAttempts").maxAttempts,
+    ...(maxInterruptions !== undefined && { maxInterruptions }),
+    backoff: sourceOf("backoff").backoff,
+    baseMs: Math.min(baseMs, maxDelayMs),
+    maxDelayMs,
+    jitter: sourceOf("jitter").jitter,
+  };
+}
+
+/**
+ * Returns the delay before `attempt`, from 0 to `policy.maxDelayMs` milliseconds. Returns 0 for the first attempt.
+ *
+ * With jitter, the delay is a fraction of its full length, chosen by hashing `attempt` and `seed` (such as the run ID).
+ */
+export function delayMs(policy: RetryPolicy, attempt: number, seed: number): number {
+  if (attempt < 2) return 0;
+  const fullMs = Math.min(policy.maxDelayMs, backoffMs(policy, attempt));
+  return policy.jitter ? Math.floor((fullMs + 1) * fractionOf(seed, attempt)) : fullMs;
+}
+
+/**
+ * Returns how many interruptions a run survives. One attempt with no limit means at most once: that's how
+ * `retry: false` is stored.
+ */
+export function maxInterruptionsOf({ maxAttempts, maxInterruptions }: RetryPolicy): number {
+  return maxInterruptions ?? (maxAttempts > 1 ? defaultMaxInterruptions : 0);
+}
+
+/** Returns the delay after a run's `count`th interruption, in milliseconds: none at first, then exponential backoff. */
+export function interruptionDelayMs(policy: RetryPolicy, count: number, seed: number): number {
+  return delayMs({ ...policy, backoff: "exponential" }, count - immediateInterruptionRetries + 1, seed);
+}
+
+function backoffMs(policy: RetryPolicy, attempt: number): number {
+  switch (policy.backoff) {
+    case "fixed":
+      return policy.baseMs;
+    case "linear":
+      return policy.baseMs * (attempt - 1);
+    case "exponential":
+      return doubledMs(policy.baseMs, attempt - 2, policy.maxDelayMs);
+    default:
+      return unreachable(policy.backoff);
+  }
+}
+
+/** Returns `baseMs` doubled `times` times, capped at `maxDelayMs`. */
+export function doubledMs(baseMs: number, times: number, maxDelayMs: number): number {
+  // Higher powers overflow to Infinity, and 0 * Infinity is NaN.
+  return Math.min(maxDelayMs, baseMs * 2 ** Math.min(times, 1_023));
+}
+
+/** Hashes `seed` and `attempt` to a 32-bit fraction in [0, 1). */
+function fractionOf(seed: number, attempt: number): number {
+  const low = mix((seed % 2 ** 32) ^ mix(attempt));
+  return (mix(Math.floor(seed / 2 ** 32) ^ low) >>> 0) / 2 ** 32;
+}
+
+/** A 32-bit integer mixer, with constants from Chris Wellons's "hash prospector" (nullprogram.com). */
+function mix(value: number): number {
+  let bits = Math.imul(value ^ (value >>> 16) ^ 0x9e3779b9, 0x21f0aaad);
+  bits = Math.imul(bits ^ (bits >>> 15), 0x735a2d97);
+  return bits ^ (bits >>> 15);
+}
+
+// Errors that let a handler control retries. They're identified by their logged form, so they work across processes and
+// workers.
+
+const nonRetriableName = "NonRetriableError";
+const secondMs = 1_000;
+/** Caps a `Retry-After` header at one day. */
+const maxRetryAfterMs = 86_400_000;
+
+/**
+ * Throw this, or a subclass, from a handler when retrying won't help. The run is marked dead immediately.
+ *
+ * Construct it like any other error: `new NonRetriableError(message, { cause })`.
+ */
+export class NonRetriableError extends Error {
+  override name: string = nonRetriableName;
+}
+Object.defineProperty(NonRetriableError.prototype, retryInstruction, { value: { noRetry: true } });
+
+/**
+ * Throw this, or a subclass, from a handler to wait `delay` before the next attempt, overriding the policy's backoff.
+ */
+export class RetryAfterError extends Error {
+  override name = "RetryAfterError";
+
+  /**
+   * `delay` is a duration, a `Date`, or the value of a `Retry-After` header. So `"120"` means 120 seconds, while the
+   * number 120 means milliseconds. If it's null or undefined, as for a missing header, the policy's backoff applies. A
+   * negative number or a past date means no delay. Throws `KRON_DURATION_INVALID`, or `KRON_OPTION_INVALID` for an
+   * invalid date.
+   */
+  constructor(
+    message: string,
+    delay: DurationInput | { getTime(): number } | null | undefined,
+    options?: { readonly cause?: unknown },
+  ) {
+    super(message, options);
+    Object.defineProperty(this, retryInstruction, { value: parseRetryDelay(delay, "delay") });
+  }
+}
+
+/**
+ * Throw this from a handler to run again after `delay`, with the same idempotency key. A snooze isn't a failure: it
+ * doesn't use up an attempt, lengthen the backoff, or raise an alert. Check `context.snoozeCount` to give up
+ * eventually.
+ *
+ * @example
+ * ```ts
+ * if (!(await isReady(payload))) throw new SnoozeError("30s");
+ * ```
+ */
+export class SnoozeError extends Error {
+  override name = "SnoozeError";
+
+  /**
+   * A string without a unit means seconds, as in a `Retry-After` header. Throws `KRON_DURATION_INVALID` if `delay`
+   * isn't a valid duration.
+   */
+  constructor(delay: DurationInput) {
+    super("The handler snoozed");
+    Object.defineProperty(this, retryInstruction, { value: { snoozeMs: parseHandlerDelay(delay, "delay") } });
+  }
+}
+
+/**
+ * Converts the `delay` of a `RetryAfterError` to the error details that `retryDelayMs` reads. Throws as its constructor
+ * does.
+ */
+export function parseRetryDelay(delay: unknown, label: string): Readonly<Record<string, number>> {
+  if (delay === undefined || delay === null) return {};
+  if (typeof delay === "object" && "getTime" in delay)
+    return { retryAtMs: parseInstant(delay as { getTime(): number }, label) };
+
+  const date = typeof delay === "string" ? httpDateToRfc3339(delay) : undefined;
+  return date === undefined
+    ? { retryAfterMs: parseHandlerDelay(delay, label) }
+    : { retryAtMs: parseInstant(date, label) };
+}
+
+/**
+ * Handlers take delays from headers, which count in seconds, or subtract the current time from one that may have just
+ * passed.
+ */
+function parseHandlerDelay(delay: unknown, label: string): number {
+  if (typeof delay === "number") return parseDuration(Math.max(0, delay), label);
+
+  const isSeconds = typeof delay === "string" && /^\d+(\.\d+)?$/.test(delay.trim());
+  return parseDuration(isSeconds ? `${delay}s` : delay, label);
+}
+
+/** Returns how long to snooze for, or undefined unless this is a `SnoozeError`. */
+export function snoozeMsOf({ 4: details }: LoggedError): number | undefined {
+  const snoozeMs = details?.snoozeMs;
+  return typeof snoozeMs === "number" && Number.isSafeInteger(snoozeMs) && snoozeMs >= 0 ? snoozeMs : undefined;
+}
+
+/**
+ * Whether a task's schema rejected the payload. If the handler itself passes an invalid payload to Kron, the error has
+ * another name.
+ */
+export function isSchemaMismatch({ 0: name, 3: code }: LoggedError): boolean {
+  return name === nonRetriableName && code === "KRON_PAYLOAD_INVALID";
+}
+
+/** Whether this error rules out further attempts. */
+export function isNonRetriable({ 0: name, 4: details }: LoggedError): boolean {
+  return name === nonRetriableName || details?.noRetry === true;
+}
+
+/**
+ * Returns the delay before retrying after an error. A `RetryAfterError` overrides `policyMs`, and a response's
+ * `Retry-After` header, in seconds, can only lengthen it.
+ */
+export function retryDelayMs({ 4: details }: LoggedError, policyMs: number, nowMs: number): number {
+  const { retryAfterMs, retryAtMs, retryAfter } = details ?? {};
+  if (typeof retryAfterMs === "number" && Number.isSafeInteger(retryAfterMs) && retryAfterMs >= 0) return retryAfterMs;
+  if (typeof retryAtMs === "number" && Number.isSafeInteger(retryAtMs))
+    return Math.min(maxDurationMs, Math.max(0, retryAtMs - nowMs));
+  if (typeof retryAfter !== "string" || !/^\d+$/.test(retryAfter)) return policyMs;
+  return Math.max(policyMs, Math.min(maxRetryAfterMs, Number(retryAfter) * secondMs));
+}

@@ -1,0 +1,34 @@
+/**
+ * A complete definition: the fixed fields of `definition.ts`, plus the optional ones that the options table declares.
+ */
+
+import { type OptionalFields, policyOptions } from "../../options/option-table.ts";
+import { type FixedFields, isOneTimeSchedule, type NotificationFormat } from "./definition.ts";
+
+/** The part of a timer that's shared between timers with equal options. */
+export interface TimerDefinition extends FixedFields, OptionalFields {
+  /** Set only on notification jobs: the format of the webhook body. Such a job's target is treated as a secret. */
+  readonly notification?: NotificationFormat;
+  /** Set on a task's job if `schedule` created it, rather than `enqueue`. It's then listed as a timer too. */
+  readonly isScheduled?: true;
+}
+
+/** Whether this is an enqueued job, which lists and filters of timers leave out. */
+export function isEnqueued({ schedule, target, isScheduled, notification }: TimerDefinition): boolean {
+  return target.kind === "task" && isOneTimeSchedule(schedule) && (isScheduled ?? notification) === undefined;
+}
+
+/**
+ * Whether attempts bypass the concurrency limit. Notifications must go out even when every slot is busy, and a hung
+ * webhook mustn't block timers.
+ */
+export function bypassesConcurrencyLimit({ notification, target }: TimerDefinition): boolean {
+  return notification !== undefined && target.kind !== "task";
+}
+
+/** Returns `definition` with a priority of its own, which its task's priority no longer overrides. */
+export function withOwnPriority(definition: TimerDefinition, priority: number): TimerDefinition {
+  const { inheritedOptions: before = 0, ...rest } = definition;
+  const inheritedOptions = before & ~policyOptions.priority.inheritBit;
+  return { ...rest, priority, ...(inheritedOptions !== 0 && { inheritedOptions }) };
+}

@@ -1,0 +1,101 @@
+/**
+ * The durable part of queues: their pauses, their overrides, and a copy of the latest declarations. See
+ * `policy/queue.ts`.
+ */
+
+import type { Tenant } from "../../model/ids.ts";
+import {
+  type DeclaredBy,
+  DeclaredQueues,
+  placeTask,
+  type QueueControls,
+  type QueueDeclaration,
+  type QueueOverride,
+  type QueuePause,
+} from "../../policy/queue.ts";
+import { GroupPauses } from "./group-pauses.ts";
+import { type GroupStartList, GroupStarts } from "./group-starts.ts";
+
+/** The table's contents, for snapshots and the digest. */
+export type QueueLists = readonly [
+  declarations: readonly (readonly [tenant: Tenant, declarations: readonly QueueDeclaration[]])[],
+  pauses: readonly (readonly [key: string, ...Parameters<typeof queuePauseOf>])[],
+  overrides: readonly (readonly [key: string, limits: QueueOverride["limits"], atMs: number, by: string])[],
+  groupPauses?: readonly (readonly [key: string, group: string, ...Parameters<typeof queuePauseOf>])[],
+  groupStarts?: readonly GroupStartList[],
+];
+
+/** Only `apply` modifies this. Pauses and overrides are keyed by `queueKey`. */
+export class QueueTable implements QueueControls {
+  /**
+   * Keyed by tenant. Declarations outlive the processes that made them, so jobs stay in their queue while nothing can
+   * run them.
+   */
+  readonly declarations = new Map<Tenant, readonly QueueDeclaration[]>();
+  readonly pauses = new Map<string, QueuePause>();
+  readonly overrides = new Map<string, QueueOverride>();
+  readonly groupPauses = new GroupPauses();
+  readonly groupStarts = new GroupStarts();
+  readonly #indexed = new WeakMap<readonly QueueDeclaration[], DeclaredQueues>();
+
+  /** Returns the name of a task's queue according to the log, which gives the same answer during a replay. */
+  nameOf(task: string, tenant: Tenant): string {
+    return placeTask(this, this.declaredBy, task, tenant).name;
+  }
+
+  readonly declaredBy: DeclaredBy = (tenant) => {
+    const declarations = this.declarations.get(tenant);
+    if (declarations === undefined) return undefined;
+
+    if (!this.#indexed.has(declarations)) this.#indexed.set(declarations, new DeclaredQueues(declarations));
+    return this.#indexed.get(declarations);
+  };
+
+  /** Returns the pause of a whole queue or, with `group`, of that group alone. */
+  pauseOf(key: string, group?: string): QueuePause | undefined {
+    return group === undefined ? this.pauses.get(key) : this.groupPauses.of(key).get(group);
+  }
+
+  setPause(key: string, group: string | undefined, pause: QueuePause): void {
+    if (group === undefined) this.pauses.set(key, pause);
+    else this.groupPauses.set(key, group, pause);
+  }
+
+  overrideOf(key: string): QueueOverride | undefined {
+    return this.overrides.get(key);
+  }
+
+  /** Returns undefined if the table is empty. */
+  lists(): QueueLists | undefined {
+    const lists = [
+      [...this.declarations],
+      Array.from(this.pauses, ([key, pause]) => [key, ...pauseFieldsOf(pause)] as const),
+      Array.from(this.overrides, ([key, { limits, atMs, by = "" }]) => [key, limits, atMs, by] as const),
+    ] as const;
+    const groupLists = [
+      Array.from(this.groupPauses, ([key, group, pause]) => [key, group, ...pauseFieldsOf(pause)] as const),
+      this.groupStarts.lists(),
+    ] as const;
+
+    if (groupLists.some((list) => list.length > 0)) return [...lists, ...groupLists];
+    return lists.some((list) => list.length > 0) ? lists : undefined;
+  }
+
+  /** Restores the result of `lists`. */
+  restore([declarations, pauses, overrides, groupPauses = [], groupStarts = []]: QueueLists): void {
+    for (const [tenant, queues] of declarations) this.declarations.set(tenant, queues);
+    for (const [key, ...fields] of pauses) this.pauses.set(key, queuePauseOf(...fields));
+    for (const [key, limits, atMs, by] of overrides) this.overrides.set(key, { limits, atMs, by: by || undefined });
+    for (const [key, group, ...fields] of groupPauses) this.groupPauses.set(key, group, queuePauseOf(...fields));
+    this.groupStarts.restore(groupStarts);
+  }
+}
+
+/** Builds a pause from its logged fields, where "" and 0 mean none. */
+export function queuePauseOf(sinceMs: number, untilMs: number, reason: string, by: string): QueuePause {
+  return { sinceMs, ...(untilMs !== 0 && { untilMs }), ...(reason !== "" && { reason }), ...(by !== "" && { by }) };
+}
+
+function pauseFieldsOf({ sinceMs, untilMs = 0, reason = "", by = "" }: QueuePause): Parameters<typeof queuePauseOf> {
+  return [sinceMs, untilMs, reason, by];
+}

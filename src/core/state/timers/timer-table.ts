@@ -1,0 +1,424 @@
+/**
+ * All timers, stored as one column per field. A timer costs about 45 bytes plus its ID, and about 75 more once it has
+ * run.
+ *
+ * A timer's *index* is its position in the columns, and is reused after the timer is evicted. A *reference* combines
+ * the index with a generation counter. Records hold references, so a change meant for an evicted timer can never reach
+ * the one that took over its index.
+ *
+ *     reference = generation * 2^24 + index       at most 16,777,216 timers at once
+ */
+
+import { assert } from "../../../primitives/assert.ts";
+import { writeUtf8 } from "../../../primitives/bytes.ts";
+import { type Tenant, tenantSeparator } from "../../model/ids.ts";
+import type { LoggedError } from "../../model/runs/logged-error.ts";
+import { noTags } from "../../model/tags.ts";
+import { hourMs } from "../../time/units.ts";
+import { decodeValue, type EncodedValue, encodeTrusted } from "../../values/encoded-value.ts";
+import type { Span } from "../clock-history.ts";
+import { byteColumn, Column, floatColumn, wordColumn } from "../column.ts";
+import { GroupTable } from "./group-table.ts";
+import { IdTable } from "./id-table.ts";
+import { PayloadTable } from "./payload-table.ts";
+import type { Spill } from "./spill.ts";
+
+const maxIndexes = 2 ** 24;
+/** An index is reused at most this many times, which keeps references within the safe integer range. */
+const maxGeneration = 2 ** 29 - 1;
+const separatorBytes = new DataView(new ArrayBuffer(3));
+writeUtf8(tenantSeparator, separatorBytes, 0);
+
+/** A timer table's limits. Tests use smaller ones. */
+export interface TimerTableLimits {
+  /** The maximum number of timers, including finished ones. At most 2^24. */
+  readonly maxTimers?: number;
+  /** How many times an index is reused before it's abandoned. At most 2^29 - 1. */
+  readonly maxGeneration?: number;
+}
+
+/**
+ * The timers' data. Anyone may read the columns, IDs, and payloads, but only `apply` and snapshot loading may write
+ * them.
+ */
+export class TimerTable {
+  readonly definition = wordColumn();
+  /** The sequence number of the record that last set the timer's definition or payload. */
+  readonly revision = floatColumn();
+  readonly status = byteColumn();
+  /** The time from which `every` and `after` count, or the value of `at`. */
+  readonly anchorMs = floatColumn();
+  /** The scheduled time of the earliest occurrence that hasn't been run, missed, or skipped, or 0 if there's none. */
+  readonly nextAtMs = floatColumn();
+  readonly createdAtMs = floatColumn();
+  /** The scheduled time of the latest occurrence that was run, missed, or skipped. */
+  readonly lastScheduledAtMs = floatColumn();
+  /** The log timestamp at which the latest scheduled run was created. */
+  readonly lastDueAtMs = floatColumn();
+  readonly lastFinishedAtMs = floatColumn();
+  /**
+   * When the latest scheduled (not manual) run finished. The overlap policy uses it to skip occurrences that fell due
+   * mid-run.
+   */
+  readonly busyUntilMs = floatColumn();
+  readonly lastTookUs = floatColumn();
+  readonly lastOutcome = byteColumn();
+  /** Unfinished runs. */
+  readonly liveRuns = wordColumn();
+  /** Live runs that have a running attempt. */
+  readonly runningRuns = wordColumn();
+  /** Live runs that are waiting for their first attempt. */
+  readonly waitingRuns = wordColumn();
+  readonly succeededCount = floatColumn();
+  readonly deadCount = floatColumn();
+  readonly missedCount = floatColumn();
+  readonly skippedCount = floatColumn();
+  /** How many history rows the timer has ever added. */
+  readonly historyCount = floatColumn();
+  /** The sequence number of its newest history row, or 0 if there's none. */
+  readonly lastRow = floatColumn();
+  /** The fencing token of the latest attempt leased to a worker, or 0 if there's none. */
+  readonly lastToken = floatColumn();
+  /** The bounds of `aheadOf`, or 0 if there's no such span. */
+  readonly aheadFromMs = floatColumn();
+  readonly aheadToMs = floatColumn();
+  /**
+   * When Kron started waiting for the next success: 0 if it isn't waiting, and 1 once it's reported late. See
+   * `apply-alerts.ts`.
+   */
+  readonly expectedMs = floatColumn();
+  /** The duration of the longest successful run. Only tracked while a rule subscribes to `slow`. */
+  readonly longestMs = floatColumn();
+  /**
+   * The sequence number of the record that last set the schedule or a job's due time. It breaks ties between equal due
+   * times.
+   */
+  readonly rank = floatColumn();
+  /** The result of `declaredTimeOf` for a job's latest declaration, or 0 if it was never declared. */
+  readonly declaredTime = floatColumn();
+  /**
+   * The scheduled time and key run (see `keyRunOf`) of the latest unsuccessful run, which `retry` reuses. For a
+   * recurring timer, both are 0 unless its last run is dead.
+   */
+  readonly reopenScheduledAtMs = floatColumn();
+  readonly reopenKeyRun = floatColumn();
+  /**
+   * When the job or the timer's failures were dismissed, or 0 if they weren't. The next succeeded, dead, or missed
+   * outcome resets it.
+   */
+  readonly dismissedAtMs = floatColumn();
+
+  readonly ids = new IdTable();
+  #indexCount = 0;
+  readonly #generation = wordColumn();
+  readonly #free: number[] = [];
+  readonly #freePosition = wordColumn();
+  readonly #isKeyedByRank = byteColumn();
+  readonly payloads: PayloadTable;
+  /** The most recent error from each timer's finished runs. Cleared when a run succeeds on its first attempt. */
+  readonly lastErrors = new Map<number, LoggedError>();
+  /** The trace context of the call that scheduled a one-time timer, until its run inherits it. See `setTraceparent`. */
+  readonly traceparents = new Map<number, string>();
+  /** For timers with `times`, how many runs their current schedule has created. Absent if none. */
+  readonly runCounts = new Map<number, number>();
+  /** The cursor of the run that `retry` would reopen. See `setReopenCursor`. */
+  readonly reopenCursors = new Map<number, EncodedValue>();
+  reopenCursorBytes = 0;
+  /** The timers' own tags. See `ownTags` and `setTags`. */
+  readonly tags = new PayloadTable();
+  readonly groups = new GroupTable();
+  readonly #retries = new Map<number, RetryWindow>();
+  readonly #maxTimers: number;
+  readonly #maxGeneration: number;
+  /** The public columns. Snapshots store them in the order they're declared above. */
+  readonly #columns: readonly Column[] = Object.values(this).filter((field) => field instanceof Column);
+
+  constructor(limits: TimerTableLimits = {}, spill?: Spill) {
+    this.payloads = new PayloadTable(spill);
+    this.#maxTimers = limits.maxTimers ?? maxIndexes;
+    this.#maxGeneration = limits.maxGeneration ?? maxGeneration;
+    assert(this.#maxTimers <= maxIndexes && this.#maxGeneration <= maxGeneration, "references fit in a safe integer");
+  }
+
+  get size(): number {
+    return this.ids.size;
+  }
+
+  /** One more than the highest index ever used. Lower indexes may be unused. */
+  get indexCount(): number {
+    return this.#indexCount;
+  }
+
+  /** The index that the next `insert` will use. */
+  get nextIndex(): number {
+    return this.#free.at(-1) ?? this.#indexCount;
+  }
+
+  /** How many more timers fit. */
+  get remainingCapacity(): number {
+    return this.#free.length + Math.max(0, this.#maxTimers - this.#indexCount);
+  }
+
+  get isFull(): boolean {
+    return this.remainingCapacity === 0;
+  }
+
+  indexOf(id: string): number | undefined {
+    return this.ids.indexOf(id);
+  }
+
+  has(timerIndex: number): boolean {
+    return this.ids.has(timerIndex);
+  }
+
+  /** May allocate a string. To check whether a timer exists, call `has`. */
+  idOf(timerIndex: number): string | undefined {
+    return this.ids.idOf(timerIndex);
+  }
+
+  /** Returns a timer's tenant without decoding its whole ID, since this may be called for a million timers. */
+  tenantOf(timerIndex: number): Tenant {
+    return this.ids.prefixBefore(timerIndex, separatorBytes) ?? null;
+  }
+
+  /** Returns how many times an index has been freed. */
+  generationOf(timerIndex: number): number {
+    return this.#generation.get(timerIndex);
+  }
+
+  reference(timerIndex: number): number {
+    return this.#generation.get(timerIndex) * maxIndexes + timerIndex;
+  }
+
+  /** Returns the index for a reference, or undefined if its timer has been evicted. */
+  resolve(reference: number): number | undefined {
+    // `%` would produce a float, making V8 deoptimize every function that receives this index.
+    const timerIndex = reference & (maxIndexes - 1);
+    return this.ids.has(timerIndex) && this.reference(timerIndex) === reference ? timerIndex : undefined;
+  }
+
+  /** Allocates an index for a new ID, with all columns set to 0. */
+  insert(id: string): number {
+    assert(!this.isFull, "there is room for a timer");
+    const timerIndex = this.nextIndex;
+    this.ids.insert(timerIndex, id);
+    if (timerIndex === this.#indexCount) this.#indexCount += 1;
+    else this.#free.pop();
+    this.#freePosition.set(timerIndex, 0);
+    return timerIndex;
+  }
+
+  /** Removes timers, freeing their IDs, invalidating their references, and zeroing their columns. */
+  remove(timerIndexes: readonly number[]): void {
+    this.ids.remove(timerIndexes);
+    // Clear column by column, for cache locality.
+    for (const column of this.#columns) column.clear(timerIndexes);
+    for (const timerIndex of timerIndexes) this.#release(timerIndex);
+  }
+
+  #release(timerIndex: number): void {
+    this.payloads.delete(timerIndex);
+    this.tags.delete(timerIndex);
+    this.setKeyedByRank(timerIndex, false);
+    this.groups.set(timerIndex, undefined);
+    if (this.#retries.size > 0) this.#retries.delete(timerIndex);
+    if (this.lastErrors.size > 0) this.lastErrors.delete(timerIndex);
+    this.setReopenCursor(timerIndex, undefined);
+    if (this.runCounts.size > 0) this.runCounts.delete(timerIndex);
+    if (this.traceparents.size > 0) this.traceparents.delete(timerIndex);
+
+    if (this.#generation.get(timerIndex) >= this.#maxGeneration) return;
+    this.#generation.add(timerIndex, 1);
+    this.#free.push(timerIndex);
+    this.#freePosition.set(timerIndex, this.#free.length);
+  }
+
+  /** Stores a copy of `cursor`, or deletes the timer's if it's undefined. */
+  setReopenCursor(timerIndex: number, cursor: Uint8Array | undefined): void {
+    if (cursor === undefined && this.reopenCursors.size === 0) return;
+
+    this.reopenCursorBytes += (cursor?.length ?? 0) - (this.reopenCursors.get(timerIndex)?.length ?? 0);
+    if (cursor === undefined) this.reopenCursors.delete(timerIndex);
+    else this.reopenCursors.set(timerIndex, new Uint8Array(cursor) as EncodedValue);
+  }
+
+  /** Like `keyRunOf`, for the occurrence in `nextAtMs`. */
+  pendingKeyRun(timerIndex: number): number {
+    return this.#isKeyedByRank.get(timerIndex) === 0 ? 0 : this.rank.get(timerIndex);
+  }
+
+  /**
+   * Sets whether that occurrence's idempotency key comes from the record that requested it, rather than from its due
+   * time.
+   */
+  setKeyedByRank(timerIndex: number, isKeyed: boolean): void {
+    this.#isKeyedByRank.set(timerIndex, isKeyed ? 1 : 0);
+  }
+
+  /** Returns the span of future occurrences that already ran while the wall clock was ahead. */
+  aheadOf(timerIndex: number): Span | undefined {
+    const toMs = this.aheadToMs.get(timerIndex);
+    return toMs === 0 ? undefined : { fromMs: this.aheadFromMs.get(timerIndex), toMs };
+  }
+
+  /**
+   * Decodes a copy of the payload, or returns undefined if there's none. Use `payloads` unless you need the value
+   * itself.
+   */
+  payload(timerIndex: number): unknown {
+    return decodeValue(this.payloads.get(timerIndex));
+  }
+
+  /** Returns the timer's own tags. `State.tagsOf` also includes its task's. */
+  ownTags(timerIndex: number): readonly string[] {
+    return (decodeValue(this.tags.get(timerIndex)) as readonly string[] | undefined) ?? noTags;
+  }
+
+  setTags(timerIndex: number, tags: readonly string[]): void {
+    this.tags.set(timerIndex, tags.length === 0 ? null : encodeTrusted(tags));
+  }
+
+  setTraceparent(timerIndex: number, traceparent: string | undefined): void {
+    if (traceparent === undefined) this.traceparents.delete(timerIndex);
+    else this.traceparents.set(timerIndex, traceparent);
+  }
+
+  recordRetry(timerIndex: number, atMs: number): void {
+    let window = this.#retries.get(timerIndex);
+    if (window === undefined) {
+      window = new RetryWindow();
+      this.#retries.set(timerIndex, window);
+    }
+    window.add(atMs);
+  }
+
+  /** Counts the retries in the seven days before `nowMs`, at one-hour resolution. */
+  retriesIn7Days(timerIndex: number, nowMs: number): number {
+    return this.#retries.get(timerIndex)?.total(nowMs) ?? 0;
+  }
+
+  /** Serializes a timer's retry counts for snapshots and the digest. Empty if it has never retried. */
+  retryNumbers(timerIndex: number): readonly number[] {
+    return this.#retries.get(timerIndex)?.numbers() ?? [];
+  }
+
+  /** The unused indexes, as a stack: the last one is reused first. */
+  get freeIndexes(): readonly number[] {
+    return this.#free;
+  }
+
+  /** How many numbers `copyNumbers` writes: the generation, then every column. */
+  get numberCount(): number {
+    return this.#columns.length + 1;
+  }
+
+  /** Returns a timer's reference followed by every column value, for the digest. */
+  numbers(timerIndex: number): number[] {
+    return [this.reference(timerIndex), ...this.#columns.map((column) => column.get(timerIndex))];
+  }
+
+  /**
+   * Like `numbers`, but writes to the first `numberCount` cells of `into`, with the generation instead of the
+   * reference.
+   */
+  copyNumbers(timerIndex: number, into: Float64Array): void {
+    into[0] = this.#generation.get(timerIndex);
+    for (let i = 0; i < this.#columns.length; i++) into[i + 1] = (this.#columns[i] as Column).get(timerIndex);
+  }
+
+  /** Returns an unused index's 1-based position in `freeIndexes`, or 0 if it will never be reused. */
+  freePosition(timerIndex: number): number {
+    return this.#freePosition.get(timerIndex);
+  }
+
+  /**
+   * Restores a timer from its UTF-8 ID, as written by `ids.copyInto`. Restore each index once, in ascending order, then
+   * restore the column values, and finally call `linkRestored`.
+   */
+  restore(timerIndex: number, generation: number, bytes: DataView, from: number, to: number): void {
+    assert(timerIndex === this.#indexCount, "timers are restored in index order");
+    this.ids.restore(timerIndex, bytes, from, to);
+    this.#indexCount += 1;
+    this.#generation.set(timerIndex, generation);
+  }
+
+  /** Makes the restored timers findable by ID. Returns false if there's a duplicate. */
+  linkRestored(): boolean {
+    return this.ids.linkRestored(this.#indexCount);
+  }
+
+  /**
+   * Restores one column for consecutive timers from `numbers[from..to)`. `position` identifies the column, as in
+   * `copyNumbers`.
+   */
+  restoreNumbers(position: number, timerIndex: number, numbers: Float64Array, from: number, to: number): void {
+    (this.#columns[position - 1] as Column).setAll(timerIndex, numbers, from, to);
+  }
+
+  restoreEmpty(timerIndex: number, generation: number, freePosition: number): void {
+    assert(timerIndex === this.#indexCount, "timers are restored in index order");
+    this.#indexCount += 1;
+    this.#generation.set(timerIndex, generation);
+    if (freePosition === 0) return;
+    this.#freePosition.set(timerIndex, freePosition);
+    this.#free[freePosition - 1] = timerIndex;
+  }
+
+  /** Restores the result of `retryNumbers`. */
+  restoreRetries(timerIndex: number, numbers: readonly number[]): void {
+    this.#retries.set(timerIndex, RetryWindow.of(numbers));
+  }
+}
+
+/** A `RetryWindow` has one bucket per hour for seven days. */
+const hours = 7 * 24;
+const maxBucketCount = 65_535;
+
+/** Counts one timer's retries over a sliding seven-day window. */
+export class RetryWindow {
+  readonly #buckets = new Uint16Array(hours);
+  #latestHour = 0;
+
+  /** Counts a retry at `atMs`, unless that's before the start of the window. */
+  add(atMs: number): void {
+    const hour = Math.floor(atMs / hourMs);
+    this.#advanceTo(hour);
+    if (hour <= this.#latestHour - hours) return;
+    this.#buckets[hour % hours] = Math.min(maxBucketCount, this.#countOf(hour) + 1);
+  }
+
+  /** Counts the retries in the seven days before `nowMs`. */
+  total(nowMs: number): number {
+    const nowHour = Math.floor(nowMs / hourMs);
+    let sum = 0;
+    for (let hour = Math.max(nowHour, this.#latestHour) - hours + 1; hour <= this.#latestHour; hour++) {
+      if (hour >= 0) sum += this.#countOf(hour);
+    }
+    return sum;
+  }
+
+  /** Serializes the window as the latest hour followed by the buckets. */
+  numbers(): number[] {
+    return [this.#latestHour, ...this.#buckets];
+  }
+
+  /** The inverse of `numbers`. */
+  static of(numbers: readonly number[]): RetryWindow {
+    const window = new RetryWindow();
+    const [latestHour, ...buckets] = numbers;
+    window.#latestHour = latestHour as number;
+    window.#buckets.set(buckets);
+    return window;
+  }
+
+  /** `hour` must not be negative. */
+  #countOf(hour: number): number {
+    return this.#buckets[hour % hours] as number;
+  }
+
+  #advanceTo(hour: number): void {
+    const steps = Math.min(hours, hour - this.#latestHour);
+    for (let i = 0; i < steps; i++) this.#buckets[(hour - i) % hours] = 0;
+    this.#latestHour = Math.max(this.#latestHour, hour);
+  }
+}
