@@ -88,13 +88,7 @@ import {
   type TaskModuleOptions,
   type TaskOptions,
 } from "./core/options/job-options.ts";
-import {
-  optionError,
-  parseDrainOptions,
-  type RawOptions,
-  rejectOptions,
-  validateOptions,
-} from "./core/options/option-parser.ts";
+import { optionError, parseDrainOptions, rejectOptions, validateOptions } from "./core/options/option-parser.ts";
 import { parseQueueName, type QueueOptions } from "./core/options/queue-options.ts";
 import type { Storable } from "./core/options/storable.ts";
 import type { ScheduleOptions } from "./core/options/timer-options.ts";
@@ -111,6 +105,7 @@ import { withActiveTrace } from "./engine/execution/tracing.ts";
 import { Recurrences } from "./engine/scheduling/recurrences.ts";
 import type { ToDate } from "./ports.ts";
 import { isKronError } from "./primitives/errors.ts";
+import type { RawOptions } from "./primitives/guards.ts";
 import { lendSlotUntil } from "./runners/callback.ts";
 import type { Callback } from "./runners/callback-context.ts";
 import type { Received } from "./runners/received.ts";

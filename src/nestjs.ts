@@ -13,13 +13,7 @@ import { ModulesContainer } from "@nestjs/core";
 import { internalsOf } from "./app/kron-internals.ts";
 import type { KronOptions } from "./config/kron-options.ts";
 import { parseTags } from "./core/model/tags.ts";
-import {
-  isPlainObject,
-  optionError,
-  parseBoolean,
-  parseDrain,
-  parseNonEmptyString,
-} from "./core/options/option-parser.ts";
+import { optionError, parseBoolean, parseDrain, parseNonEmptyString } from "./core/options/option-parser.ts";
 import type { QueueOptions } from "./core/options/queue-options.ts";
 import type { DurationInput } from "./core/time/duration.ts";
 import { Kron } from "./kron.ts";
@@ -28,6 +22,7 @@ import { createNestLogger } from "./nestjs/nest-logger.ts";
 import { watchStaleTimers } from "./nestjs/stale-timers.ts";
 import { describe } from "./primitives/describe.ts";
 import { isKronError, KronError } from "./primitives/errors.ts";
+import { isPlainObject } from "./primitives/guards.ts";
 import { systemClock } from "./system/system.ts";
 import { resolvesWithin } from "./system/waiting.ts";
 import { createTestKron, type TestKronOptions } from "./testing.ts";

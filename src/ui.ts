@@ -6,16 +6,11 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { internalsOf } from "./app/kron-internals.ts";
 import { parseName } from "./core/model/ids.ts";
-import {
-  isPlainObject,
-  optionError,
-  parseChoice,
-  parseNonEmptyString,
-  validateOptions,
-} from "./core/options/option-parser.ts";
+import { optionError, parseChoice, parseNonEmptyString, validateOptions } from "./core/options/option-parser.ts";
 import type { Kron } from "./kron.ts";
 import { describe } from "./primitives/describe.ts";
 import { KronError, messageOf } from "./primitives/errors.ts";
+import { isPlainObject } from "./primitives/guards.ts";
 import { withCallerStack } from "./system/caller-stack.ts";
 import { systemClock } from "./system/system.ts";
 import { handleFetchRequest, handleNodeRequest } from "./ui/adapters.ts";

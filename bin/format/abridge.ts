@@ -1,6 +1,6 @@
 /** Shortens a value before it's previewed, because redacting and formatting all of a large payload can take seconds. */
 
-import { isPlainObject } from "../../src/core/options/option-parser.ts";
+import { isPlainObject } from "../../src/primitives/guards.ts";
 
 /** Copies the start of `value`, up to roughly `maxChars` of JSON. An ellipsis marks what's left out. */
 export function abridge(value: unknown, maxChars: number): unknown {

@@ -7,7 +7,6 @@ import { type LogLine, type ProcessName, waitReasons } from "../../src/core/mode
 import { oneShotMisfire, type TargetSpec } from "../../src/core/model/timers/definition.ts";
 import type { TimerDefinition } from "../../src/core/model/timers/timer-definition.ts";
 import { formatPolicy } from "../../src/core/options/definition-options.ts";
-import { isPlainObject } from "../../src/core/options/option-parser.ts";
 import { optionalPolicies } from "../../src/core/options/option-table.ts";
 import { formatDuration } from "../../src/core/time/duration.ts";
 import { redactValue } from "../../src/core/views/redact.ts";
@@ -19,6 +18,7 @@ import {
   type SearchItem,
 } from "../../src/core/views/views.ts";
 import type { EventType } from "../../src/engine/events/event-types.ts";
+import { isPlainObject } from "../../src/primitives/guards.ts";
 import { dependsOnZone } from "../../src/system/zone-source.ts";
 import { formatElapsed, pluralize } from "../../src/text/format.ts";
 import { jsonVersion } from "../context.ts";

@@ -7,7 +7,6 @@ import { splitScopedId } from "../core/model/ids.ts";
 import type { FinishedRun } from "../core/model/runs/history.ts";
 import { Status } from "../core/model/runs/outcome.ts";
 import { scheduleOptionsOf } from "../core/options/definition-options.ts";
-import { isPlainObject } from "../core/options/option-parser.ts";
 import { formatQueueLimits } from "../core/options/queue-options.ts";
 import type { State } from "../core/state/state.ts";
 import type { Dependent } from "../core/state/timers/dependency-table.ts";
@@ -15,6 +14,7 @@ import { toJsonValue } from "../core/values/json.ts";
 import { redactDefinition, redactedOptions } from "../core/views/redact.ts";
 import { viewRow } from "../engine/views.ts";
 import { hex } from "../journal/format/base.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 
 /** The format version. Bump it whenever older readers could misinterpret an export. */
 export const exportFormat = 1;

@@ -10,14 +10,7 @@ import { parseGroup } from "../core/model/group.ts";
 import { parseScopedId, reservedPrefix, scopedId, splitScopedId, type Tenant } from "../core/model/ids.ts";
 import type { TimerDefinition } from "../core/model/timers/timer-definition.ts";
 import type { ParsedDependsOn } from "../core/options/depends-on.ts";
-import {
-  isPlainObject,
-  optionError,
-  parseBoolean,
-  parseInteger,
-  type RawOptions,
-  validateOptions,
-} from "../core/options/option-parser.ts";
+import { optionError, parseBoolean, parseInteger, validateOptions } from "../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
 import { parseQueueChanges, parseQueueName } from "../core/options/queue-options.ts";
 import { isOneShot, nextOccurrence } from "../core/plan/recurrence.ts";
@@ -28,6 +21,7 @@ import { parseImportedDependsOn } from "../engine/commands/registration.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
 import { parseExactJson } from "../primitives/exact-json.ts";
+import { isPlainObject, type RawOptions } from "../primitives/guards.ts";
 import { exportFormat, statusNames } from "./export.ts";
 
 /** A timer to create. */

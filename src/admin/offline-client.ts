@@ -6,13 +6,13 @@
 import { type Caller, methodNames, operations, type RuntimeClient } from "../api/contract/operations.ts";
 import { createLocalCaller } from "../api/handlers/local-caller.ts";
 import { createServiceMethods } from "../api/handlers/service.ts";
-import { isPlainObject } from "../core/options/option-parser.ts";
 import type { Engine } from "../engine/engine.ts";
 import { createBacklogLimits } from "../host/backlog-limits.ts";
 import { createOfflineContext } from "../host/storage/offline-engine.ts";
 import type { IpcMethod } from "../ipc/methods.ts";
 import { nodeDisk } from "../journal/fs/node-disk.ts";
 import { KronError } from "../primitives/errors.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 import { systemClock } from "../system/system.ts";
 import type { Offline } from "./offline.ts";
 

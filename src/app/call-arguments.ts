@@ -3,7 +3,6 @@
 import { parseTimerId } from "../core/model/ids.ts";
 import { copyPayload } from "../core/model/payload.ts";
 import {
-  isPlainObject,
   optionError,
   parseBoolean,
   parseDataDir,
@@ -17,6 +16,7 @@ import type { Registration } from "../engine/commands/registration.ts";
 import { dataDirectory } from "../journal/fs/ownership.ts";
 import { describe } from "../primitives/describe.ts";
 import { KronError } from "../primitives/errors.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
 

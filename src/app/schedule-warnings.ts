@@ -3,9 +3,9 @@
 import { resolve } from "node:path";
 import type { KronSettings } from "../config/kron-options.ts";
 import type { TargetSpec } from "../core/model/timers/definition.ts";
-import type { RawOptions } from "../core/options/option-parser.ts";
 import { formatDuration } from "../core/time/duration.ts";
 import type { Registration } from "../engine/commands/registration.ts";
+import type { RawOptions } from "../primitives/guards.ts";
 import { lazily } from "../system/process/package-files.ts";
 import { dependsOnZone, localZoneName } from "../system/zone-source.ts";
 

@@ -23,7 +23,7 @@ import {
   schemaOfJob,
   type TaskSettings,
 } from "../core/options/job-options.ts";
-import { isPlainObject, optionError, rejectOptions } from "../core/options/option-parser.ts";
+import { optionError, rejectOptions } from "../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../core/options/options.ts";
 import { parseQueueName, parseQueueOptions, QueueDefinitions } from "../core/options/queue-options.ts";
 import { decodeValue } from "../core/values/encoded-value.ts";
@@ -32,6 +32,7 @@ import { parseJobRegistration } from "../engine/commands/jobs.ts";
 import { type Registration, taskOf } from "../engine/commands/registration.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 import { withDependencies, withSchema } from "../runners/callback.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import type { DependencyReader } from "../runners/dependencies.ts";

@@ -6,11 +6,11 @@ import type { RuntimeView } from "../api/contract/results.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
 import type { Tenant } from "../core/model/ids.ts";
 import type { RequestIdSource } from "../core/model/request-id.ts";
-import type { RawOptions } from "../core/options/option-parser.ts";
 import type { QueueDeclaration } from "../core/policy/queue.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 import type { Registration } from "../engine/commands/registration.ts";
 import type { Attempt } from "../engine/execution/attempt.ts";
+import type { RawOptions } from "../primitives/guards.ts";
 import type { Callback } from "../runners/callback-context.ts";
 
 /** The stats that `kron.runtime()` returns. */

@@ -18,7 +18,6 @@ import {
   type WorkerTaskOptions,
 } from "../core/options/job-options.ts";
 import {
-  isPlainObject,
   optionError,
   parseDrainOptions,
   parseInteger,
@@ -40,6 +39,7 @@ import { decodeValue, encodeTrusted } from "../core/values/encoded-value.ts";
 import { parseTraceparent, startAttemptSpan } from "../engine/execution/tracing.ts";
 import type { AttemptHandle, AttemptResult, AttemptSpan, Clock, ContextSpec, Logger } from "../ports.ts";
 import { isKronError, KronError } from "../primitives/errors.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 import { executeCallback, withSchema } from "../runners/callback.ts";
 import { type Callback, CallbackContext, type OutputSink } from "../runners/callback-context.ts";
 import type { DependencyReader } from "../runners/dependencies.ts";

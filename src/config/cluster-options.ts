@@ -3,13 +3,13 @@
 import { hostname } from "node:os";
 import {
   formatAddress,
-  isPlainObject,
   optionError,
   parseAddress,
   parseNonEmptyString,
   validateOptions,
 } from "../core/options/option-parser.ts";
 import { describe } from "../primitives/describe.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 
 /** Makes this process one node of a Raft cluster. Pass the same options on every node, apart from `id`. */
 export interface ClusterOptions {

@@ -3,7 +3,6 @@
  * the first.
  */
 
-import { isPlainObject, type RawOptions } from "../core/options/option-parser.ts";
 import { parseScheduleOptions, scheduleChoices } from "../core/options/options.ts";
 import { targetChoices } from "../core/options/target-options.ts";
 import type { DeclaredTimer } from "../core/plan/sync-plan.ts";
@@ -11,6 +10,7 @@ import { decodeValue } from "../core/values/encoded-value.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import { describe, quote } from "../primitives/describe.ts";
 import { isKronError, type KronError } from "../primitives/errors.ts";
+import { isPlainObject, type RawOptions } from "../primitives/guards.ts";
 import type { DeclaredTimerOptions } from "./kron-options.ts";
 import { withDefaultZone } from "./schedule-call.ts";
 

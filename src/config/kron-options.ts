@@ -17,7 +17,6 @@ import {
   parseInteger,
   parseNonEmptyString,
   parseSize,
-  type RawOptions,
   type SizeInput,
   validateOptions,
 } from "../core/options/option-parser.ts";
@@ -28,6 +27,7 @@ import { type DurationInput, parseDuration } from "../core/time/duration.ts";
 import type { DeclaredRules } from "../engine/alerts/alert-scheduler.ts";
 import type { CheckpointTriggers, Clock, Disk, Durability, Logger, OutputLimits, Random } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
+import type { RawOptions } from "../primitives/guards.ts";
 import { type Middleware, parseMiddleware } from "../runners/middleware.ts";
 import { defaultThreads, maxThreads } from "../runners/module/module-protocol.ts";
 import { parseLogger } from "../system/logger.ts";

@@ -7,7 +7,6 @@ import { pathToFileURL } from "node:url";
 import { type LogLevel, logLevels } from "../core/model/runs/run-details.ts";
 import {
   defaultDrainMs,
-  isPlainObject,
   optionHint,
   parseChoice,
   parseDrain,
@@ -21,6 +20,7 @@ import type { Clock } from "../ports.ts";
 import { describe, quote } from "../primitives/describe.ts";
 import { isKronError, KronError, messageOf } from "../primitives/errors.ts";
 import { parseExactJson } from "../primitives/exact-json.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 import type { Environment } from "../runners/environment.ts";
 import { installSpecifier } from "../system/version.ts";
 import { systemZones } from "../system/zone-source.ts";

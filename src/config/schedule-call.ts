@@ -1,8 +1,9 @@
 /** Types and argument handling for the overloads of `kron.schedule`. */
 
-import { isPlainObject, optionError } from "../core/options/option-parser.ts";
+import { optionError } from "../core/options/option-parser.ts";
 import type { TargetOptions } from "../core/options/target-options.ts";
 import type { OneOf } from "../core/options/timer-options.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import { type Middleware, withMiddleware } from "../runners/middleware.ts";
 import type { Received } from "../runners/received.ts";

@@ -1,16 +1,11 @@
 /** The `store` and `outbox` options, which point Kron at a PostgreSQL database. */
 
-import {
-  isPlainObject,
-  optionError,
-  parseNonEmptyString,
-  type RawOptions,
-  validateOptions,
-} from "../core/options/option-parser.ts";
+import { optionError, parseNonEmptyString, validateOptions } from "../core/options/option-parser.ts";
 import type { DurationInput } from "../core/time/duration.ts";
 import { parseDuration } from "../core/time/duration.ts";
 import type { PgPool } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
+import { isPlainObject, type RawOptions } from "../primitives/guards.ts";
 
 /** Connection settings for a PostgreSQL store. */
 export interface StoreOptions {

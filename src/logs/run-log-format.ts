@@ -12,7 +12,7 @@
  * A job can print a fake marker, but that only misleads readers of its own log.
  */
 
-import { isNonNegativeInteger } from "../core/options/option-parser.ts";
+import { isNonNegativeInteger } from "../primitives/guards.ts";
 
 /** The byte that starts a marker line. */
 export const markerByte = 0x1e;

@@ -2,12 +2,13 @@
 
 import type { DefinedCallback, TaskDefinition } from "../api/contract/handles/define-task.ts";
 import type { TaskOptions } from "../core/options/job-options.ts";
-import { isPlainObject, optionError, parseBoolean, validateOptions } from "../core/options/option-parser.ts";
+import { optionError, parseBoolean, validateOptions } from "../core/options/option-parser.ts";
 import type { TargetOptions } from "../core/options/target-options.ts";
 import type { TimerOptions } from "../core/options/timer-options.ts";
 import type { DurationInput } from "../core/time/duration.ts";
 import type { KronEvents } from "../engine/events/events.ts";
 import { describe } from "../primitives/describe.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 
 /** A decorator for a provider's or controller's method, which must be assignable to `Method`. */
 export type HandlerDecorator<Method> = (

@@ -16,9 +16,9 @@
 import { createHash } from "node:crypto";
 import { createRequire } from "node:module";
 import { join } from "node:path";
-import { isPlainObject } from "../core/options/option-parser.ts";
 import type { PgPool, PgResult } from "../ports.ts";
 import { codeOf, isKronError, KronError, messageOf } from "../primitives/errors.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 import { systemClock } from "../system/system.ts";
 import { resolvesWithin, sleep } from "../system/waiting.ts";
 import { type ListeningClient, Notifications } from "./notifications.ts";

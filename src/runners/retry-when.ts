@@ -5,9 +5,10 @@
 
 import { fromLoggedError, toLoggedError, withInstruction } from "../core/model/runs/logged-error.ts";
 import { parseRetryDelay, snoozeMsOf } from "../core/model/timers/retry.ts";
-import { isPlainObject, optionError } from "../core/options/option-parser.ts";
+import { optionError } from "../core/options/option-parser.ts";
 import type { RetryWhen } from "../core/options/timer-options.ts";
 import { isKronError } from "../primitives/errors.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 import type { Callback, RunContext } from "./callback-context.ts";
 
 /**

@@ -8,11 +8,11 @@ import { createHash } from "node:crypto";
 import type { NotifyRule } from "../core/model/record.ts";
 import { isHandlerTarget, type TargetSpec, targetKey } from "../core/model/timers/definition.ts";
 import { decodeDefinition } from "../core/model/timers/definition-codec.ts";
-import { isPlainObject } from "../core/options/option-parser.ts";
 import type { TimerRequest } from "../core/plan/schedule-plan.ts";
 import { decodeValue, type EncodedValue, encodeTrusted } from "../core/values/encoded-value.ts";
 import type { AttemptSpec, Heartbeat } from "../ports.ts";
 import { KronError } from "../primitives/errors.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 
 /** The parts of a timer that decide what it executes. */
 export type GuardedTimer = Pick<TimerRequest, "id" | "definition" | "payload">;

@@ -3,7 +3,7 @@
  * loaded, so that the app's child processes aren't mistaken for instances.
  */
 
-import { isPlainObject } from "../core/options/option-parser.ts";
+import { isPlainObject } from "../primitives/guards.ts";
 
 /** How an app finds its supervisor. */
 export interface Supervision {

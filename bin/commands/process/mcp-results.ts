@@ -3,8 +3,8 @@
  * marked.
  */
 
-import { isPlainObject } from "../../../src/core/options/option-parser.ts";
 import { truncateText } from "../../../src/primitives/describe.ts";
+import { isPlainObject } from "../../../src/primitives/guards.ts";
 import { pluralize } from "../../../src/text/format.ts";
 import { formatJson } from "../../format/output.ts";
 

@@ -21,19 +21,14 @@ import {
 } from "../../../src/api/contract/operations.ts";
 import type { JsonSchema } from "../../../src/api/contract/schemas/schema.ts";
 import { tenantSeparator } from "../../../src/core/model/ids.ts";
-import {
-  optionError,
-  parseChoice,
-  parseInteger,
-  type RawOptions,
-  validateOptions,
-} from "../../../src/core/options/option-parser.ts";
+import { optionError, parseChoice, parseInteger, validateOptions } from "../../../src/core/options/option-parser.ts";
 import { builtInTargets } from "../../../src/core/options/target-options.ts";
 import { applicationTargets } from "../../../src/core/policy/privileges.ts";
 import type { TimerRow } from "../../../src/core/views/views.ts";
 import { RunLogSplitter } from "../../../src/logs/run-log-format.ts";
 import { quote } from "../../../src/primitives/describe.ts";
 import { isKronError, messageOf } from "../../../src/primitives/errors.ts";
+import type { RawOptions } from "../../../src/primitives/guards.ts";
 import { didYouMean } from "../../../src/primitives/suggest.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import { packageVersion } from "../../../src/system/version.ts";

@@ -4,10 +4,10 @@ import { existsSync, readFileSync, type Stats, statSync } from "node:fs";
 import { basename, dirname, join, parse, resolve } from "node:path";
 import { fromConfigFile, parseKronOptions } from "../../../src/config/kron-options.ts";
 import { type Config, loadConfigFile } from "../../../src/config/read-config.ts";
-import { isPlainObject } from "../../../src/core/options/option-parser.ts";
 import { Supervisor, type SupervisorDeps, type SupervisorPhase } from "../../../src/host/nodes/supervisor.ts";
 import { reserveDirectory } from "../../../src/host/storage/service-files.ts";
 import { isKronError, KronError } from "../../../src/primitives/errors.ts";
+import { isPlainObject } from "../../../src/primitives/guards.ts";
 import { resolveLinked } from "../../../src/supervisor/linked-directory.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";
 import {

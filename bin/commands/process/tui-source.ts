@@ -10,12 +10,12 @@ import { hasJobPage, isEarlierRun } from "../../../src/api/dashboard/job-text.ts
 import { formatLimits } from "../../../src/api/dashboard/queue-text.ts";
 import type { JobSummary, TableTimer } from "../../../src/api/dashboard/responses.ts";
 import { lookupId } from "../../../src/core/model/ids.ts";
-import { isPlainObject } from "../../../src/core/options/option-parser.ts";
 import { isFixedDelay } from "../../../src/core/plan/recurrence.ts";
 import { redactValue } from "../../../src/core/views/redact.ts";
 import type { ErrorInfo, HistoryEntry, RunView, SearchItem, TimerRow } from "../../../src/core/views/views.ts";
 import type { EventType } from "../../../src/engine/events/event-types.ts";
 import { isKronError } from "../../../src/primitives/errors.ts";
+import { isPlainObject } from "../../../src/primitives/guards.ts";
 import { residentBytes } from "../../../src/supervisor/memory-guard.ts";
 import { userName } from "../../../src/system/process/process-name.ts";
 import { randomId, systemClock, systemRandom } from "../../../src/system/system.ts";

@@ -8,7 +8,6 @@ import { toLoggedError } from "../../../src/core/model/runs/logged-error.ts";
 import { logLevels } from "../../../src/core/model/runs/run-details.ts";
 import { snoozeMsOf } from "../../../src/core/model/timers/retry.ts";
 import {
-  isPlainObject,
   parseChoice,
   parseDrain,
   parseInteger,
@@ -19,6 +18,7 @@ import { clusterTokenName, httpFileName } from "../../../src/host/storage/servic
 import type { Clock, Logger } from "../../../src/ports.ts";
 import { describe } from "../../../src/primitives/describe.ts";
 import { isKronError, KronError, messageOf } from "../../../src/primitives/errors.ts";
+import { isPlainObject } from "../../../src/primitives/guards.ts";
 import type { Callback } from "../../../src/runners/callback-context.ts";
 import type { Middleware } from "../../../src/runners/middleware.ts";
 import { ServiceNotifier } from "../../../src/supervisor/service-notifier.ts";

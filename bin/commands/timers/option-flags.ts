@@ -1,10 +1,10 @@
 /** The flags for timer and job options, derived from the options table. */
 
 import { Option } from "commander";
-import type { RawOptions } from "../../../src/core/options/option-parser.ts";
 import { jobOptions, timerOptions } from "../../../src/core/options/option-table.ts";
 import type { OptionSpec, OptionType } from "../../../src/core/options/option-types.ts";
 import { unreachable } from "../../../src/primitives/assert.ts";
+import type { RawOptions } from "../../../src/primitives/guards.ts";
 import { capitalize } from "../../../src/text/prose.ts";
 import type { KronCommand } from "../../command.ts";
 import { CommandError, ExitCode } from "../../exit-codes.ts";

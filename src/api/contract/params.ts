@@ -6,12 +6,10 @@
 import { parseName, type Tenant } from "../../core/model/ids.ts";
 import { copyPayload, maxPayloadBytes } from "../../core/model/payload.ts";
 import {
-  isPlainObject,
   optionError,
   parseBoolean,
   parseChoice,
   parseInteger,
-  type RawOptions,
   validateOptions,
 } from "../../core/options/option-parser.ts";
 import { rejectRetryWhen } from "../../core/options/policy-options.ts";
@@ -21,6 +19,7 @@ import { formatInstant, parseInstant } from "../../core/time/instant.ts";
 import { copyValue } from "../../core/values/encoded-value.ts";
 import type { RunView, TimerState } from "../../core/views/views.ts";
 import { describe } from "../../primitives/describe.ts";
+import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import { type InputOf, type MethodName, operations, optionsOf, type TimerOperationName } from "./operations.ts";
 

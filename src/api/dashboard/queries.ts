@@ -1,9 +1,9 @@
 /** The dashboard's queries. They're loaded on first use, so they cost nothing until someone opens a dashboard. */
 
 import { decodeTenant, tenantOf } from "../../core/model/ids.ts";
-import { isPlainObject } from "../../core/options/option-parser.ts";
 import { parseDuration } from "../../core/time/duration.ts";
 import { dayMs } from "../../core/time/units.ts";
+import { isPlainObject } from "../../primitives/guards.ts";
 import type { InputOf, OutputOf } from "../contract/operations.ts";
 import { getJobDetails } from "../jobs/explain-job.ts";
 import { getJobTable } from "../jobs/list-jobs.ts";

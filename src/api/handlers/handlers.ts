@@ -11,13 +11,7 @@ import { decodeDefinition, definitionKey } from "../../core/model/timers/definit
 import { noRetry } from "../../core/model/timers/retry.ts";
 import { scheduleOptionsOf } from "../../core/options/definition-options.ts";
 import { parseJobs } from "../../core/options/job-options.ts";
-import {
-  isPlainObject,
-  optionError,
-  parseInteger,
-  type RawOptions,
-  validateOptions,
-} from "../../core/options/option-parser.ts";
+import { optionError, parseInteger, validateOptions } from "../../core/options/option-parser.ts";
 import { cronOnlyNames, jobOptions, recurringOnlyNames, scheduleOptions } from "../../core/options/option-table.ts";
 import { scheduleChoices, timerOptionNames } from "../../core/options/options.ts";
 import { targetChoices, targetOptionNames } from "../../core/options/target-options.ts";
@@ -38,6 +32,7 @@ import { parseTraceparent } from "../../engine/execution/tracing.ts";
 import { nextDueMs } from "../../engine/views.ts";
 import { quote } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
+import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { lazily } from "../../system/process/package-files.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 import { TimeSlice } from "../../system/time-slice.ts";

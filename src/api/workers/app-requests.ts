@@ -18,7 +18,6 @@ import { parseTags } from "../../core/model/tags.ts";
 import { decodeDefinition, definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { parseDependsOn } from "../../core/options/depends-on.ts";
-import { isNonNegativeInteger, isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
 import { isQueueDeclaration, type QueueDeclaration } from "../../core/policy/queue.ts";
 import { isAppId } from "../../core/state/worker-table.ts";
@@ -36,6 +35,7 @@ import { parseTraceparent } from "../../engine/execution/tracing.ts";
 import { packCopy, unpackValue } from "../../journal/format/codec.ts";
 import type { ContextSpec } from "../../ports.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
+import { isNonNegativeInteger, isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import type { OutputSink } from "../../runners/callback-context.ts";
 
 /** The app that's attaching. `key` and `instance` are set if the runtime spawned its process. */

@@ -17,7 +17,6 @@
  */
 
 import { type ProcessName, parseProcess } from "../../core/model/runs/run-details.ts";
-import type { RawOptions } from "../../core/options/option-parser.ts";
 import { declareRules } from "../../engine/alerts/alert-scheduler.ts";
 import type { App } from "../../engine/apps/app.ts";
 import type { Commands, ScheduleResult } from "../../engine/commands/commands.ts";
@@ -27,6 +26,7 @@ import type { Engine } from "../../engine/engine.ts";
 import type { IpcCall, IpcMethod, IpcPeer } from "../../ipc/methods.ts";
 import type { Link, Logger } from "../../ports.ts";
 import { KronError } from "../../primitives/errors.ts";
+import type { RawOptions } from "../../primitives/guards.ts";
 import type { OutputSink } from "../../runners/callback-context.ts";
 import {
   type AppConcurrency,

@@ -5,13 +5,13 @@
 
 import type { Caller } from "../../api/contract/operations.ts";
 import type { FeedItem } from "../../api/contract/results.ts";
-import { isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
 import type { EventName } from "../../engine/events/event-hub.ts";
 import { type EventType, eventTypeNames, eventTypes } from "../../engine/events/event-types.ts";
 import type { EventSink, KronEvents } from "../../engine/events/events.ts";
 import type { IpcClient } from "../../ipc/client.ts";
 import type { Logger } from "../../ports.ts";
 import { isKronErrorCode, KronError } from "../../primitives/errors.ts";
+import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { randomId, systemRandom } from "../../system/system.ts";
 
 /** Events that this process emits itself. */

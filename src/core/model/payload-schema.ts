@@ -2,7 +2,8 @@
 
 import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
-import { isPlainObject, optionError } from "../options/option-parser.ts";
+import { isPlainObject } from "../../primitives/guards.ts";
+import { optionError } from "../options/option-parser.ts";
 import { formatPath } from "../values/plain-data.ts";
 
 /** A schema from any library that implements standardschema.dev. It accepts an `Input` and returns an `Output`. */

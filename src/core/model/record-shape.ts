@@ -5,7 +5,7 @@
 
 import { describe } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
-import { isNonNegativeInteger } from "../options/option-parser.ts";
+import { isNonNegativeInteger } from "../../primitives/guards.ts";
 import { isQueueDeclaration } from "../policy/queue.ts";
 import { isStoredDependent } from "../state/timers/dependency-table.ts";
 import { roles } from "../state/tokens.ts";

@@ -2,8 +2,9 @@
 
 import { utf8Length } from "../../primitives/bytes.ts";
 import { describe } from "../../primitives/describe.ts";
+import { isPlainObject } from "../../primitives/guards.ts";
 import { parseTimerId } from "../model/ids.ts";
-import { isPlainObject, optionError, parseChoice, validateOptions } from "./option-parser.ts";
+import { optionError, parseChoice, validateOptions } from "./option-parser.ts";
 
 /** A job's ID, or an object that has it, such as the result of `enqueue`. */
 export type JobReference = string | { readonly id: string };

@@ -1,12 +1,13 @@
 /** Parses the arguments of `enqueue` and `task`, for runtimes, clients, the socket, and the CLI. */
 
 import { describe } from "../../primitives/describe.ts";
+import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { reservedPrefix, tenantSeparator } from "../model/ids.ts";
 import { parseSchemaOption, type StandardSchema } from "../model/payload-schema.ts";
 import type { ModuleTarget } from "../model/timers/definition.ts";
 import type { DurationInput } from "../time/duration.ts";
 import { type DependsOn, parseDependsOn } from "./depends-on.ts";
-import { isPlainObject, optionError, parseChoice, type RawOptions, validateOptions } from "./option-parser.ts";
+import { optionError, parseChoice, validateOptions } from "./option-parser.ts";
 import { inheritedPolicies, jobOptions, uniqueModes } from "./option-table.ts";
 import { parseQueueLimits, parseQueueName, type TaskPlacement } from "./queue-options.ts";
 import { parseTarget, parseTaskName, type TargetOptions } from "./target-options.ts";

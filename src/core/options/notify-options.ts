@@ -1,6 +1,7 @@
 /** Parses the `notify` option. Errors avoid echoing webhook URLs, which are secrets. */
 
 import { describe } from "../../primitives/describe.ts";
+import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { maxRuleIntervalMs } from "../apply/apply-notifications.ts";
 import { defaultNotifyEvents, type NotifyEvent, notifyEvents } from "../model/notification.ts";
 import type { NotifyRule } from "../model/record.ts";
@@ -8,7 +9,7 @@ import { oneShotMisfire, type TargetSpec } from "../model/timers/definition.ts";
 import { encodeDefinition } from "../model/timers/definition-codec.ts";
 import type { RetryPolicy } from "../model/timers/retry.ts";
 import { type DurationInput, parseDuration } from "../time/duration.ts";
-import { isPlainObject, optionError, parseChoice, type RawOptions, validateOptions } from "./option-parser.ts";
+import { optionError, parseChoice, validateOptions } from "./option-parser.ts";
 import { parseHeaders, parseTarget, parseTaskName, parseUrl, parseWebhookUrl } from "./target-options.ts";
 
 /** One `notify` rule: the events to report, and exactly one of `http`, `command`, or `task` to deliver them to. */

@@ -8,11 +8,9 @@
 
 import { describe, quote } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { didYouMean } from "../../primitives/suggest.ts";
 import { parseDuration } from "../time/duration.ts";
-
-/** An options object whose values haven't been validated yet. */
-export type RawOptions = Readonly<Record<string, unknown>>;
 
 /** A size: a string such as `"512KB"` or `"1.5GB"` (powers of 1,024), or an integer number of bytes. */
 export type SizeInput = string | number;
@@ -98,13 +96,6 @@ export function optionHint(name: string, names: ReadonlySet<string>): string {
   return (
     didYouMean(name, names) ?? (all.length === 0 ? "No options are supported here" : `Valid options: ${all.join(", ")}`)
   );
-}
-
-/** Whether `value` is an object literal or a null-prototype object, from any realm. */
-export function isPlainObject(value: unknown): value is RawOptions {
-  if (typeof value !== "object" || value === null || Array.isArray(value)) return false;
-  const prototype: unknown = Object.getPrototypeOf(value);
-  return prototype === Object.prototype || prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
 /** Validates that `value` is one of `choices`. */
@@ -262,9 +253,4 @@ export function parseAddress(
   const port = Number(digits);
   if (host !== undefined && port <= 65_535) return { host, port };
   throw optionError(option, `Expected ${option} to be host:port, got "${text}"`, hint);
-}
-
-/** Whether `value` is an integer from 0 to 2^53 - 1. */
-export function isNonNegativeInteger(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) >= 0;
 }

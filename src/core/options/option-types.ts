@@ -1,5 +1,6 @@
 /** The building blocks of the options table: what a row looks like, and the value types it can use. */
 
+import type { RawOptions } from "../../primitives/guards.ts";
 import {
   asInteger,
   asNonEmptyString,
@@ -9,14 +10,7 @@ import {
 } from "../model/timers/definition.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
 import { formatInstant, parseInstant } from "../time/instant.ts";
-import {
-  type OptionLabeler,
-  optionError,
-  parseChoice,
-  parseInteger,
-  parseNonEmptyString,
-  type RawOptions,
-} from "./option-parser.ts";
+import { type OptionLabeler, optionError, parseChoice, parseInteger, parseNonEmptyString } from "./option-parser.ts";
 
 /** Describes an option, or a property of one, to the command line and the HTTP API. */
 export interface OptionSpec {

@@ -2,6 +2,7 @@
 
 import { unreachable } from "../../primitives/assert.ts";
 import { describe } from "../../primitives/describe.ts";
+import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { parseGroup } from "../model/group.ts";
 import { parseNewTimerId } from "../model/ids.ts";
 import { encodePayload } from "../model/payload.ts";
@@ -19,15 +20,7 @@ import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import type { Cron } from "../time/cron.ts";
 import { parseDuration } from "../time/duration.ts";
 import type { EncodedValue } from "../values/encoded-value.ts";
-import {
-  identityLabel,
-  isPlainObject,
-  type OptionLabeler,
-  optionError,
-  parseChoice,
-  type RawOptions,
-  validateOptions,
-} from "./option-parser.ts";
+import { identityLabel, type OptionLabeler, optionError, parseChoice, validateOptions } from "./option-parser.ts";
 import {
   cronOnlyNames,
   inheritedPolicies,

@@ -3,6 +3,7 @@
  */
 
 import { describe } from "../../primitives/describe.ts";
+import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import {
   asInteger,
   backoffs,
@@ -26,14 +27,12 @@ import {
 import { formatDuration, parseDuration } from "../time/duration.ts";
 import {
   identityLabel,
-  isPlainObject,
   type OptionLabeler,
   optionError,
   parseBoolean,
   parseChoice,
   parseInteger,
   parseSize,
-  type RawOptions,
   validateOptions,
 } from "./option-parser.ts";
 import {

@@ -1,6 +1,7 @@
 /** The public options of a queue, and the declarations that a process builds from its `queue()` and `task()` calls. */
 
 import { describe, quote } from "../../primitives/describe.ts";
+import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { omitUndefined } from "../../primitives/omit-undefined.ts";
 import {
   mapLimits,
@@ -11,7 +12,7 @@ import {
   type QueueLimits,
 } from "../policy/queue.ts";
 import { formatDuration, parseDuration } from "../time/duration.ts";
-import { isPlainObject, optionError, parseInteger, type RawOptions, validateOptions } from "./option-parser.ts";
+import { optionError, parseInteger, validateOptions } from "./option-parser.ts";
 import { parseTaskName } from "./target-options.ts";
 import type { AttemptOptions } from "./timer-options.ts";
 

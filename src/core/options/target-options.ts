@@ -5,6 +5,7 @@
 
 import { utf8Length } from "../../primitives/bytes.ts";
 import { describe, unsafeCharacterAt } from "../../primitives/describe.ts";
+import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { tenantSeparator } from "../model/ids.ts";
 import {
   encodeTarget,
@@ -20,7 +21,6 @@ import { toJsonValue } from "../values/json.ts";
 import {
   bytesPerMiB,
   identityLabel,
-  isPlainObject,
   type OptionLabeler,
   optionError,
   parseBoolean,
@@ -29,7 +29,6 @@ import {
   parseNonEmptyString,
   parseSize,
   parseString,
-  type RawOptions,
   type SizeInput,
   validateOptions,
 } from "./option-parser.ts";

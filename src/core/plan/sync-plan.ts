@@ -5,12 +5,12 @@
  * fingerprint matches the mark).
  */
 
+import { isPlainObject } from "../../primitives/guards.ts";
 import { stableHash } from "../../primitives/hash.ts";
 import { isSameTags, noTags } from "../model/tags.ts";
 import { definitionKey, encodeDefinition, ownDefinition } from "../model/timers/definition-codec.ts";
 import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { scheduleOptionsOf } from "../options/definition-options.ts";
-import { isPlainObject } from "../options/option-parser.ts";
 import { isEqualData } from "../values/plain-data.ts";
 import { redactDefinition, redactedOptions } from "../views/redact.ts";
 import { isOneShot, isSameRecurrence } from "./recurrence.ts";

@@ -13,8 +13,8 @@
  * Queues are shared between tenants, except for those that a tenant's worker declares, which belong to that tenant.
  */
 
+import { isNonNegativeInteger } from "../../primitives/guards.ts";
 import { type Tenant, tenantSeparator } from "../model/ids.ts";
-import { isNonNegativeInteger } from "../options/option-parser.ts";
 import { formatInstant } from "../time/instant.ts";
 
 /** The upper limit for each concurrency setting, and for the count in a `rate`. */

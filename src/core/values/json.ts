@@ -11,7 +11,7 @@
  */
 
 import { KronError } from "../../primitives/errors.ts";
-import { isPlainObject } from "../options/option-parser.ts";
+import { isPlainObject } from "../../primitives/guards.ts";
 import { asBuffer, createDate, isDate, parseBase64 } from "./built-ins.ts";
 import { maxValueDepth } from "./plain-data.ts";
 

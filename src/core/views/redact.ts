@@ -5,9 +5,10 @@
  * payloads are free-form, so they only get the best-effort treatment in `redact-text.ts`.
  */
 
+import { isPlainObject } from "../../primitives/guards.ts";
 import { type CommandTarget, type HttpTarget, isEnvReference, type TargetSpec } from "../model/timers/definition.ts";
 import type { TimerDefinition } from "../model/timers/timer-definition.ts";
-import { isPlainObject, optionError } from "../options/option-parser.ts";
+import { optionError } from "../options/option-parser.ts";
 import { isSecretName, redactCommandLine, redactedPlaceholder, redactText, redactUrls } from "./redact-text.ts";
 
 /** Redacts the target, and hides webhook and heartbeat URLs. Returns `definition` itself if it can't hold a secret. */

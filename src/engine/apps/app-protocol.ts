@@ -49,10 +49,10 @@ import { isLoggedDetails, type LoggedError } from "../../core/model/runs/logged-
 import { isTermination } from "../../core/model/runs/outcome.ts";
 import { formatRunId, idempotencyKeyOf } from "../../core/model/runs/run.ts";
 import type { TargetSpec } from "../../core/model/timers/definition.ts";
-import { isNonNegativeInteger } from "../../core/options/option-parser.ts";
 import { type EncodedValue, parseEncodedValue } from "../../core/values/encoded-value.ts";
 import type { AttemptSpan, CancelWait, Clock, Link } from "../../ports.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
+import { isNonNegativeInteger } from "../../primitives/guards.ts";
 import type { StoppableSpec } from "../execution/attempt.ts";
 import type { ResultReport } from "../execution/result-recorder.ts";
 import { parseTraceparent } from "../execution/tracing.ts";

@@ -15,10 +15,10 @@ import { type TimerDefinition, withOwnPriority } from "../../core/model/timers/t
 import { parseDependsOn } from "../../core/options/depends-on.ts";
 import { toTimerOptions } from "../../core/options/job-options.ts";
 import { type JobSettings, mergeJobOptions } from "../../core/options/merge-job-options.ts";
-import { isPlainObject, type RawOptions } from "../../core/options/option-parser.ts";
 import { planSchedule } from "../../core/plan/schedule-plan.ts";
 import { assert } from "../../primitives/assert.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import type { Engine } from "../engine.ts";
 import type { Receipt, Settle } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";

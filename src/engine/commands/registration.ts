@@ -8,7 +8,7 @@ import { Kind, type TimerBlocked } from "../../core/model/record.ts";
 import { definitionKey } from "../../core/model/timers/definition-codec.ts";
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { type ParsedDependsOn, parseDependsOn } from "../../core/options/depends-on.ts";
-import { isPlainObject, optionError, parseBoolean } from "../../core/options/option-parser.ts";
+import { optionError, parseBoolean } from "../../core/options/option-parser.ts";
 import { parseScheduleOptions } from "../../core/options/options.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { TimerRequest } from "../../core/plan/schedule-plan.ts";
@@ -19,6 +19,7 @@ import { rejectRedacted } from "../../core/views/redact.ts";
 import type { Clock } from "../../ports.ts";
 import { utf8Length } from "../../primitives/bytes.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { isPlainObject } from "../../primitives/guards.ts";
 import { taskHashOf } from "../../primitives/hash.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 

@@ -11,10 +11,10 @@ import { Kind, type TimerOptionsInherited } from "../../core/model/record.ts";
 import type { CronSpec } from "../../core/model/timers/definition.ts";
 import { definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
-import type { RawOptions } from "../../core/options/option-parser.ts";
 import { withTaskOptions } from "../../core/options/options.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Worker } from "../../core/state/worker-table.ts";
+import type { RawOptions } from "../../primitives/guards.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
 
 /** A definition with its `definitionKey`. */

@@ -18,7 +18,6 @@ import { type RunSubject, subjectOf } from "../../core/model/runs/attempt-info.t
 import { copyDetails, type LoggedError } from "../../core/model/runs/logged-error.ts";
 import type { Termination } from "../../core/model/runs/outcome.ts";
 import { formatRunId, outcomeFrom, type Run } from "../../core/model/runs/run.ts";
-import { isPlainObject } from "../../core/options/option-parser.ts";
 import { formatQueueLimits, type QueueLimitOptions } from "../../core/options/queue-options.ts";
 import { noLimits } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
@@ -26,6 +25,7 @@ import { isAppId } from "../../core/state/worker-table.ts";
 import { decodeValue, encodeTrusted } from "../../core/values/encoded-value.ts";
 import type { ErrorInfo } from "../../core/views/views.ts";
 import type { KronError } from "../../primitives/errors.ts";
+import { isPlainObject } from "../../primitives/guards.ts";
 import type { TypesOf } from "./event-types.ts";
 
 /**

@@ -14,7 +14,7 @@ import { dependencyKeysOf } from "../../api/contract/call-order.ts";
 import type { Runtime } from "../../attach/runtime.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import { jobIdPrefix, requireIdIfUnique } from "../../core/options/job-options.ts";
-import { isPlainObject, optionError, type RawOptions } from "../../core/options/option-parser.ts";
+import { optionError } from "../../core/options/option-parser.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import { fromTaggedJson } from "../../core/values/json.ts";
 import { parseUntrustedJson } from "../../core/values/untrusted-json.ts";
@@ -33,6 +33,7 @@ import {
 } from "../../postgres/tables/outbox-table.ts";
 import { describe } from "../../primitives/describe.ts";
 import { isKronError, type KronErrorCode, messageOf } from "../../primitives/errors.ts";
+import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import { systemClock } from "../../system/system.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
 import { isScheduleRow, parseRowOptions, type RowContext, tooLargeError } from "./outbox-rows.ts";

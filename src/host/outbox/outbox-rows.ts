@@ -3,7 +3,7 @@
 import type { KronSettings } from "../../config/kron-options.ts";
 import { withDefaultZone } from "../../config/schedule-call.ts";
 import { scopeToTenant, type Tenant } from "../../core/model/ids.ts";
-import { optionError, type RawOptions } from "../../core/options/option-parser.ts";
+import { optionError } from "../../core/options/option-parser.ts";
 import { builtInTargets } from "../../core/options/target-options.ts";
 import { decodeValue, type EncodedValue } from "../../core/values/encoded-value.ts";
 import { toJsonValue } from "../../core/values/json.ts";
@@ -14,6 +14,7 @@ import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import { escapeNonAscii, maxJobBytes } from "../../postgres/tables/outbox-table.ts";
 import { describe } from "../../primitives/describe.ts";
 import { KronError } from "../../primitives/errors.ts";
+import type { RawOptions } from "../../primitives/guards.ts";
 
 /** What parsing a row depends on. */
 export interface RowContext {

@@ -4,10 +4,10 @@
  */
 
 import type { Entry } from "../../core/model/record.ts";
-import { isNonNegativeInteger, isPlainObject } from "../../core/options/option-parser.ts";
 import { pack, type ReusedBuffer, unpack } from "../../core/values/msgpack.ts";
 import { hasByteOrderMark, type ScanFault, scanMsgpack } from "../../core/values/msgpack-scan.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { isNonNegativeInteger, isPlainObject } from "../../primitives/guards.ts";
 import { maxBodyBytes } from "./frame.ts";
 
 /** A range within a reused buffer. Copy it before packing anything else. */

@@ -7,11 +7,12 @@
 import type { Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { maxFormat, newerVersionError, newerVersionHint } from "../../core/model/format.ts";
-import { isNonNegativeInteger, parseAddress } from "../../core/options/option-parser.ts";
+import { parseAddress } from "../../core/options/option-parser.ts";
 import { packCopy } from "../../journal/format/codec.ts";
 import { FRAME_KIND } from "../../journal/format/frame.ts";
 import type { CancelWait, Clock, Random } from "../../ports.ts";
 import { codeOf, isKronError, isKronErrorCode, KronError, type KronErrorCode } from "../../primitives/errors.ts";
+import { isNonNegativeInteger } from "../../primitives/guards.ts";
 import { isWrongSecret, pskClientOptions } from "../../system/net/pre-shared-key.ts";
 import { isSameProof, proofOf } from "../../system/net/proof.ts";
 import { FrameSocket, maxAuthenticatedBodyBytes, type NodeFrame, unpackFields } from "./frame-socket.ts";

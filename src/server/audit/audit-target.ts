@@ -1,7 +1,7 @@
 /** Describes what a request acts on, for the `target` field of an audit record. */
 
-import { isPlainObject } from "../../core/options/option-parser.ts";
 import { truncateText } from "../../primitives/describe.ts";
+import { isPlainObject } from "../../primitives/guards.ts";
 
 /**
  * Input fields that identify or select something, and their labels. Payloads and definitions may hold secrets, so

@@ -9,7 +9,6 @@
 import { join } from "node:path";
 import type { Caller } from "../../api/contract/operations.ts";
 import { parseName } from "../../core/model/ids.ts";
-import { isPlainObject } from "../../core/options/option-parser.ts";
 import { maxTokens, type Role, roles, type Token, toLoggedToken } from "../../core/state/tokens.ts";
 import { parseInstant } from "../../core/time/instant.ts";
 import { ignoreErrors, readSmallFile } from "../../journal/fs/files.ts";
@@ -17,6 +16,7 @@ import { currentUid } from "../../journal/fs/ownership.ts";
 import type { Disk } from "../../ports.ts";
 import { describe, quote } from "../../primitives/describe.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
+import { isPlainObject } from "../../primitives/guards.ts";
 import { hashToken } from "./secrets.ts";
 
 /** A parsed token entry. Only the secret's digest is retained. */

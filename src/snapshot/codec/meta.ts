@@ -1,9 +1,9 @@
 /** Snapshot metadata: the snapshot's position in the log, and the counts used to check that it's complete. */
 
 import { requireFormat } from "../../core/model/format.ts";
-import { isNonNegativeInteger } from "../../core/options/option-parser.ts";
 import { packCopy, unpackValue, uuidBytes } from "../../journal/format/codec.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { isNonNegativeInteger } from "../../primitives/guards.ts";
 
 /** The value stored under `metaKey`. */
 export interface SnapshotMeta {

@@ -2,14 +2,10 @@
 
 import { maxTimerIdBytes } from "../../../core/model/ids.ts";
 import { nameOf } from "../../../core/options/job-options.ts";
-import {
-  optionError,
-  parseNonEmptyString,
-  type RawOptions,
-  validateOptions,
-} from "../../../core/options/option-parser.ts";
+import { optionError, parseNonEmptyString, validateOptions } from "../../../core/options/option-parser.ts";
 import type { InstantInput } from "../../../core/options/timer-options.ts";
 import type { TimerState } from "../../../core/views/views.ts";
+import type { RawOptions } from "../../../primitives/guards.ts";
 import { withCallerStacks } from "../../../system/caller-stack.ts";
 import type { JobList, JobState, JobView } from "../job-views.ts";
 import { bulkActions, defaultJobsPerPage, filterFields, type InputOf, type OutputOf } from "../operations.ts";

@@ -4,7 +4,7 @@
  */
 
 import { truncateText } from "../../../primitives/describe.ts";
-import { isNonNegativeInteger } from "../../options/option-parser.ts";
+import { isNonNegativeInteger } from "../../../primitives/guards.ts";
 import { maxInstantMs } from "../../time/instant.ts";
 import { copyValue, type EncodedValue } from "../../values/encoded-value.ts";
 import { toPlainData } from "../../values/plain-data.ts";
