@@ -153,12 +153,17 @@ test("a higher-priority job overtakes prefetched jobs", async () => {
   equal(idsOf(work), jobIds.toSpliced(2, 0, "urgent"));
 });
 
-for (const limits of [{ groupConcurrency: 12 }, { groupRate: "13/1s" }]) {
-  test(`a higher-priority job overtakes prefetched jobs that have used up ${Object.keys(limits)}`, async () => {
-    const { rig, work } = await startPrefetching(30, { limits });
-    await rig.settle(enqueue(rig, "urgent", { priority: -1 }));
-    await rig.clock.advance("10s");
-    equal(idsOf(work), jobIds.toSpliced(2, 0, "urgent"));
+test("a higher-priority job overtakes prefetched jobs that have used up groupConcurrency", async () => {
+  const { rig, work } = await startPrefetching(30, { limits: { groupConcurrency: 12 } });
+  await rig.settle(enqueue(rig, "urgent", { priority: -1 }));
+  await rig.clock.advance("10s");
+  equal(idsOf(work), jobIds.toSpliced(2, 0, "urgent"));
+});
+
+for (const limit of ["rate", "groupRate"]) {
+  test(`a queue with a ${limit} doesn't prefetch`, async () => {
+    const { rig, app } = await startBacklog(30, { limits: { [limit]: "1000/1s" } });
+    is(rig.engine.apps.prefetchedCountOf(app.app), 0);
   });
 }
 
