@@ -192,11 +192,14 @@ function* checkQueues(timeline: Timeline): Generator<string> {
   const attemptsIn = (name: Attempt["queue"]): Attempt[] => timeline.attempts.filter(({ queue }) => queue === name);
   const grouped = attemptsIn("grouped").filter(({ group }) => group !== undefined);
   const drainAtMs = timeline.linesOf("draining")[0]?.atMs ?? Number.POSITIVE_INFINITY;
-  // A rate limit is a concurrency limit where each start holds its slot for one window.
+  // A rate limit is a concurrency limit where each start holds its slot for one window after it's recorded.
   const windowsIn = (name: Attempt["queue"]): Attempt[] =>
     attemptsIn(name)
       .filter(({ atMs }) => atMs < drainAtMs)
-      .map((attempt) => ({ ...attempt, endMs: attempt.atMs + limits.rateWindowMs - toleranceMs }));
+      .map((attempt) => ({
+        ...attempt,
+        endMs: attempt.atMs - (attempt.lagMs ?? 0) + limits.rateWindowMs - toleranceMs,
+      }));
 
   for (const [name, limit, scopes] of [
     ["globalConcurrency", limits.globalConcurrency, [attemptsIn("global")]],

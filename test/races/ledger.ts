@@ -78,6 +78,8 @@ export interface Start {
   /** The token of the attempt that last saved a cursor. */
   readonly cursor?: number | undefined;
   readonly version: string;
+  /** How long after Kron recorded the start the handler was called. */
+  readonly lagMs?: number;
 }
 
 /** How a handler ended. */

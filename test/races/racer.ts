@@ -140,7 +140,8 @@ export class Racer {
     const { timerId: id, runId, group, fencingToken: token, idempotencyKey: key } = context;
     const { version, workMs, failureCount, snoozeCount } = context.payload as Script;
     const cursor = context.cursor as number | undefined;
-    this.#ledger.record({ kind: "start", id, queue, group, runId, token, key, version, cursor });
+    const lagMs = Math.max(0, Date.now() - context.startedAtMs);
+    this.#ledger.record({ kind: "start", id, queue, group, runId, token, key, version, cursor, lagMs });
     if (id.startsWith("dependent:")) await this.#readDependencies(context);
     if (workMs > 0) await sleep(workMs);
 
