@@ -7,6 +7,7 @@ import type { State } from "../core/state/state.ts";
 import type { EncodedValue } from "../core/values/encoded-value.ts";
 import { unpackValue } from "../journal/format/codec.ts";
 import type { SnapshotBackend } from "../ports.ts";
+import { isKronError } from "../primitives/errors.ts";
 import { systemClock } from "../system/system.ts";
 import { TimeSlice } from "../system/time-slice.ts";
 import { visitInSlices } from "./backends/snapshot-files.ts";
@@ -22,7 +23,7 @@ import {
 } from "./codec/keys.ts";
 import { decodeMeta, type SnapshotMeta } from "./codec/meta.ts";
 import { PageDecoder } from "./codec/page-codec.ts";
-import { incompleteSnapshotError } from "./errors.ts";
+import { corruptError, incompleteSnapshotError } from "./errors.ts";
 
 /** Reads a snapshot's metadata, or returns undefined if it's empty. Throws the same errors as `decodeMeta`. */
 export function readMeta(backend: SnapshotBackend): SnapshotMeta | undefined {
@@ -67,14 +68,22 @@ export async function loadSnapshot(backend: SnapshotBackend, meta: SnapshotMeta,
   for (const [timerIndex, evictableSince] of evictable.sort(([, a], [, b]) => a - b))
     state.evictable.add(timerIndex, evictableSince);
 
-  const auxiliary = backend.get(auxiliaryStateKey);
-  if (auxiliary === undefined) throw incompleteSnapshotError("the auxiliary state");
-  restoreAuxiliaryState(state, meta, auxiliary);
-
+  loadAuxiliaryState(backend, meta, state);
   for (const run of runs.sort((a, b) => a.id - b.id)) addRun(state, run);
   restoreReferenceCounts(state);
   loadTombstones(backend, state.tombstones);
   applyMeta(state, meta);
+}
+
+function loadAuxiliaryState(backend: SnapshotBackend, meta: SnapshotMeta, state: State): void {
+  const bytes = backend.get(auxiliaryStateKey);
+  if (bytes === undefined) throw incompleteSnapshotError("the auxiliary state");
+
+  try {
+    restoreAuxiliaryState(state, meta, bytes);
+  } catch (cause) {
+    throw isKronError(cause) ? cause : corruptError("the snapshot", "Malformed auxiliary state", cause);
+  }
 }
 
 function addRun(state: State, run: Run): void {
