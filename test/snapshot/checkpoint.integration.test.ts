@@ -6,6 +6,7 @@
 import * as assert from "uvu/assert";
 import { apply } from "../../src/core/apply/apply.ts";
 import { checkState } from "../../src/core/checks/invariants.ts";
+import { maxFormat } from "../../src/core/model/format.ts";
 import { type Entry, Kind, type LogRecord } from "../../src/core/model/record.ts";
 import { checkEntry } from "../../src/core/model/record-shape.ts";
 import { encodeDefinition } from "../../src/core/model/timers/definition-codec.ts";
@@ -40,9 +41,14 @@ function fastClock(nowMs = 1_000) {
   };
 }
 
+/** The generated logs don't begin by declaring a format. */
+function withFormat(state: State): State {
+  return Object.assign(state, { format: maxFormat });
+}
+
 class Fixture {
   /** Spills every large payload. It's compared with states that spill none. */
-  readonly state = createState(limits, { budgetBytes: 0, disk: new SimDisk(), directory: "/data" });
+  readonly state = withFormat(createState(limits, { budgetBytes: 0, disk: new SimDisk(), directory: "/data" }));
   readonly store = new MemorySnapshots();
   readonly log: Entry[] = [];
   readonly digests: string[] = [digest(this.state)];
@@ -97,7 +103,7 @@ class Fixture {
   }
 
   async load(): Promise<State> {
-    const state = new State(limits);
+    const state = withFormat(new State(limits));
     const meta = readMeta(this.store);
     if (meta !== undefined) await loadSnapshot(this.store, meta, state);
     return state;

@@ -11,6 +11,7 @@ import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
 import type { PostgresJournal } from "../../../src/postgres/postgres-journal.ts";
 import { StoreNode } from "../../../src/postgres/store-node.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
+import { TargetGuard } from "../../../src/runners/target-guard.ts";
 import { systemClock, systemRandom } from "../../../src/system/system.ts";
 import { systemZones } from "../../../src/system/zone-source.ts";
 import { codeOf, noop } from "../../support/runtimes.ts";
@@ -40,6 +41,7 @@ const prepare = async (schema: string) => {
     settings: parseKronOptions({ store: { url }, clock: systemClock(), logger: { ...quiet, info } }),
     recurrences: new Recurrences(systemZones()),
     events: new EventHub({ has: () => false, emit: noop }),
+    guard: new TargetGuard([]),
     isService: false,
     phase: () => "starting" as const,
     drainMs: () => 0,

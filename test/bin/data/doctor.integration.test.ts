@@ -2,6 +2,7 @@ import { execFileSync } from "node:child_process";
 import { chmodSync, mkdirSync, rmSync, statfsSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as assert from "uvu/assert";
+import { maxFormat } from "../../../src/core/model/format.ts";
 import { type Entry, Kind } from "../../../src/core/model/record.ts";
 import { encodeDefinition } from "../../../src/core/model/timers/definition-codec.ts";
 import type { TimerDefinition } from "../../../src/core/model/timers/timer-definition.ts";
@@ -18,14 +19,15 @@ import { exampleDirectory, exampleNow, kron, kronJson, scratchDirectory } from "
 const test = suite("kron doctor");
 const minuteMs = 60_000;
 
-/** Creates a data directory whose journal holds exactly these handwritten entries. */
-async function directoryWithEntries(...entries: Entry[]): Promise<string> {
+/** Creates a data directory whose journal holds exactly these handwritten entries, after declaring its format. */
+async function directoryWithEntries([atMs, ...records]: Entry, ...entries: Entry[]): Promise<string> {
   const directory = join(scratchDirectory(), "data");
   const options = { clock: systemClock(), random: systemRandom(), report: () => undefined };
   const rest = { durability: { kind: "always" }, profile: "standard" } as const;
   const journal = await openJournal({ directory, disk: nodeDisk, ...options, ...rest }, () => undefined);
   const ignore = (): void => undefined;
   journal.start({ committed: ignore, settled: ignore, rejected: ignore, failed: ignore });
+  journal.propose([atMs, [Kind.FORMAT_RAISED, maxFormat], ...records]);
   for (const entry of entries) journal.propose(entry);
   await journal.close();
   return directory;

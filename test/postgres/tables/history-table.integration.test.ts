@@ -13,6 +13,9 @@ import { faultyLogTable, freshLogTable } from "../log-tables.ts";
 const test = suite("postgres history table");
 let server: PostgresServer;
 
+/** A shorter `ageMs` only applies to successes, so these tests prune a month late. */
+const monthMs = 30 * 86_400_000;
+
 const synced = (): Promise<void> => Promise.resolve();
 
 /** Acquires the log as a new leader. Every leader generates the same rows, as if it were replaying the same log. */
@@ -74,9 +77,10 @@ test("deletes old blocks and counts their rows", async () => {
   const table = await freshLogTable(server);
   const { lab, history, archive, writer, write } = await createLeader(table, undefined, {
     ...unlimitedRetention,
-    ageMs: 50_000,
+    ageMs: monthMs + 50_000,
   });
   await write(10, 10);
+  lab.atMs += monthMs;
   await writer.prune(lab.atMs, synced);
   equal(toExpectedRows(await readAll(history)), lab.rows.slice(49));
   const { dropped, missingRows } = await inspectHistory(archive, 100);
@@ -95,10 +99,10 @@ test("a new leader counts no row twice, whether its replay overlaps stored block
     [8, 9, 1],
     [7, 12, 1],
   ] as const) {
-    const leader = await createLeader(table, epoch, { ...unlimitedRetention, ageMs });
+    const leader = await createLeader(table, epoch, { ...unlimitedRetention, ageMs: monthMs + ageMs });
     epoch = leader.epoch;
     await leader.write(blocks, jobs);
-    await leader.writer.prune(leader.lab.atMs + 10, synced);
+    await leader.writer.prune(leader.lab.atMs + monthMs + 10, synced);
     const { retained, dropped } = await inspectHistory(leader.archive, blocks * jobs);
     is(
       [...retained, ...dropped].reduce((sum, { rows }) => sum + rows, 0),
@@ -134,9 +138,10 @@ test("no row goes missing when pruning is interrupted between statements or lose
   });
   const { lab, archive, writer, write } = await createLeader(faulty, undefined, {
     ...unlimitedRetention,
-    ageMs: 50_000,
+    ageMs: monthMs + 50_000,
   });
   await write(10, 10);
+  lab.atMs += monthMs;
   match(await writer.prune(lab.atMs, synced).then(String, String), "The leader was killed");
   const { dropped, missingRows } = await inspectHistory(archive, 100);
   equal([dropped.map(({ series, rows }) => `${series} ${rows}`), missingRows], [["dead 2", "jobs 38"], 0]);
