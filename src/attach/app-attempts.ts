@@ -1,5 +1,5 @@
 /**
- * The attempts that this process runs for an engine in another process (see `engine/execution/apps.ts`). They outlive
+ * The attempts that this process runs for an engine in another process (see `engine/apps/apps.ts`). They outlive
  * any one connection: they keep running, and timing out, while disconnected. Each result is retained until an engine
  * confirms that it's in the log, so finished work isn't repeated.
  */
@@ -124,7 +124,9 @@ export class AppAttempts {
         this.#start(spec);
         this.#arm();
       },
-      onExpired: (spec) => this.#report(FromApp.EXPIRED, spec),
+      onExpired: (tokens) => {
+ for (const token of tokens) this.#release(token, { hasExpired: token === tokens[0] });
+},
     });
 
     this.#timeouts = new AttemptTimeouts({
@@ -336,14 +338,11 @@ export class AppAttempts {
       case ToApp.START: {
         const spec = new ReceivedAttemptSpec(message);
         if (spec.isPrefetched) this.#slots.add(spec, engineLink.lastReadMs);
-        else {
-          this.#slots.startJobsAhead(spec.pools);
-          this.#start(spec);
-        }
+        else this.#start(spec);
         break;
       }
       case ToApp.RECALL:
-        this.#releasePrefetched(message.slice(1).map(parseIntegerField));
+        this.#release(parseIntegerField(message[1]), { hasExpired: false });
         break;
       case ToApp.POOLS: {
         const token = parseIntegerField(message[1]);
@@ -392,11 +391,13 @@ export class AppAttempts {
    * Gives back the jobs that haven't started. If there's no connection, the next engine releases them because they
    * aren't in `tokens`.
    */
-  #releasePrefetched(tokens = this.#slots.bufferedTokens): void {
-    for (const token of tokens) {
-      const spec = this.#slots.take(token);
-      if (spec !== undefined) this.#report(FromApp.RELEASED, spec);
-    }
+  #releasePrefetched(): void {
+    for (const token of this.#slots.bufferedTokens) this.#release(token, { hasExpired: false });
+  }
+
+  #release(token: number, { hasExpired }: { readonly hasExpired: boolean }): void {
+    const spec = this.#slots.take(token);
+    if (spec !== undefined) this.#engineLink?.sender.send([FromApp.RELEASED, spec.runNumber, token, hasExpired]);
   }
 
   #updateSharedSlot(spec: StoppableSpec): void {

@@ -4,7 +4,7 @@
  * pools each attempt counts toward.
  *
  * A job that has waited `maxPrefetchWaitMs` never starts, since the engine may have recalled or reassigned it without
- * our hearing. It blocks the jobs behind it until the engine has recalled them all, which keeps them in order.
+ * our hearing. We give it back, along with the jobs behind it.
  */
 
 import type { AttemptPools, ReceivedAttemptSpec } from "../engine/apps/app-protocol.ts";
@@ -17,14 +17,13 @@ interface AppSlotsDeps {
   readonly clock: Clock;
   /** Executes a prefetched job. It must call `occupy`. */
   readonly start: (spec: ReceivedAttemptSpec) => void;
-  /** Called when the first job in a buffer has waited too long. */
-  readonly onExpired: (spec: ReceivedAttemptSpec) => void;
+  /** Called with a buffer's jobs when the first has waited too long. It must `take` them. */
+  readonly onExpired: (tokens: readonly number[]) => void;
 }
 
 interface Buffered {
   readonly spec: ReceivedAttemptSpec;
   readonly bufferedAtMs: number;
-  isExpired: boolean;
 }
 
 /**
@@ -83,7 +82,7 @@ export class AppSlots {
     const key = bufferKeyOf(spec.pools);
     const buffer = this.#buffers.get(key) ?? new ChurnMap();
     if (buffer.size === 0) this.#buffers.set(key, buffer);
-    buffer.set(spec.fencingToken, { spec, bufferedAtMs: monotonicMs, isExpired: false });
+    buffer.set(spec.fencingToken, { spec, bufferedAtMs: monotonicMs });
 
     this.#cancelExpiry ??= this.#deps.clock.wakeAfter(maxPrefetchWaitMs, () => this.#expire(), false);
   }
@@ -103,23 +102,20 @@ export class AppSlots {
 
   /** Starts jobs, oldest first, until none has a free slot or it's time to yield to the event loop. */
   dispatch(): void {
-    if (this.#isPaused || this.#buffers.size === 0) return;
+    // A synchronous handler frees its slot during the call that starts it, which reenters this method.
+    if (this.#isPaused || this.#isDispatching) return;
 
-    this.#startEach((monotonicMs) => {
-      let oldest: Buffered | undefined;
-      for (const buffer of this.#buffers.values()) {
-        const job = this.#firstIfRunnable(buffer, monotonicMs);
-        if (job !== undefined && (oldest === undefined || job.spec.fencingToken < oldest.spec.fencingToken))
-          oldest = job;
-      }
-      return oldest === undefined || this.#slice.isOver(monotonicMs) ? undefined : oldest;
-    });
-  }
+    this.#isDispatching = true;
+    while (this.#buffers.size > 0) {
+      const monotonicMs = this.#deps.clock.monotonicMs();
+      const job = this.#nextRunnable(monotonicMs);
+      if (job === undefined || this.#slice.isOver(monotonicMs)) break;
 
-  /** Call before starting an attempt that wasn't prefetched, so that it doesn't overtake the jobs that were. */
-  startJobsAhead(pools: AttemptPools): void {
-    const buffer = this.#buffers.get(bufferKeyOf(pools));
-    if (buffer !== undefined) this.#startEach((monotonicMs) => this.#firstIfRunnable(buffer, monotonicMs));
+      this.take(job.spec.fencingToken);
+      job.spec.startedAtMs += Math.floor(monotonicMs - job.bufferedAtMs);
+      this.#deps.start(job.spec);
+    }
+    this.#isDispatching = false;
   }
 
   /** Calls `action`, and only dispatches afterward. */
@@ -133,21 +129,13 @@ export class AppSlots {
     this.dispatch();
   }
 
-  #startEach(next: (monotonicMs: number) => Buffered | undefined): void {
-    // A synchronous handler frees its slot during the call that starts it, which reenters this method.
-    if (this.#isDispatching) return;
-
-    this.#isDispatching = true;
-    while (this.#buffers.size > 0) {
-      const monotonicMs = this.#deps.clock.monotonicMs();
-      const job = next(monotonicMs);
-      if (job === undefined) break;
-
-      this.take(job.spec.fencingToken);
-      job.spec.startedAtMs += Math.floor(monotonicMs - job.bufferedAtMs);
-      this.#deps.start(job.spec);
+  #nextRunnable(monotonicMs: number): Buffered | undefined {
+    let oldest: Buffered | undefined;
+    for (const buffer of this.#buffers.values()) {
+      const job = this.#firstIfRunnable(buffer, monotonicMs);
+      if (job !== undefined && (oldest === undefined || job.spec.fencingToken < oldest.spec.fencingToken)) oldest = job;
     }
-    this.#isDispatching = false;
+    return oldest;
   }
 
   #firstIfRunnable(buffer: ChurnMap<number, Buffered>, monotonicMs: number): Buffered | undefined {
@@ -164,11 +152,10 @@ export class AppSlots {
     let waitMs = maxPrefetchWaitMs;
     for (const buffer of this.#buffers.values()) {
       const job = buffer.firstValue();
-      if (job === undefined || job.isExpired) continue;
+      if (job === undefined) continue;
 
       const remainingMs = job.bufferedAtMs + maxPrefetchWaitMs - clock.monotonicMs();
-      job.isExpired = remainingMs <= 0;
-      if (job.isExpired) onExpired(job.spec);
+      if (remainingMs <= 0) onExpired([...buffer.keys()]);
       else waitMs = Math.min(waitMs, Math.ceil(remainingMs));
     }
 

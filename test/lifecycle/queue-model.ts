@@ -64,9 +64,10 @@ export class QueueModel {
     this.#canPrefetch = canPrefetch;
   }
 
-  /** Whether the next job may have been chosen earlier, in which case it can stay ahead of another group's. */
+  /** Whether the next job may have been chosen earlier, in which case it can stay ahead of any other. */
   get #mayBePrefetched(): boolean {
-    const { concurrency, rateCount, groupRateCount } = this.limits;
+    const { concurrency, globalConcurrency, groupConcurrency, rateCount, groupRateCount } = this.limits;
+    if ([concurrency, globalConcurrency, groupConcurrency].includes(1)) return false;
     return this.#canPrefetch && concurrency !== null && rateCount === null && groupRateCount === null;
   }
 
@@ -97,10 +98,9 @@ export class QueueModel {
       .filter(({ group }) => hasRoom(this.groupStartCounts.get(group) ?? 0, groupRateCount))
       .filter((job) => hasRoom(running.filter(({ group }) => group === job.group).length, groupConcurrency))
       .sort((a, b) => a.priority - b.priority || a.place - b.place || a.startRank - b.startRank);
-    const firsts = open.filter((job) => job === open.find(({ group }) => group === job.group));
+    if (this.#mayBePrefetched) return open;
 
-    // A more urgent job's group may have been full when another group's job was prefetched.
-    if (this.#mayBePrefetched && groupConcurrency !== null) return firsts;
+    const firsts = open.filter((job) => job === open.find(({ group }) => group === job.group));
     return firsts.filter(({ priority }) => priority === open[0]?.priority);
   }
 

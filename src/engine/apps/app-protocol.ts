@@ -12,18 +12,17 @@
  *                [PING]                                    reply with PONG once all earlier attempts have started or
  *                                                          been buffered
  *                [CONFIRMED]                               the response to CONFIRM
- *                [RECALL, token, token, …]                 give these prefetched attempts back, unless they've started
+ *                [RECALL, token]                           give this prefetched attempt back, unless it has started
  *                [POOLS, token, pools]                     the attempt now counts toward these pools
  *                                                          (see `AttemptPools`)
  *                [CURSOR_SAVED, token, error?]             the response to SAVE_CURSOR
  *
- * app → engine   [SUCCEEDED, run, token, durationUs, null?, note?, result?]
+ * app → engine   [SUCCEEDED, run, token, durationUs, note?, result?]
  *                [FAILED, run, token, durationUs, error, reason, isLost, termination]
  *                                                          reason: why it was aborted, or null
  *                [STARTED, run, token]                     a prefetched attempt has got a slot
- *                [EXPIRED, run, token]                     a prefetched attempt has waited too long: recall it and
- *                                                          those behind it
- *                [RELEASED, run, token]                    a prefetched attempt was given back, and will never start
+ *                [RELEASED, run, token, hasExpired]        a prefetched attempt was given back, and will never start.
+ *                                                          hasExpired: its buffer has waited too long
  *                [OVERDUE, run, token]                     still running after its timeout, and no longer needs a
  *                                                          shared slot
  *                [AWAITING, run, token, id]                waiting in `finished()` for this timer or run; null once it
@@ -43,7 +42,7 @@
  * link with `KRON_IPC_PROTOCOL`.
  */
 
-import { encodeResult, maxResultBytes, type StoredResult } from "../../core/model/payload.ts";
+import { maxResultBytes, type StoredResult } from "../../core/model/payload.ts";
 import { type AbortReason, abortRules } from "../../core/model/runs/abort-reasons.ts";
 import { isLoggedDetails, type LoggedError } from "../../core/model/runs/logged-error.ts";
 import { isTermination } from "../../core/model/runs/outcome.ts";
@@ -83,9 +82,8 @@ export const FromApp = {
   LEAVE: 9,
   AWAITING: 10,
   STARTED: 11,
-  EXPIRED: 12,
-  RELEASED: 13,
-  SAVE_CURSOR: 14,
+  RELEASED: 12,
+  SAVE_CURSOR: 13,
 } as const;
 
 /** A message in either direction. */
@@ -118,8 +116,6 @@ export function startMessage(spec: StoppableSpec, pools: AttemptPools, isPrefetc
     spec.missedCount,
     spec.timeoutMs,
     spec.graceMs,
-    // Tells an app on 0.1 not to abandon a handler that times out.
-    true,
     spec.payload ?? null,
     spec.traceparent ?? null,
     spec.priority ?? 0,
@@ -181,17 +177,17 @@ export class ReceivedAttemptSpec implements StoppableSpec {
     this.missedCount = parseIntegerField(message[11]);
     this.timeoutMs = parseIntegerField(message[12]);
     this.graceMs = parseIntegerField(message[13]);
-    this.payload = parsePayloadField(message[15]);
-    this.traceparent = parseTraceparent(message[16]);
-    this.priority = Number(message[17]) | 0;
-    this.group = parseOptionalStringField(message[18]);
-    this.keyRun = parseIntegerField(message[19]);
-    this.snoozeCount = parseIntegerField(message[20]);
-    this.queue = parseOptionalStringField(message[21]);
-    this.jobId = message[22] === true ? this.timerId : undefined;
-    this.pools = parsePoolsField(message[23]);
-    this.isPrefetched = message[24] === true;
-    this.cursor = parsePayloadField(message[25] ?? null);
+    this.payload = parsePayloadField(message[14]);
+    this.traceparent = parseTraceparent(message[15]);
+    this.priority = Number(message[16]) | 0;
+    this.group = parseOptionalStringField(message[17]);
+    this.keyRun = parseIntegerField(message[18]);
+    this.snoozeCount = parseIntegerField(message[19]);
+    this.queue = parseOptionalStringField(message[20]);
+    this.jobId = message[21] === true ? this.timerId : undefined;
+    this.pools = parsePoolsField(message[22]);
+    this.isPrefetched = message[23] === true;
+    this.cursor = parsePayloadField(message[24]);
   }
 
   get runId(): string {
@@ -212,8 +208,8 @@ export function resultMessage({ runNumber, fencingToken }: StoppableSpec, report
   }
 
   const succeeded = [FromApp.SUCCEEDED, runNumber, fencingToken, durationUs];
-  if (report.note !== undefined) return [...succeeded, null, report.note];
-  return report.result === undefined ? succeeded : [...succeeded, null, null, report.result];
+  if (report.note !== undefined) return [...succeeded, report.note];
+  return report.result === undefined ? succeeded : [...succeeded, null, report.result];
 }
 
 /** The inverse of `resultMessage`. Throws `KRON_IPC_PROTOCOL`. */
@@ -230,11 +226,10 @@ export function parseResultMessage(message: Message): ResultReport {
   return { kind: isLost === true ? "lost" : "failed", durationUs, error, abortReason, termination };
 }
 
-/** Version 0.1 sent results inline, and may have left some in a spool file. */
-function parseResultFields({ 4: inline, 5: rawNote, 6: encoded }: Message): StoredResult {
+function parseResultFields({ 4: rawNote, 5: encoded }: Message): StoredResult {
   const note = parseOptionalStringField(rawNote);
   if (note !== undefined) return { result: undefined, note };
-  if (encoded === undefined) return encodeResult(inline);
+  if (encoded === undefined) return { result: undefined };
 
   try {
     return { result: parseEncodedValue(encoded, "result", maxResultBytes) };

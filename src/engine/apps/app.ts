@@ -114,6 +114,6 @@ export interface AppRoster {
   byWorker(worker: number): App | undefined;
   executorOf(run: Run): App | undefined;
   adjustStarting(worker: number, delta: 1 | -1): void;
-  recall(runs: readonly Run[]): void;
+  recall(run: Run): void;
   whenRecalled(): Promise<void>;
 }

@@ -527,20 +527,9 @@ export class Apps implements AppRoster {
     });
   }
 
-  /**
-   * Asks the apps to give back these prefetched runs. Each app gets a single message, so that it can't start one of
-   * them out of order.
-   */
-  recall(runs: readonly Run[]): void {
-    const messages = new Map<Session, number[]>();
-    for (const { id, token } of runs) {
-      const session = this.#leases.get(id)?.holder.session;
-      if (session === undefined) continue;
-      if (!messages.has(session)) messages.set(session, [ToApp.RECALL]);
-      messages.get(session)?.push(token);
-    }
-
-    for (const [{ sender }, message] of messages) sender.send(message);
+  /** Asks a prefetched run's app to give it back. */
+  recall({ id, token }: Run): void {
+    this.#leases.get(id)?.holder.session?.sender.send([ToApp.RECALL, token]);
   }
 
   /**
@@ -643,7 +632,6 @@ export class Apps implements AppRoster {
         this.#receiveResult(app, message);
         break;
       case FromApp.STARTED:
-      case FromApp.EXPIRED:
       case FromApp.RELEASED:
         this.#receivePrefetchUpdate(app, message);
         break;
@@ -728,10 +716,11 @@ export class Apps implements AppRoster {
 
     if (message[0] === FromApp.STARTED) {
       slot.setPrefetched(false);
-      // The rest of its queue may have been waiting for it to come back, or for the buffer to empty.
-      if (slot.isRecalled || slot.own?.prefetched === 0) this.#deps.onCapacityAvailable();
-    } else if (message[0] === FromApp.EXPIRED) this.#deps.prefetch().onExpired(slot);
-    else this.#leases.release(lease);
+      return;
+    }
+
+    if (message[3] === true) this.#deps.prefetch().onExpired(slot);
+    this.#leases.release(lease);
   }
 
   /** Returns the lease that a message refers to, if the app still holds it. */

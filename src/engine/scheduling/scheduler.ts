@@ -177,9 +177,6 @@ export class Scheduler implements SchedulerParts {
         if (outcome?.kind === "accepted") this.#onPauseChanged(decodeTenant(tenant));
         break;
       }
-      case Kind.RUN_RELEASED:
-        if (outcome?.kind === "run") this.timeline.onRunReleased(outcome);
-        break;
       case Kind.WORKER_REGISTERED:
       case Kind.WORKER_LOST:
         this.slots.invalidate();
@@ -194,12 +191,9 @@ export class Scheduler implements SchedulerParts {
     this.#deps.prefetch.recallAll();
   }
 
-  /**
-   * Call when a group with this name is paused or resumed. Handlers may do that often, so the other groups' prefetched
-   * jobs are only recalled for a more urgent one.
-   */
+  /** Call when a group with this name is paused or resumed. */
   onGroupPauseChanged(group: string): void {
-    for (const lane of this.lanes.onPauseChanged(group)) this.slots.recallLessUrgent(lane, this.#deps.prefetch);
+    this.lanes.onPauseChanged(group);
 
     const isPaused = ({ address }: Slot): boolean =>
       address.group === group && this.router.groupPauseOf(address) !== undefined;

@@ -2,7 +2,7 @@
 
 import { equal, is, ok } from "uvu/assert";
 import { clearQueue } from "../../../src/api/jobs/change-jobs.ts";
-import { getQueue, pauseQueue, resumeQueue } from "../../../src/api/queues/queue-handlers.ts";
+import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
 import { Kind } from "../../../src/core/model/record.ts";
 import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
@@ -58,6 +58,10 @@ function idsOf({ contexts }: Work): string[] {
   return contexts.map(({ timerId }) => timerId);
 }
 
+function payloadsOf({ contexts }: Work, id: string): unknown[] {
+  return contexts.filter(({ timerId }) => timerId === id).map(({ payload }) => payload);
+}
+
 function queryContextOf({ engine, commands, runHistory }: EngineRig) {
   return { engine, commands, history: runHistory, events: new EventHub({ has: () => false, emit: () => undefined }) };
 }
@@ -101,10 +105,10 @@ test("doesn't prefetch at-most-once or rate-limited jobs, or for an app that sha
 });
 
 test("jobs that wait too long go back in order", async () => {
-  const { rig, work } = await startPrefetching(2 * maxPrefetchWaitMs, { limits: { concurrency: 1 } });
+  const { rig, work } = await startPrefetching(2 * maxPrefetchWaitMs, { limits: { concurrency: 2 } });
   await rig.clock.advance(maxPrefetchWaitMs);
-  is(rig.engine.state.runningCount, 1);
-  await assertDrainsInOrder(rig, work, 1);
+  is(rig.engine.state.runningCount, 2);
+  await assertDrainsInOrder(rig, work);
 });
 
 test("an app that's cut off doesn't start jobs that have waited too long", async () => {
@@ -128,7 +132,7 @@ test("prefetched jobs count as waiting, and clearing the queue cancels them", as
 
 test("clearing a queue doesn't wait indefinitely for a blocked app", async () => {
   const { rig, app } = await startPrefetching(60_000);
-  app.halt("cpu-bound");
+  app.halt("sleeping");
   const cleared = clearQueue(queryContextOf(rig), { queue: "work" });
   await rig.clock.advance("3s");
   is((await cleared).changedCount, jobIds.length - app.app.runCount);
@@ -146,18 +150,12 @@ test("a cancelled job is recalled, or aborted if it has started in the meantime"
   equal(idsOf(work), jobIds.toSpliced(4, 1));
 });
 
-test("a higher-priority job overtakes prefetched jobs", async () => {
-  const { rig, work } = await startPrefetching(30);
+test("a higher-priority job only waits for prefetched jobs until they expire", async () => {
+  const workMs = 30;
+  const { rig, work } = await startPrefetching(workMs);
   await rig.settle(enqueue(rig, "urgent", { priority: -1 }));
-  await rig.clock.advance("1s");
-  equal(idsOf(work), jobIds.toSpliced(2, 0, "urgent"));
-});
-
-test("a higher-priority job overtakes prefetched jobs that have used up groupConcurrency", async () => {
-  const { rig, work } = await startPrefetching(30, { limits: { groupConcurrency: 12 } });
-  await rig.settle(enqueue(rig, "urgent", { priority: -1 }));
-  await rig.clock.advance("10s");
-  equal(idsOf(work), jobIds.toSpliced(2, 0, "urgent"));
+  await rig.clock.advance(maxPrefetchWaitMs + workMs);
+  ok(idsOf(work).includes("urgent"));
 });
 
 for (const limit of ["rate", "groupRate"]) {
@@ -167,88 +165,19 @@ for (const limit of ["rate", "groupRate"]) {
   });
 }
 
-test("a job keeps its place when its payload is updated", async () => {
+test("a prefetched job runs once, with its updated payload", async () => {
   const { rig, work } = await startPrefetching(30);
   const registration = rig.registrationOf("job-3", { task: "work", after: 0, payload: "new" });
   await rig.settle(rig.commands.scheduleWithLock("job-3", () => ({ ...registration, intent: "edit" })));
-  await assertDrainsInOrder(rig, work);
-  is(work.contexts[3]?.payload, "new");
+  await rig.clock.advance("10s");
+  equal(payloadsOf(work, "job-3"), ["new"]);
 });
 
-test("an older job that's raised to the prefetched jobs' priority only waits until they expire", async () => {
-  const workMs = 30;
-  const { rig, work } = await startPrefetching(workMs);
-  const options = { task: "work", at: new Date(rig.clock.nowMs() - 1_000) };
-  await rig.settle(enqueue(rig, "older", { ...options, priority: 1 }));
-
-  const registration = rig.registrationOf("older", { ...options, priority: 0 });
-  await rig.settle(rig.commands.scheduleWithLock("older", () => ({ ...registration, intent: "edit" })));
-  await rig.clock.advance(maxPrefetchWaitMs + workMs);
-  ok(idsOf(work).includes("older"));
-});
-
-test("a job that can't be prefetched keeps its slot, and starts as soon as the jobs ahead of it have", async () => {
-  const rig = new EngineRig();
-  const app = await RigApp.start(rig, { concurrency: 4 });
-  const work = new Work(rig, 60_000);
-  app.task("work", (context) => (context.timerId.startsWith("quick") ? rig.sleep(1) : work.run(context)));
-  app.task("other", () => rig.sleep(60_000));
-  await rig.settle(enqueue(rig, "quick"));
-  await rig.clock.advance(2);
-  for (let n = 0; n < 4; n++) await rig.settle(enqueue(rig, `quick-${n}`));
-
-  // The slots free up while the prefetched job's start is being written.
-  rig.log.isHeld = true;
-  void enqueue(rig, "prefetched");
-  void enqueue(rig, "charge", { retry: false });
-  await rig.clock.settle();
-  rig.log.commit();
-  await rig.clock.advance(2);
-
-  app.halt("sleeping");
-  rig.log.release();
-  for (const id of "abc") void enqueue(rig, id, { task: "other" });
-  await rig.clock.advance(2);
-  equal([rig.engine.apps.prefetchedCountOf(app.app), rig.runEvents("charge")], [1, []]);
-
-  await app.wake();
-  await rig.clock.advance(2);
-  equal(idsOf(work), ["prefetched", "charge"]);
-});
-
-test("a retry keeps its place when it's recalled", async () => {
-  const rig = new EngineRig();
-  const app = await RigApp.start(rig, { concurrency: 4 });
-  const work = new Work(rig, 1_000);
-  app.task("work", (context) => {
-    if (context.timerId === "retried" && context.attempt === 1) throw new Error("boom");
-    return work.run(context);
-  });
-
-  await rig.settle(enqueue(rig, "retried", { retry: { maxAttempts: 2, base: 10 } }));
-  for (const id of "abcd") await rig.settle(enqueue(rig, id));
-  await rig.clock.advance(50);
-  is(rig.engine.apps.prefetchedCountOf(app.app), 1);
-
-  await rig.settle(enqueue(rig, "later"));
-  await rig.clock.advance("5s");
-  equal(idsOf(work).slice(4), ["retried", "later"]);
-});
-
-test("a higher-priority job overtakes prefetched jobs when its group is resumed", async () => {
-  const { rig, work } = await startPrefetching(30);
-  await rig.settle(pauseQueue(queryContextOf(rig), { queue: "work", group: "vip" }));
-  await rig.settle(enqueue(rig, "urgent", { priority: -1, group: "vip" }));
-  await rig.settle(resumeQueue(queryContextOf(rig), { queue: "work", group: "vip" }));
-  await rig.clock.advance("1s");
-  equal(idsOf(work), jobIds.toSpliced(2, 0, "urgent"));
-});
-
-test("a job that coalesces keeps its place, and gets the new payload", async () => {
+test("a prefetched job that coalesces runs once, with the new payload", async () => {
   const { rig, work } = await startPrefetching(30);
   await rig.settle(enqueue(rig, "job-3", { unique: "waiting", payload: "new" }));
-  await assertDrainsInOrder(rig, work);
-  is(work.contexts[3]?.payload, "new");
+  await rig.clock.advance("10s");
+  equal(payloadsOf(work, "job-3"), ["new"]);
 });
 
 for (const [name, stop] of Object.entries<(rig: EngineRig, app: RigApp) => unknown>({

@@ -1,7 +1,11 @@
-/** Random stalls and recalls, none of which may change the order in which one process starts a queue's jobs. */
+/**
+ * Random stalls and recalls. Every job starts exactly once, and if the queue runs one at a time, they start in exact
+ * order.
+ */
 
 import { equal, ok } from "uvu/assert";
 import { Kind } from "../../../src/core/model/record.ts";
+import type { QueueLimitOptions } from "../../../src/core/options/queue-options.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { maxPrefetchWaitMs } from "../../../src/engine/scheduling/prefetch.ts";
 import type { Callback } from "../../../src/runners/callback-context.ts";
@@ -17,7 +21,7 @@ const test = suite("order of prefetched jobs");
 const heartbeat = "https://example.com/ping";
 
 /** Runs one scenario, and returns how many jobs were released. */
-async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
+async function checkOrder(seed: number, isAttached: boolean, oneAtATime?: QueueLimitOptions): Promise<number> {
   const random = new Seeded(seed);
   const concurrency = random.pick([2, 8, 16]);
   const rig = new EngineRig({ concurrency });
@@ -32,7 +36,7 @@ async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
     if (priority === 0) started.push(timerId);
     return rig.sleep(random.chance(0.01) ? 2 * maxPrefetchWaitMs : random.int(1, 3));
   };
-  const limits = random.pick([{ concurrency }, { globalConcurrency: 1_000 }]);
+  const limits = oneAtATime ?? random.pick([{ concurrency }, { globalConcurrency: 1_000 }]);
   (app ?? rig).task("work", work, limits, ["work", "sibling"]);
   (app ?? rig).task("sibling", work);
 
@@ -72,10 +76,12 @@ async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
 
   await app?.wake();
   rig.log.release();
-  await rig.clock.advance("5s");
+  await rig.clock.advance("1m");
   await Promise.all(calls);
 
-  equal(started, enqueued, `KRON_SEED=${seed}`);
+  if (oneAtATime === undefined) equal(started.toSorted(), enqueued.toSorted(), `KRON_SEED=${seed}`);
+  else equal(started, enqueued, `KRON_SEED=${seed}`);
+
   equal(rig.heartbeats.filter(({ step }) => step === "start").length, monitored.length, `KRON_SEED=${seed}`);
   for (const id of unprefetchable)
     equal(rig.runEvents(id), ["RUN_DUE 0", "RUN_STARTED 1", "RUN_SUCCEEDED 1"], `${id}, KRON_SEED=${seed}`);
@@ -84,12 +90,19 @@ async function checkOrder(seed: number, isAttached: boolean): Promise<number> {
 }
 
 for (const isAttached of [false, true]) {
-  test(`${isAttached ? "an app" : "the leader"} starts jobs in the order they were enqueued`, async () => {
+  test(`${isAttached ? "an app" : "the leader"} starts each prefetched job once`, async () => {
     let releasedCount = 0;
     for (let round = 0; round < roundsOf(60); round++)
       releasedCount += await checkOrder(seedFromEnvironment() + round, isAttached);
     ok(releasedCount > 0);
   });
+
+  for (const limit of ["concurrency", "globalConcurrency", "groupConcurrency"]) {
+    test(`${isAttached ? "an app" : "the leader"} keeps exact order with a ${limit} of 1`, async () => {
+      for (let round = 0; round < roundsOf(10); round++)
+        await checkOrder(seedFromEnvironment() + round, isAttached, { [limit]: 1 });
+    });
+  }
 }
 
 test.run();

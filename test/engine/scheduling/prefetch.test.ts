@@ -121,7 +121,7 @@ test("clearing a queue cancels its prefetched jobs too", async () => {
 });
 
 for (const isMovedNext of [false, true]) {
-  test(`a prefetched job that coalesces ${isMovedNext ? "can still be postponed" : "keeps its place"}`, async () => {
+  test(`a prefetched job that coalesces ${isMovedNext ? "can still be postponed" : "stays due"}`, async () => {
     const { rig, work } = await rigWithJobs(30);
     const options = { task: "work", unique: "waiting", after: "1h", payload: "new" };
     const job = parseJobRegistration("job-5", options, rig.engine.recurrences, rig.clock.nowMs());
@@ -132,7 +132,7 @@ for (const isMovedNext of [false, true]) {
     await rig.clock.advance("1m");
     const at = work.contexts.findIndex(({ timerId }) => timerId === "job-5");
     if (isMovedNext) assert.is(at, -1);
-    else assert.equal([at, work.contexts[at]?.payload, rig.historySummary("job-5").length], [5, "new", 1]);
+    else assert.equal([work.contexts[at]?.payload, rig.historySummary("job-5").length], ["new", 1]);
     await rig.clock.advance("2h");
     assert.is(work.contexts.length, 100);
     assertLogVerifies(rig.store.entries());
@@ -232,21 +232,9 @@ test("a job that can't be prefetched isn't starved by another task in its queue"
   );
 });
 
-test("a higher-priority job overtakes prefetched jobs", async () => {
-  const { rig, work } = await rigWithJobs(50);
-  rig.log.release();
-  await rig.add("urgent", { task: "work", after: 0, priority: -1 });
-  await rig.clock.advance(50);
-  assert.equal(
-    work.contexts.map(({ timerId }) => timerId),
-    ["job-0", "job-1", "urgent", "job-2"],
-  );
-});
-
 test("yields to the event loop once the dispatch budget is spent", () => {
   let nowMs = 0;
   const started: number[] = [];
-  const reportedAt: number[] = [];
   const wakes: (() => void)[] = [];
   const clock = {
     nowMs: () => nowMs,
@@ -260,7 +248,6 @@ test("yields to the event loop once the dispatch budget is spent", () => {
     slots: () => ({}) as Slots,
     canBuffer: () => true,
     hasTimerSlot: () => true,
-    onCapacityAvailable: () => reportedAt.push(started.length),
     dispatch: ({ id }) => {
       started.push(id);
       nowMs += dispatchBudgetMs / 2;
@@ -277,23 +264,7 @@ test("yields to the event loop once the dispatch budget is spent", () => {
   assert.equal(started, [0, 1, 2, 3, 4, 5]);
   wakes.shift()?.();
   wakes.shift()?.();
-  assert.equal([started.length, wakes, reportedAt], [8, [], [6, 8]]);
-});
-
-test("jobs stay in order if the buffer expires while more starts are being written", async () => {
-  const { rig, work } = await rigWithJobs(1);
-  rig.engine.logWriter.writeMs = 10;
-  await rig.clock.advance("3ms");
-  const slow = new Work(rig, maxPrefetchWaitMs + 10);
-  rig.runner.registerTask("work", slow.run);
-  await rig.clock.advance(maxPrefetchWaitMs + 5);
-  rig.log.release();
-  await rig.clock.advance("1m");
-
-  assert.equal(
-    [...work.contexts, ...slow.contexts].map(({ timerId }) => timerId),
-    Array.from({ length: 100 }, (_, n) => `job-${n}`),
-  );
+  assert.equal([started.length, wakes], [8, []]);
 });
 
 test("releases jobs without using up an attempt if no slot frees up in time", async () => {
@@ -574,21 +545,6 @@ test("prefetched jobs don't take slots granted to other runs in the same entry",
     for (let n = 0; n < 9; n++) void rig.schedule(`job-${n}`, { task: "work", after: 11 });
   });
   assert.equal([rig.runEvents("first").at(-1), work.peakExecuting], ["RUN_STARTED 1", 2]);
-});
-
-test("attempts start in fencing token order, even when prefetched runs are blocked by their timer's limit", async () => {
-  const rig = new EngineRig({ concurrency: 8 });
-  const work = new Work(rig, 5);
-  await rig.add("limited", { every: "1d", overlap: "allow", concurrency: 2 }, work.run);
-  await rig.add("other", { every: "11ms", overlap: "allow" }, work.run);
-  for (let n = 0; n < 40; n++) void rig.commands.trigger("limited", undefined);
-  await writeSlowly(rig, 2, 600);
-  const tokens = work.contexts.map(({ fencingToken }) => fencingToken);
-  assert.equal(
-    tokens,
-    tokens.toSorted((a, b) => a - b),
-  );
-  assert.is(work.contexts.filter(({ timerId }) => timerId === "limited").length, 40);
 });
 
 test.run();
