@@ -1,5 +1,5 @@
 /**
- * The public API. `Kron` validates each call and passes it to `Lifecycle`, which routes it to the engine, either in
+ * The public API. `Kron` validates each call and passes it to `Calls`, which routes it to the engine, either in
  * this process or over a connection to another. Before `start()`, changes are queued in memory and reads go to the
  * files (`runtime/before-start.ts`).
  */
@@ -66,9 +66,10 @@ import {
   type ShutdownOptions,
   type StartOptions,
 } from "./app/call-arguments.ts";
+import { Calls, timerPipeline } from "./app/calls.ts";
 import { readInstanceMetrics, readInstanceStats } from "./app/instance-stats.ts";
 import { registerInternals } from "./app/kron-internals.ts";
-import { Lifecycle, timerPipeline } from "./app/lifecycle.ts";
+import { Lifecycle } from "./app/lifecycle.ts";
 import { createListenerSink } from "./app/listener-sink.ts";
 import { Outbox, type Transaction, type WithinTransaction } from "./app/outbox/outbox.ts";
 import { ScheduleWarnings } from "./app/schedule-warnings.ts";
@@ -170,6 +171,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   readonly #lifecycle: Lifecycle;
+  readonly #calls: Calls;
   readonly #recurrences = new Recurrences(systemZones());
   readonly #events = new EventHub(createListenerSink(this, () => this.#settings.logger));
   readonly #tasks: Tasks;
@@ -188,10 +190,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     }
 
     this.#tasks = new Tasks(settings, this.#recurrences, ({ runId, fencingToken }, offset) =>
-      this.#lifecycle.call(
-        (runtime) => runtime.execute("run.dependencies", { runId, fencingToken, offset }, null),
-        null,
-      ),
+      this.#calls.call((runtime) => runtime.execute("run.dependencies", { runId, fencingToken, offset }, null), null),
     );
     this.#outbox = this.#createOutbox(settings);
     this.#warnings = new ScheduleWarnings(settings);
@@ -202,7 +201,8 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       tasks: this.#tasks,
       outbox: this.#outbox,
     });
-    registerInternals(this, this.#lifecycle);
+    this.#calls = new Calls(this.#lifecycle, this.#tasks, this.#outbox);
+    registerInternals(this, this.#lifecycle, this.#calls);
   }
 
   get #settings(): KronSettings {
@@ -277,7 +277,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
     if (callback === undefined) this.#warnings.checkTarget(registration);
     else if (state === "open") this.#warnings.checkCallback(registration);
-    return this.#lifecycle.schedule(registration, callback, this.#tasks.check(registration, schema));
+    return this.#calls.schedule(registration, callback, this.#tasks.check(registration, schema));
   }
 
   /**
@@ -376,7 +376,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #queueFor(tenant: string | undefined, queue: string): Queue {
     const call: QueueCaller = (name, request) => {
       const input = { ...request, tenant, isDeclared: this.#tasks.queues.has(queue) };
-      const response = name === "queue.get" ? this.#lifecycle.read(name, input) : this.#changeMany(name, input);
+      const response = name === "queue.get" ? this.#calls.read(name, input) : this.#changeMany(name, input);
       // The compiler can't resolve an operation's types while its name is generic.
       return response as Promise<never>;
     };
@@ -387,7 +387,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * Lists every queue, sorted by name, with its job counts, limits, and pause state. The counts include tenants' jobs.
    */
   async queues(): Promise<readonly QueueView[]> {
-    return this.#lifecycle.read("queue.list", {});
+    return this.#calls.read("queue.list", {});
   }
 
   /**
@@ -439,7 +439,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     onEnqueued: (results: readonly ScheduleResult[]) => Enqueued,
   ): Promise<Enqueued> {
     try {
-      return this.#lifecycle.enqueue(call, tenant).then(onEnqueued);
+      return this.#calls.enqueue(call, tenant).then(onEnqueued);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -488,13 +488,13 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       timers: createTimersHandle(this.#jobCallerFor(tenant)),
       pauseAll: (options: PauseAllOptions = {}) => this.#changePause("all.pause", tenant, options),
       resumeAll: (options: ResumeAllOptions = {}) => this.#changePause("all.resume", tenant, options),
-      health: () => this.#lifecycle.health(tenant),
-      pauses: () => this.#lifecycle.read("pause.list", { tenant }),
+      health: () => this.#calls.health(tenant),
+      pauses: () => this.#calls.read("pause.list", { tenant }),
       queue: (queue: string, options: unknown) => {
         rejectOptions(options);
         return this.#queueFor(tenant, parseQueueName(queue));
       },
-      queues: () => this.#lifecycle.read("queue.list", { tenant }),
+      queues: () => this.#calls.read("queue.list", { tenant }),
       cancelRun: (runId: string) => this.#changeRun("run.cancel", tenant, runId),
       retryRun: (runId: string) => this.#changeRun("run.retry", tenant, runId),
     };
@@ -535,10 +535,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
       settings,
       tasks: this.#tasks,
       recurrences: this.#recurrences,
-      call: (request) => this.#lifecycle.call(request),
+      call: (request) => this.#calls.call(request),
       finished: (id, options) => this.finished(id, options),
       starting: () => this.#lifecycle.starting,
-      earlierChanges: (scope) => this.#lifecycle.earlierChanges(scope),
+      earlierChanges: (scope) => this.#calls.earlierChanges(scope),
       isPrimaryPoller: () =>
         store === undefined || (!settings.isOutboxInStore && this.#lifecycle.runtime?.hasEngine === true),
     });
@@ -559,21 +559,21 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const input = { id: parseId(id), options: toPlainOptions(options), timezone: this.#settings.timezone };
     const needsValidation = this.#tasks.hasSchemas && (options.task !== undefined || options.payload !== undefined);
 
-    return this.#lifecycle.admit(scopeOf(input), async () => {
+    return this.#calls.admit(scopeOf(input), async () => {
       if (needsValidation) await this.#validatePayload(id, input.options);
-      await this.#lifecycle.change((runtime) => runtime.execute("timer.update", input, null), {
+      await this.#calls.change((runtime) => runtime.execute("timer.update", input, null), {
         kind: "one",
         id: input.id,
       });
 
-      const row = await readChangedTimer(() => this.#lifecycle.read("timer.get", { id, orNull: true }), "updated");
+      const row = await readChangedTimer(() => this.#calls.read("timer.get", { id, orNull: true }), "updated");
       return row.timer;
     });
   }
 
   /** Validates the payload that the timer would have after applying `options` against its task's schema. */
   async #validatePayload(id: string, options: RawOptions): Promise<void> {
-    const row = await this.#lifecycle.read("timer.get", { id: parseId(id), orNull: true });
+    const row = await this.#calls.read("timer.get", { id: parseId(id), orNull: true });
     if (row === null) return;
 
     const { task = row.timer.options.task, payload = row.timer.payload } = options;
@@ -687,12 +687,12 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * ```
    */
   async health(): Promise<Health> {
-    return this.#lifecycle.health(undefined);
+    return this.#calls.health(undefined);
   }
 
   /** Returns the `pauseAll` pauses that are in effect, both global and per tenant. */
   async pauses(): Promise<readonly Pause[]> {
-    return this.#lifecycle.read("pause.list", {});
+    return this.#calls.read("pause.list", {});
   }
 
   /**
@@ -716,9 +716,9 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const input = withActiveTrace({ id: parseId(id), by, ...(payload !== undefined && { payload }) });
 
     const needsValidation = payload !== undefined && this.#tasks.hasSchemas;
-    const run = await this.#lifecycle.admit(
-      { ...scopeOf(input), pipeline: this.#lifecycle.triggerPipelineOf(input.id) },
-      () => this.#lifecycle.changeStarted((runtime) => runtime.execute("timer.trigger", input, null)),
+    const run = await this.#calls.admit(
+      { ...scopeOf(input), pipeline: this.#calls.triggerPipelineOf(input.id) },
+      () => this.#calls.changeStarted((runtime) => runtime.execute("timer.trigger", input, null)),
       needsValidation ? this.#validatePayload(id, { payload }) : undefined,
     );
     return toTriggeredRun(run, this.#waitForResult) as TriggeredRun<Received<Result>>;
@@ -739,10 +739,10 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   async finished<Result = unknown>(id: string, options: FinishedOptions = {}): Promise<RunResult<Received<Result>>> {
     // A shutdown doesn't wait for this call, because the run might not start until after a restart.
-    const result = await this.#lifecycle.call((runtime) => {
+    const result = await this.#calls.call((runtime) => {
       const timerId = parseId(id);
       const { runId, signal } = parseFinishedOptions(options);
-      const wait = (linked?: AbortSignal) => this.#lifecycle.finished(runtime, timerId, { runId, signal: linked });
+      const wait = (linked?: AbortSignal) => this.#calls.finished(runtime, timerId, { runId, signal: linked });
 
       // Derive a new signal for each call, because Node warns when one signal has more than ten listeners.
       return lendSlotUntil(id, signal === undefined ? wait() : withLinkedSignal([signal], wait));
@@ -791,11 +791,11 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   #jobCallerFor(tenant: Tenant): JobCaller {
     const call = async (name: JobOperationName, request: InputOf<JobOperationName>): Promise<unknown> => {
       if ("id" in request)
-        return this.#readOne(() => this.#lifecycle.read("job.get", { id: lookupId(tenant, request.id) ?? "" }));
+        return this.#readOne(() => this.#calls.read("job.get", { id: lookupId(tenant, request.id) ?? "" }));
 
       const { queue = "", timezone = this.#settings.timezone } = request;
       const input = { ...request, timezone, tenant: encodeTenant(tenant), isDeclared: this.#tasks.queues.has(queue) };
-      if (!("action" in input)) return this.#lifecycle.read(name as "job.list" | "job.count", input);
+      if (!("action" in input)) return this.#calls.read(name as "job.list" | "job.count", input);
 
       const operation = name as "job.change" | "timer.change";
       // As with a single timer, runs can only be created after `start()`.
@@ -832,7 +832,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   async #runsFor(tenant: Tenant, filter: RunsFilter): Promise<RunView[]> {
     const { timerId, state } = parseFilter("run.list", filter);
     const id = timerId && (lookupId(tenant, timerId) ?? "");
-    return this.#lifecycle.read("run.list", { timerId: id, state, tenant: encodeTenant(tenant) });
+    return this.#calls.read("run.list", { timerId: id, state, tenant: encodeTenant(tenant) });
   }
 
   /** Returns an unfinished run, or undefined if it's unknown or has finished. */
@@ -841,19 +841,19 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   async #runFor(tenant: string | undefined, runId: string): Promise<RunView | undefined> {
-    return (await this.#lifecycle.read("run.status", { runId: validateRunId(runId), tenant })) ?? undefined;
+    return (await this.#calls.read("run.status", { runId: validateRunId(runId), tenant })) ?? undefined;
   }
 
   /** Returns the current state of a timer or job, or undefined if the ID doesn't exist. */
   async status(id: string): Promise<TimerView | undefined> {
-    return (await this.#readOne(() => this.#lifecycle.read("timer.get", { id: parseId(id), orNull: true })))?.timer;
+    return (await this.#readOne(() => this.#calls.read("timer.get", { id: parseId(id), orNull: true })))?.timer;
   }
 
   async #readOne<View>(read: () => Promise<View | null>): Promise<View | null> {
     const stored = await read();
     if (stored !== null || this.#outbox === undefined) return stored;
 
-    // The timer may still be in the outbox. See `Lifecycle.call`.
+    // The timer may still be in the outbox. See `Calls.call`.
     const failure = await this.#outbox.flush();
     const row = await read();
     if (row === null && isKronError(failure)) throw failure;
@@ -870,7 +870,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
   }
 
   async #listFor(tenant: Tenant, filter: TimersFilter): Promise<TimerView[]> {
-    const rows = await this.#lifecycle.read("timer.list", {
+    const rows = await this.#calls.read("timer.list", {
       ...parseFilter("timer.list", filter),
       omitJobs: true,
       tenant: encodeTenant(tenant),
@@ -894,7 +894,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
 
   async #searchFor(tenant: Tenant, query: string | SearchQuery): Promise<SearchPage> {
     const input = { ...parseSearchQuery(query, this.#settings.timezone), tenant: encodeTenant(tenant) };
-    return fillPage((pageInput) => this.#lifecycle.read("search", pageInput), input);
+    return fillPage((pageInput) => this.#calls.read("search", pageInput), input);
   }
 
   /**
@@ -904,7 +904,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * @throws `KRON_TIMER_NOT_FOUND`
    */
   async history(id: string, query: HistoryQuery = {}): Promise<HistoryEntry[]> {
-    return this.#lifecycle.read("timer.history", parseHistoryQuery(parseId(id), query));
+    return this.#calls.read("timer.history", parseHistoryQuery(parseId(id), query));
   }
 
   /**
@@ -912,7 +912,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * automatically (see the `checkpoint` option). Rejects with the underlying error if the checkpoint fails.
    */
   async checkpoint(): Promise<void> {
-    await this.#lifecycle.call((runtime) => runtime.checkpoint());
+    await this.#calls.call((runtime) => runtime.checkpoint());
   }
 
   /**
@@ -921,7 +921,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    * @throws `KRON_TIMER_NOT_FOUND`
    */
   async nextRuns(id: string, count = 10): Promise<ReturnType<ToDate>[]> {
-    return (await this.#lifecycle.read("timer.next", { id: parseId(id), count })).map(toDate);
+    return (await this.#calls.read("timer.next", { id: parseId(id), count })).map(toDate);
   }
 
   /** The scheduler's current lifecycle state. */
@@ -944,7 +944,7 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
    */
   async metrics(options: { readonly maxTimers?: number | undefined } = {}): Promise<string> {
     const known = validateOptions(options, "the metrics() options", "", new Set(["maxTimers"]));
-    return readInstanceMetrics(this.#lifecycle, parseInput("runtime.metrics", known));
+    return readInstanceMetrics(this.#lifecycle, this.#calls, parseInput("runtime.metrics", known));
   }
 
   /**
@@ -1012,22 +1012,22 @@ export class Kron extends EventEmitter<KronEvents> implements AsyncDisposable {
     const input = parseTimerChange(name, parseId(id), options);
     const execute = (runtime: TimerCalls) => runtime.execute(name, input, null);
 
-    return this.#lifecycle.admit({ ...scopeOf(input), pipeline: timerPipeline }, () => {
+    return this.#calls.admit({ ...scopeOf(input), pipeline: timerPipeline }, () => {
       // With an outbox, a call that finds no timer is made again, so later ones have to wait for it.
-      if (this.#outbox !== undefined) this.#lifecycle.closePipeline(input.id);
-      return this.#lifecycle.change(execute, { kind: "one", id: input.id });
+      this.#calls.closePipeline(input.id);
+      return this.#calls.change(execute, { kind: "one", id: input.id });
     });
   }
 
   #changeMany<Name extends HandlerName>(name: Name, input: InputOf<Name> & object) {
     const execute = (runtime: TimerCalls) => runtime.execute(name, input, null);
-    return this.#lifecycle.admitOperation(input, () => this.#lifecycle.change(execute, { kind: "many" }));
+    return this.#calls.admitOperation(input, () => this.#calls.change(execute, { kind: "many" }));
   }
 
   /** Unlike timers, runs can't be changed before `start()`. */
   #changeRuns<Name extends HandlerName>(name: Name, input: InputOf<Name> & object) {
     const execute = (runtime: TimerCalls) => runtime.execute(name, input, null);
-    return this.#lifecycle.admitOperation(input, () => this.#lifecycle.changeStarted(execute));
+    return this.#calls.admitOperation(input, () => this.#calls.changeStarted(execute));
   }
 }
 

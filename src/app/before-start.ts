@@ -1,10 +1,9 @@
-import type { Runtime, TimerCalls } from "../attach/runtime.ts";
-import { ClientSession, clientIdBytes, type PendingCall } from "../core/model/request-id.ts";
+import type { TimerCalls } from "../attach/runtime.ts";
 import type { Registration } from "../engine/commands/registration.ts";
 import { profileLimits } from "../journal/format/limits.ts";
 import { isKronError } from "../primitives/errors.ts";
 import type { Callback } from "../runners/callback-context.ts";
-import { randomId, systemClock, systemRandom } from "../system/system.ts";
+import { systemClock } from "../system/system.ts";
 
 /** An in-memory copy of the stored state. */
 type StateCopy = TimerCalls & { close(): Promise<void> };
@@ -30,14 +29,6 @@ const copyTtlMs = 1_000;
 /** Queues changes and serves reads until the runtime starts. */
 export class BeforeStart {
   #queue: QueuedChange[] = [];
-  /** The changes that the current start has applied. */
-  #applied = new Set<QueuedChange>();
-  /**
-   * The changes that the current start has sent without getting a response. Its next attempt resends them with the same
-   * request IDs.
-   */
-  readonly #unanswered = new Map<QueuedChange, PendingCall>();
-  #session: ClientSession | undefined;
   readonly #openCopy: () => Promise<StateCopy>;
   /** The copy, and how many of the queued changes it includes. */
   #loaded: { readonly copy: StateCopy; appliedCount: number } | undefined;
@@ -74,48 +65,18 @@ export class BeforeStart {
     return this.#queryCopy(this.#queue.length, this.#queue.length, run);
   }
 
-  /** Applies the changes that this start hasn't applied yet. Rejects with the first error. */
-  async applyTo(runtime: TimerCalls & Pick<Runtime, "register" | "canLoseResponses">): Promise<void> {
+  /**
+   * Applies the queued changes. Rejects with the first error, and then retains every change, because the next start may
+   * use a different directory.
+   */
+  async applyTo(runtime: TimerCalls): Promise<void> {
     await this.#withLock(() => this.#close());
-
-    const applied = this.#applied;
-    const callbacks = new Map<string, Callback>();
-    for (const queued of applied) {
-      if (queued.kind !== "schedule") continue;
-      if (queued.callback === undefined) callbacks.delete(queued.registration.id);
-      else callbacks.set(queued.registration.id, queued.callback);
-    }
-
-    const remaining = this.#queue.filter((queued) => !applied.has(queued));
-    if (callbacks.size > 0) await runtime.register(callbacks);
-
-    const needsRequestId = (queued: QueuedChange) => runtime.canLoseResponses || this.#unanswered.has(queued);
-    const apply = (queued: QueuedChange) =>
-      needsRequestId(queued) ? this.#applyOnce(runtime, queued) : applyChange(runtime, queued);
-    await applyChanges(apply, remaining, applied);
+    await applyChanges(runtime, this.#queue);
   }
 
-  async #applyOnce(runtime: TimerCalls, queued: QueuedChange): Promise<void> {
-    this.#session ??= new ClientSession(randomId(systemRandom(), clientIdBytes), systemClock());
-    const call = this.#unanswered.get(queued) ?? this.#session.begin();
-    this.#unanswered.set(queued, call);
-
-    const withRequestId: TimerCalls = {
-      schedule: (registration, callback) => runtime.schedule(registration, callback, call.requestId),
-      execute: (name, input, callerTenant) => runtime.execute(name, input, callerTenant, call.requestId),
-    };
-    await applyChange(withRequestId, queued);
-
-    this.#unanswered.delete(queued);
-    call.acknowledge();
-  }
-
-  /** A failed start retains every change, because the next start may use a different directory. */
-  onStartSettled(hasSucceeded: boolean): void {
-    if (hasSucceeded) this.#queue = [];
-    this.#applied = new Set();
-    this.#unanswered.clear();
-    this.#session = undefined;
+  /** Call once a start has succeeded. */
+  clear(): void {
+    this.#queue = [];
   }
 
   /** Brings the copy up to `before` queued changes and calls `run`, after which it counts as having `after` changes. */
@@ -126,10 +87,7 @@ export class BeforeStart {
         const loaded = this.#loaded;
 
         try {
-          await applyChanges(
-            (queued) => applyChange(loaded.copy, queued),
-            this.#queue.slice(loaded.appliedCount, before),
-          );
+          await applyChanges(loaded.copy, this.#queue.slice(loaded.appliedCount, before));
           loaded.appliedCount = after;
           return await run(loaded.copy);
         } catch (error) {
@@ -161,55 +119,34 @@ export class BeforeStart {
   }
 }
 
-/**
- * Applies the changes in batches as large as a runtime accepts, preserving each timer's order. A change is added to
- * `applied` once it and all of its timer's earlier changes have been acknowledged.
- */
-async function applyChanges(
-  apply: (queued: QueuedChange) => Promise<unknown>,
-  queue: readonly QueuedChange[],
-  applied?: Set<QueuedChange>,
-): Promise<void> {
-  let inFlight: Promise<unknown>[] = [];
+/** Applies the changes in order, in batches as large as a runtime accepts. */
+async function applyChanges(timers: TimerCalls, queue: readonly QueuedChange[]): Promise<void> {
+  const inFlight: Promise<unknown>[] = [];
+  let changedIds = new Set<string>();
   let bytes = 0;
-  // For each timer: its latest change, and the change that must be acknowledged before any more are sent.
-  const latest = new Map<string, { readonly kind: QueuedChange["kind"]; readonly acknowledged: Promise<unknown> }>();
-  const barriers = new Map<string, Promise<unknown>>();
 
-  const send = (id: string, queued: QueuedChange): void => {
-    const previous = latest.get(id);
-    // An unacknowledged `cancel` gets resent, which must not happen after a later `schedule`.
-    if (queued.kind === "schedule" && previous?.kind === "one") barriers.set(id, previous.acknowledged);
-
-    const sent = barriers.get(id)?.then(() => apply(queued)) ?? apply(queued);
-    const acknowledged = (previous === undefined ? sent : Promise.all([previous.acknowledged, sent])).then(() =>
-      applied?.add(queued),
-    );
-    latest.set(id, { kind: queued.kind, acknowledged });
-    inFlight.push(acknowledged);
+  const endBatch = async (): Promise<void> => {
+    await Promise.all(inFlight.splice(0));
+    changedIds = new Set();
+    bytes = 0;
   };
 
   for (const queued of queue) {
-    if (queued.kind === "schedule") {
-      const { registration } = queued;
-      send(registration.id, queued);
-      bytes += (registration.payload?.length ?? 0) + registration.key.length;
-    } else if (!queued.isRejected) {
-      if (queued.kind === "many") await Promise.all(inFlight);
-      send(queued.kind === "one" ? queued.id : "", queued);
-    }
+    if (queued.kind !== "schedule" && queued.isRejected) continue;
 
+    // An `update` takes several steps, which a later `schedule` could overtake.
+    if (queued.kind === "many" || (queued.kind === "schedule" && changedIds.has(queued.registration.id)))
+      await endBatch();
+    if (queued.kind === "one") changedIds.add(queued.id);
+
+    inFlight.push(applyChange(timers, queued));
     bytes += changeOverheadBytes;
-    if (queued.kind !== "many" && bytes < maxBatchBytes && inFlight.length < maxBatchCalls) continue;
-
-    await Promise.all(inFlight);
-    inFlight = [];
-    latest.clear();
-    barriers.clear();
-    bytes = 0;
+    if (queued.kind === "schedule")
+      bytes += (queued.registration.payload?.length ?? 0) + queued.registration.key.length;
+    if (queued.kind === "many" || bytes >= maxBatchBytes || inFlight.length >= maxBatchCalls) await endBatch();
   }
 
-  await Promise.all(inFlight);
+  await endBatch();
 }
 
 function applyChange(timers: TimerCalls, queued: QueuedChange): Promise<unknown> {

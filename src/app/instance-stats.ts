@@ -3,6 +3,7 @@
 import type { InputOf } from "../api/contract/operations.ts";
 import type { RuntimeView } from "../api/contract/results.ts";
 import { lazily } from "../system/process/package-files.ts";
+import type { Calls } from "./calls.ts";
 import type { Lifecycle } from "./lifecycle.ts";
 
 const loadMetrics = lazily(() => import("../api/telemetry/metrics.ts"));
@@ -25,9 +26,13 @@ export async function readInstanceStats(lifecycle: Lifecycle): Promise<RuntimeVi
 }
 
 /** Implements `kron.metrics()`. */
-export async function readInstanceMetrics(lifecycle: Lifecycle, input: InputOf<"runtime.metrics">): Promise<string> {
+export async function readInstanceMetrics(
+  lifecycle: Lifecycle,
+  calls: Calls,
+  input: InputOf<"runtime.metrics">,
+): Promise<string> {
   const { formatMetrics, roleMetrics } = await loadMetrics();
-  const metrics = await lifecycle.metrics(input);
+  const metrics = await calls.metrics(input);
 
   const acceptsWrites = metrics.every(({ name, samples }) => !writeGauges.includes(name) || samples[0]?.value !== 0);
   const isReady = lifecycle.publicState === "running" && acceptsWrites;

@@ -7,6 +7,7 @@ import type { Runtime } from "../attach/runtime.ts";
 import { optionError } from "../core/options/option-parser.ts";
 import type { Clock, Logger } from "../ports.ts";
 import { describe } from "../primitives/describe.ts";
+import type { Calls } from "./calls.ts";
 import type { Lifecycle } from "./lifecycle.ts";
 
 /** What they need beyond the public API. */
@@ -23,9 +24,9 @@ export interface KronInternals
 const internalsKey = Symbol.for("kron.watch");
 
 /** Makes `internalsOf` work for a new instance. */
-export function registerInternals(kron: object, lifecycle: Lifecycle): void {
+export function registerInternals(kron: object, lifecycle: Lifecycle, calls: Calls): void {
   const getInternals = (): KronInternals => ({
-    execute: (name, input, callerTenant) => lifecycle.call((runtime) => runtime.execute(name, input, callerTenant)),
+    execute: (name, input, callerTenant) => calls.call((runtime) => runtime.execute(name, input, callerTenant)),
     ready: () => lifecycle.ready(),
     deferSupervisedReady: () => lifecycle.deferSupervisedReady(),
     configureAsService: (drainMs) => lifecycle.configureAsService(drainMs),

@@ -14,7 +14,7 @@
 export type LifecycleState =
   /** Changes are queued in memory, and reads use a copy of the stored state. */
   | "new"
-  /** Opening a runtime, or cleaning up after an attempt that failed. */
+  /** Opening a runtime, or cleaning up after a start that failed. */
   | "starting"
   /** It has a runtime. `start()` may still be applying the queued changes. */
   | "open"
@@ -28,9 +28,9 @@ export type LifecycleState =
 export type LifecycleEvent =
   | "start"
   | "opened"
-  /** One attempt to start has failed. Another may follow. */
+  /** The start has failed, and has yet to clean up. */
   | "openFailed"
-  /** The start has failed, and won't be retried. */
+  /** The start has failed, and the app may try again. */
   | "startFailed"
   | "shutdown"
   | "drained"
@@ -41,7 +41,7 @@ export type LifecycleAction =
   | "open"
   /** Throws `KRON_ALREADY_STARTED`. */
   | "reject"
-  /** Closes whatever the failed attempt opened. Queued changes are retained for the next one. */
+  /** Closes whatever the failed start opened. Queued changes are retained for the next one. */
   | "cleanUp"
   /** Aborts the start and waits for it to settle, then repeats the event. */
   | "abortStart"

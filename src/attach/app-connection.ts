@@ -22,21 +22,17 @@ import { IpcClient, type IpcClientOptions } from "../ipc/client.ts";
 import type { IpcSocket } from "../ipc/connection.ts";
 import { ChurnMap } from "../primitives/churn-map.ts";
 import { KronError } from "../primitives/errors.ts";
-import { isPlainObject } from "../primitives/guards.ts";
 import type { Callback } from "../runners/callback-context.ts";
 import type { Supervision } from "../supervisor/supervision.ts";
 import { processName } from "../system/process/process-name.ts";
 import { systemClock } from "../system/system.ts";
 import type { AppAttempts } from "./app-attempts.ts";
-import { startAppHeartbeat } from "./heartbeat.ts";
-import type { Runtime, RuntimeStats, TaskHandler } from "./runtime.ts";
+import type { RuntimeStats, TaskHandler } from "./runtime.ts";
 
 /** A way to reach a leader. */
 export interface DialedLeader {
   /** An open socket, or the directory that the leader listens in. */
   readonly endpoint: IpcSocket | string;
-  /** See `AppLink.isNetworked`. Requires `startHeartbeat`. */
-  readonly isNetworked?: boolean;
   /** Keeps the app's lease alive while its event loop is blocked. Returns a function that stops the heartbeat. */
   readonly startHeartbeat?: ((appId: string) => () => void) | undefined;
   /** Called once the app has attached. Must not reject. */
@@ -44,18 +40,13 @@ export interface DialedLeader {
 }
 
 export interface AppConnectionOptions {
-  readonly dataDir: string;
-  /** Connects to a store's or cluster's leader instead of the process that holds `dataDir`. */
-  readonly dial?: (() => Promise<DialedLeader>) | undefined;
+  readonly dial: () => Promise<DialedLeader>;
   readonly supervision: Supervision | undefined;
   readonly settings: KronSettings;
   /** These two outlive the connection. */
   readonly handlers: AppHandlers;
   readonly attempts: AppAttempts;
 }
-
-/** The calls that go to the engine, whichever process it's in. */
-export type AppCalls = Pick<Runtime, "schedule" | "execute" | "enqueue" | "finished" | "checkpoint" | "stats">;
 
 /** An app's callbacks and task handlers. */
 export class AppHandlers {
@@ -95,10 +86,10 @@ export class AppHandlers {
 }
 
 /** One connection, from handshake to close. */
-export class AppConnection implements AppCalls {
+export class AppConnection {
   readonly client: IpcClient;
   readonly #options: AppConnectionOptions;
-  /** Undefined if the leader doesn't need heartbeats, or once they've started. */
+  /** Undefined once the heartbeat has started. */
   #startHeartbeat: (() => () => void) | undefined;
 
   private constructor(client: IpcClient, options: AppConnectionOptions) {
@@ -108,7 +99,7 @@ export class AppConnection implements AppCalls {
 
   /** Connects to the leader and reports which attempts this process holds. Rejects like `IpcClient.connect`. */
   static async open(options: AppConnectionOptions): Promise<AppConnection> {
-    const { dataDir, dial, supervision, settings, handlers, attempts } = options;
+    const { dial, supervision, settings, handlers, attempts } = options;
     const { logger, keepAlive } = settings;
     const session: IpcClientOptions = {
       clock: systemClock(),
@@ -116,10 +107,7 @@ export class AppConnection implements AppCalls {
       report: (err, message) => logger.error({ err }, message),
     };
 
-    const { endpoint, isNetworked, startHeartbeat, onAttached }: DialedLeader = (await dial?.()) ?? {
-      endpoint: dataDir,
-      startHeartbeat: (appId) => startAppHeartbeat(appId, { kind: "directory", dataDir }, logger),
-    };
+    const { endpoint, startHeartbeat, onAttached } = await dial();
     const client = await (typeof endpoint === "string"
       ? IpcClient.connect(endpoint, session)
       : IpcClient.overSocket(endpoint, session));
@@ -131,14 +119,12 @@ export class AppConnection implements AppCalls {
         tokens,
         maxFormat,
         process: formatProcess(processName()),
-        ...(isNetworked && { isNetworked }),
         ...(supervision && { key: supervision.key, instance: supervision.instance }),
       };
-      const { link, reply } = await client.link("app.attach", params);
+      const { link } = await client.link("app.attach", params);
 
       const connection = new AppConnection(client, options);
-      const isRemote = isPlainObject(reply) && reply.isRemote === true;
-      if (isRemote && startHeartbeat !== undefined) connection.#startHeartbeat = () => startHeartbeat(id);
+      connection.#startHeartbeat = startHeartbeat && (() => startHeartbeat(id));
       if (attempts.executing.length > 0) connection.#ensureHeartbeat();
 
       attempts.connect(link, {
@@ -193,11 +179,7 @@ export class AppConnection implements AppCalls {
     return callOperation(this.client as RuntimeClient, name, params);
   }
 
-  enqueue(
-    jobs: readonly Registration[],
-    _areIdsNew?: boolean,
-    requestId?: RequestIdSource,
-  ): Promise<readonly ScheduleResult[]> {
+  enqueue(jobs: readonly Registration[], requestId?: RequestIdSource): Promise<readonly ScheduleResult[]> {
     // Read the clock once. Otherwise the jobs that are packed later would seem older, and start first.
     const nowMs = this.#options.settings.clock.nowMs();
     const params = { jobs: jobs.map((job) => this.#pack(job, nowMs)), requestId: requestId?.() };

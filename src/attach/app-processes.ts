@@ -1,6 +1,6 @@
 /**
- * What the leader can learn about an app without a connection: whether its process is alive, and any results it has
- * spooled.
+ * What the leader can learn about an app without a connection: whether its process is alive, its heartbeats, and any
+ * results it has spooled.
  *
  * An app may have to exit before there's a new leader, most often when its supervisor has been killed. It then spools
  * its last messages to `kron.results`, so that the work isn't repeated. Each line holds the app's ID and one message,
@@ -12,14 +12,15 @@ import { appendFileSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { State } from "../core/state/state.ts";
 import { appIdPrefix, isAppId } from "../core/state/worker-table.ts";
+import type { ProcessCondition, ProcessProbe } from "../engine/apps/app-liveness.ts";
 import type { Message } from "../engine/apps/app-protocol.ts";
-import type { ProcessCondition, ProcessProbe } from "../engine/apps/apps.ts";
 import { pidNamespaceId } from "../ipc/pid-namespace.ts";
 import { ignoreErrors } from "../journal/fs/files.ts";
 import { identifyProcess, isAlive, readBootId } from "../journal/fs/lock.ts";
 import { codeOf } from "../primitives/errors.ts";
 import { hostPath } from "../system/process/host-path.ts";
 import { randomId, systemClock, systemRandom } from "../system/system.ts";
+import { takeDirectoryHeartbeat } from "./directory-heartbeat.ts";
 
 const spoolFileName = "kron.results";
 /** An app ID is limited to 200 bytes, and the namespace may contain a host name. */
@@ -54,6 +55,7 @@ export function createProcessProbe(
   return {
     realClock: systemClock(),
     conditionOf: (id) => (awaitedIds?.has(id) ? "unknown" : conditionOf(id, { allowsRemoteApps })),
+    takeHeartbeat: (id) => takeDirectoryHeartbeat(directory, id),
     spooledMessagesOf: (id) => {
       const spool = readSpool(directory);
       return spool && (spool.get(id) ?? []);
@@ -81,18 +83,15 @@ function conditionOf(id: string, { allowsRemoteApps }: { readonly allowsRemoteAp
   try {
     stat = readFileSync(hostPath(`/proc/${pid}/stat`), "latin1");
   } catch {
-    // The process state is only available on Linux.
-    return "sleeping";
+    // Only Linux can tell us about a reused PID, or a process that has exited but hasn't been reaped.
+    return "alive";
   }
+
   // See proc_pid_stat(5). The program name may contain spaces, and ends at the last parenthesis.
   const { 1: state = "", 20: ticks } = stat.slice(stat.lastIndexOf(")")).split(" ");
   // A start time of 0 means that the app couldn't read it.
-  if ((startTicks !== "0" && ticks !== startTicks) || "ZX".includes(state)) return "gone";
-
-  // A thread that looks at itself is always running, which would keep an earlier instance's lease alive forever.
-  if (Number(pid) === process.pid && process.getBuiltinModule("node:worker_threads").isMainThread) return "same-thread";
-  if ("Tt".includes(state)) return "stopped";
-  return state === "R" ? "cpu-bound" : "sleeping";
+  const isReused = startTicks !== "0" && ticks !== startTicks;
+  return isReused || "ZX".includes(state) ? "gone" : "alive";
 }
 
 /** Appends an app's messages to the spool file. If that fails, their runs count as interrupted. */

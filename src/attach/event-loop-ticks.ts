@@ -3,9 +3,9 @@
 import { systemClock } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
 
-const tickMs = 1_000;
+export const tickMs = 1_000;
 /** The event loop counts as blocked when it has missed this many ticks in a row. */
-const minMissedTicks = 2;
+export const minMissedTicks = 2;
 
 /** Increments `ticks` every second for as long as this thread's event loop is running, until `stop` is called. */
 export function startTicking(): { readonly ticks: Int32Array; readonly stop: () => void } {
@@ -17,6 +17,24 @@ export function startTicking(): { readonly ticks: Int32Array; readonly stop: () 
   };
   tick();
   return { ticks, stop: () => cancel() };
+}
+
+/** An app whose engine thread heartbeats for it. */
+export interface TickingApp {
+  readonly id: string;
+  readonly ticks: Int32Array;
+}
+
+/** Has this process's engine thread keep the app's lease alive. Returns a function that stops the heartbeat. */
+export function startEngineHeartbeat(id: string, setHeartbeat: (app?: TickingApp) => Promise<void>): () => void {
+  const { ticks, stop } = startTicking();
+
+  // These only reject once the engine has stopped.
+  setHeartbeat({ id, ticks }).catch(() => undefined);
+  return () => {
+    stop();
+    setHeartbeat().catch(() => undefined);
+  };
 }
 
 /** In another thread: calls `onCheck` every second with whether `ticks` has stalled, until `signal` is aborted. */

@@ -13,7 +13,7 @@ import { openThreadPool } from "../postgres/thread-pool.ts";
 import { systemClock } from "../system/system.ts";
 import { sleep } from "../system/waiting.ts";
 import { watchTicks } from "./event-loop-ticks.ts";
-import type { AppHeartbeat, HeartbeatMessage, LeaderHeartbeat, Route } from "./heartbeat.ts";
+import type { AppHeartbeat, HeartbeatMessage, LeaderHeartbeat } from "./heartbeat.ts";
 
 /** No runs start anywhere while the leader is blocked, so after this many lease periods we allow a failover. */
 const maxBlockedLeases = 30;
@@ -78,11 +78,9 @@ async function keepAppLease({ appId, route, ticks }: AppHeartbeat, signal: Abort
   await disconnect();
 }
 
-async function connect(route: Route): Promise<IpcClient> {
+async function connect(route: LeaderRoute): Promise<IpcClient> {
   const { IpcClient } = await import("../ipc/client.ts");
-  const options = { clock, deadlineMs };
-  if (route.kind === "directory") return IpcClient.connect(route.dataDir, options);
-  return IpcClient.overSocket(await dialLeader(route), options);
+  return IpcClient.overSocket(await dialLeader(route), { clock, deadlineMs });
 }
 
 /** Looks the leader up again, because it may have changed while the main thread was blocked. */

@@ -1,13 +1,12 @@
 /**
- * Keeps this process's leases alive while a handler blocks the event loop. From another machine, a CPU-bound process
- * looks the same as a suspended one: it would lose its lease, its result would be rejected, and the next process would
- * repeat the work and fail the same way.
+ * Keeps this process's leases on PostgreSQL alive while a handler blocks the event loop. To the others, a blocked
+ * process looks the same as a suspended one: it would lose its lease, its result would be rejected, and the next
+ * process would repeat the work and fail the same way.
  *
  * One worker thread (`heartbeat-thread.ts`) sends both kinds of heartbeat:
  *
- * - `leader` renews the leader's lease in PostgreSQL, if its engine has to share the app's thread (see
- *   `node/on-demand-engine.ts`).
- * - `app` renews this process's lease with a leader that it reaches through PostgreSQL, or in another container.
+ * - `leader` renews the leader's lease, if its engine has to share the app's thread (see `on-demand-engine.ts`).
+ * - `app` renews this process's lease with a leader in another process.
  *
  * The thread takes about 10 MB, so it only runs while there is a heartbeat to send. Suspending the process suspends the
  * thread too.
@@ -20,11 +19,8 @@ import type { LeaderRoute } from "../postgres/store-node.ts";
 import type { LeaderLease, SharedLease } from "../postgres/tables/leader-lease.ts";
 import { leaveDeletedDirectory, packageFile } from "../system/process/package-files.ts";
 import { systemClock } from "../system/system.ts";
+import { warnAboutMissingHeartbeat } from "./directory-heartbeat.ts";
 import { startTicking } from "./event-loop-ticks.ts";
-
-/** How the thread reaches a runtime, as plain data. */
-export type Route =
-  { readonly kind: "directory"; readonly dataDir: string } | ({ readonly kind: "store" } & LeaderRoute);
 
 /** Renews the lease directly in the database. */
 export interface LeaderHeartbeat extends SharedLease {
@@ -36,7 +32,7 @@ export interface LeaderHeartbeat extends SharedLease {
 export interface AppHeartbeat {
   readonly kind: "app";
   readonly appId: string;
-  readonly route: Route;
+  readonly route: LeaderRoute;
   /** See `startTicking`. */
   readonly ticks: Int32Array;
 }
@@ -94,22 +90,13 @@ export function startLeaderHeartbeat(
  * Tells the runtime at `route` that the application is alive whenever the main thread can't. Returns a function that
  * stops the heartbeat.
  */
-export function startAppHeartbeat(appId: string, route: Route, logger: Logger): () => void {
+export function startAppHeartbeat(appId: string, route: LeaderRoute, logger: Logger): () => void {
   const { ticks, stop: stopTicking } = startTicking();
   const stop = start({ kind: "app", appId, route, ticks }, logger);
   return () => {
     stopTicking();
     stop();
   };
-}
-
-/** Whether the thread can start. It can't if Kron is bundled, or if Node's permission model forbids it. */
-export function canStartHeartbeatThread(): boolean {
-  return findHeartbeatThread() !== undefined && process.permission?.has("worker") !== false;
-}
-
-function findHeartbeatThread(): string | undefined {
-  return packageFile("./heartbeat-thread.js", () => import.meta.url);
 }
 
 function start(heartbeat: LeaderHeartbeat | AppHeartbeat, logger: Logger): () => void {
@@ -122,7 +109,7 @@ function start(heartbeat: LeaderHeartbeat | AppHeartbeat, logger: Logger): () =>
     if (thread === undefined) thread = startThread();
     else thread.postMessage({ key, heartbeat } satisfies HeartbeatMessage);
   } catch (error) {
-    warnAboutFailure(logger, error);
+    warnAboutMissingHeartbeat(logger, error);
   }
 
   return () => {
@@ -139,7 +126,7 @@ function stopThread(): void {
 
 /** Starts a thread with every active heartbeat, including any that an earlier thread dropped when it crashed. */
 function startThread(): Worker {
-  const entry = findHeartbeatThread();
+  const entry = packageFile("./heartbeat-thread.js", () => import.meta.url);
   if (entry === undefined) {
     throw new Error("Cannot find heartbeat-thread.js. If you bundle your app, mark kron-scheduler as external");
   }
@@ -150,16 +137,11 @@ function startThread(): Worker {
   worker.on("error", (error) => {
     if (thread !== worker) return;
     thread = undefined;
-    for (const logger of new Set([...active.values()].map((entry) => entry.logger))) warnAboutFailure(logger, error);
+    for (const logger of new Set([...active.values()].map((entry) => entry.logger)))
+      warnAboutMissingHeartbeat(logger, error);
   });
   worker.unref();
 
   for (const [key, { heartbeat }] of active) worker.postMessage({ key, heartbeat } satisfies HeartbeatMessage);
   return worker;
-}
-
-function warnAboutFailure(logger: Logger, err: unknown): void {
-  const message =
-    "The heartbeat thread isn't running, so a handler that blocks the event loop past its lease will run again";
-  logger.warn({ err }, message);
 }

@@ -5,7 +5,6 @@ import type { InputOf, ResponseOf } from "../api/contract/operations.ts";
 import type { RuntimeView } from "../api/contract/results.ts";
 import type { HandlerName } from "../api/handlers/handlers.ts";
 import type { Tenant } from "../core/model/ids.ts";
-import type { RequestIdSource } from "../core/model/request-id.ts";
 import type { QueueDeclaration } from "../core/policy/queue.ts";
 import type { ScheduleResult } from "../engine/commands/commands.ts";
 import type { Registration } from "../engine/commands/registration.ts";
@@ -27,8 +26,7 @@ export type TimerCalls = Pick<Runtime, "schedule" | "execute">;
 
 /**
  * A started runtime. Changes reach the engine in the order they were made. See `Kron` for the methods that share a
- * name. A caller that may resend a change passes a `requestId`. Without one, a runtime that may have to resend it adds
- * its own.
+ * name. A caller that may repeat a change, as the outbox does, passes a `requestId`.
  */
 export interface Runtime {
   /** Whether the log has failed permanently, after which nothing more is acknowledged. */
@@ -37,25 +35,12 @@ export interface Runtime {
   readonly hasEngine: boolean;
   /** Whether a call would be sent right away, rather than wait for a leader. */
   readonly isConnected: boolean;
-  /** Whether a change can take effect without this process hearing of it, and so needs a request ID. */
-  readonly canLoseResponses: boolean;
   /** The attempts that are executing in this process. */
   readonly executing: readonly Attempt[];
   /** Schedules a timer, and registers its callback if it has one. */
-  schedule(
-    registration: Registration,
-    callback: Callback | undefined,
-    requestId?: RequestIdSource,
-  ): Promise<ScheduleResult>;
-  /** Registers callbacks for existing timers, ignoring any that are unknown. */
-  register(byTimer: ReadonlyMap<string, Callback>): Promise<void>;
+  schedule(registration: Registration, callback: Callback | undefined, requestId?: string): Promise<ScheduleResult>;
   /** Executes an operation, as `executeOperation` does. IDs are tenant-scoped. */
-  execute<Name extends HandlerName>(
-    name: Name,
-    input: InputOf<Name>,
-    callerTenant: Tenant,
-    requestId?: RequestIdSource,
-  ): Promise<ResponseOf<Name>>;
+  execute<Name extends HandlerName>(name: Name, input: InputOf<Name>, callerTenant: Tenant): Promise<ResponseOf<Name>>;
   /** Adds or replaces one of this process's queues. Call it before registering a task that's in the queue. */
   queue(declaration: QueueDeclaration): void;
   /** Registers a task's handler in this process. */
@@ -71,11 +56,7 @@ export interface Runtime {
    * Creates the jobs atomically. `areIdsNew` means that Kron has just generated their IDs and hasn't sent them
    * anywhere, which saves a tombstone lookup.
    */
-  enqueue(
-    jobs: readonly Registration[],
-    areIdsNew?: boolean,
-    requestId?: RequestIdSource,
-  ): Promise<readonly ScheduleResult[]>;
+  enqueue(jobs: readonly Registration[], areIdsNew?: boolean, requestId?: string): Promise<readonly ScheduleResult[]>;
   /** Resolves to a run's result once it has finished. */
   finished(timerId: string, options: FinishedOptions): Promise<RunResult>;
   checkpoint(): Promise<void>;

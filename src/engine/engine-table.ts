@@ -66,7 +66,7 @@ export type EngineAction =
   | "closeApps"
   /** Suspends orphaning and rechecks the timers without a task, now that this process's runners take no new work. */
   | "stopLocalWork"
-  /** Redirects workers to the next leader, and hands in-process attempts to `EngineOptions.adoptAttempts`. */
+  /** Ends the term, redirects workers to the next leader, and hands attempts to `EngineOptions.adoptAttempts`. */
   | "handOff"
   | "abortAttempts"
   | "recordStop"

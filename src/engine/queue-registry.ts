@@ -24,13 +24,13 @@ import {
 } from "../core/policy/queue.ts";
 import type { State } from "../core/state/state.ts";
 import type { Runner } from "../ports.ts";
-import type { AppRoster } from "./apps/app.ts";
+import type { AppRegistry } from "./apps/app-registry.ts";
 import type { LogWriter } from "./log-writer.ts";
 
 export interface QueueRegistryDeps {
   readonly logWriter: LogWriter;
   readonly runner: Pick<Runner, "tasks">;
-  readonly apps: Pick<AppRoster, "connected" | "byWorker">;
+  readonly apps: Pick<AppRegistry, "connected" | "byWorker">;
   /** Must call `invalidate`, and make the scheduler reread every queue. */
   readonly onChanged: () => void;
   readonly onGroupPauseChanged: (group: string) => void;

@@ -283,38 +283,6 @@ export class EngineHost {
     this.engine.step("resume");
   }
 
-  /** Steps down so that another process can lead. Other processes' runs continue. */
-  async stepDown(): Promise<void> {
-    await resolvesWithin(
-      this.#clock,
-      Promise.all([this.#step("drain"), this.engine.admission.settled()]),
-      abortGraceMs,
-    );
-    await this.closeNow();
-  }
-
-  /** Registers callbacks for existing timers. Skips unknown IDs and cancelled recurring timers. */
-  register(byTimer: ReadonlyMap<string, Callback>): void {
-    const { state } = this.engine;
-    for (const [id, callback] of byTimer) {
-      const timerIndex = state.timers.indexOf(id);
-      if (timerIndex === undefined || (!state.isJob(timerIndex) && state.isIdFree(timerIndex))) continue;
-      this.#opened.callbacks.register(timerIndex, callback);
-      this.engine.onCallbackRegistered(timerIndex);
-    }
-  }
-
-  /** This process's callbacks, by timer ID. */
-  get callbacks(): ReadonlyMap<string, Callback> {
-    const { timers } = this.engine.state;
-    const byTimer = new Map<string, Callback>();
-    for (const [timerIndex, callback] of this.#opened.callbacks.all()) {
-      const id = timers.idOf(timerIndex);
-      if (id !== undefined) byTimer.set(id, callback);
-    }
-    return byTimer;
-  }
-
   /** Registers a task's handler in this process. */
   task(name: string, task: TaskHandler): void {
     this.engine.taskDefaults.set(name, task.defaults);
@@ -375,9 +343,9 @@ export class EngineHost {
 
     let abandoned: string[] = [];
     if (!(await resolvesWithin(this.#clock, idle, remainingMs()))) {
-      engine.interruptAll();
+      engine.stopper.interruptAll();
       if (!(await resolvesWithin(this.#clock, idle, abortGraceMs))) {
-        abandoned = engine.terminateAll();
+        abandoned = engine.stopper.terminateAll();
         const isTerminating = dispatcher.executingCount > 0;
         if (isTerminating && !(await resolvesWithin(this.#clock, idle, killTimeoutMs)))
           abandoned.push(...dispatcher.abandonAll());
@@ -390,7 +358,7 @@ export class EngineHost {
   }
 
   get #canRetire(): boolean {
-    return !this.#waitsForApps && this.engine.apps.isActive;
+    return !this.#waitsForApps && this.engine.apps.registry.isActive;
   }
 
   #shouldWaitFor({ state }: App): boolean {
@@ -433,7 +401,7 @@ export class EngineHost {
     if (waiting.length > 0) await yieldToEventLoop();
 
     await tryStep(this.#beforeClosing);
-    engine.abortAll();
+    engine.stopper.abortAll();
     engine.step("stop");
     await tryStep(closeRunners);
     await tryStep(() => journal.drain());

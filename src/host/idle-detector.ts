@@ -82,7 +82,7 @@ export function createBusyCheck(engine: Engine, callbacks: CallbackRunner): () =
   };
 
   return () => {
-    const executing: Attempt[] = [...engine.dispatcher.executing, ...engine.apps.executing];
+    const executing: Attempt[] = [...engine.dispatcher.executing, ...engine.apps.leases.executing];
     // Check every attempt, so that their limits run concurrently.
     if (executing.filter(hasVisibleWork).length > 0) {
       checks = 0;

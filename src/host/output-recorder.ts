@@ -32,7 +32,7 @@ export function createOutputRecorder(next: OutputSink, getEngine: () => Engine, 
       try {
         const run = runOf(spec);
         if (run === undefined) throw staleCursorError();
-        await getEngine().saveCursor(run, spec.fencingToken, cursor);
+        await getEngine().stopper.saveCursor(run, spec.fencingToken, cursor);
       } catch (error) {
         // An attempt can outlive the engine that started it.
         if (!adopter?.tokens.includes(spec.fencingToken)) throw error;
@@ -41,7 +41,7 @@ export function createOutputRecorder(next: OutputSink, getEngine: () => Engine, 
     },
     awaiting(spec, id) {
       const run = runOf(spec);
-      if (run !== undefined) getEngine().onAwaiting(run, id);
+      if (run !== undefined) getEngine().stopper.onAwaiting(run, id);
     },
     progress(spec, progress, atMs) {
       const run = runOf(spec);

@@ -2,7 +2,6 @@ import { rmSync } from "node:fs";
 import * as assert from "uvu/assert";
 import { quiet } from "../../scripts/harness/quiet.ts";
 import { BeforeStart } from "../../src/app/before-start.ts";
-import { parseRequestId, type RequestIdSource } from "../../src/core/model/request-id.ts";
 import { defaultRetry } from "../../src/core/model/timers/retry.ts";
 import type { EncodedValue } from "../../src/core/values/encoded-value.ts";
 import type { Registration } from "../../src/engine/commands/registration.ts";
@@ -31,7 +30,7 @@ function registrationOf(id: string, payloadBytes: number): Registration {
 }
 
 const rejectUnexpectedCall = () => Promise.reject(new Error("no files are read"));
-const unusedMethods = { execute: rejectUnexpectedCall, register: rejectUnexpectedCall, canLoseResponses: false };
+const unusedMethods = { execute: rejectUnexpectedCall };
 
 function queue(ids: readonly string[], payloadBytes: number): BeforeStart {
   const beforeStart = new BeforeStart(rejectUnexpectedCall);
@@ -58,51 +57,13 @@ test("limits the bytes in flight when applying queued changes, and preserves the
   const scheduled = Array.from({ length: 1_000 }, (_, n) => `t${n}`);
   const beforeStart = queue(scheduled, 256 * 1_024);
   await beforeStart.applyTo(runtime);
-  beforeStart.onStartSettled(true);
+  beforeStart.clear();
   assert.equal([ids, beforeStart.timerCount], [scheduled, 0]);
   assert.ok(peakBytes < 64 * 2 ** 20, `${peakBytes} bytes in flight`);
   const rejecting = { ...unusedMethods, schedule: () => Promise.reject(new KronError("KRON_DISK_FULL", "no")) };
   const rejected = queue(["t"], 0);
   assert.is(await codeOf(() => rejected.applyTo(rejecting)), "KRON_DISK_FULL");
-  rejected.onStartSettled(false);
   assert.is(rejected.timerCount, 1);
-});
-
-test("retrying a change also repeats later changes to the same timer, even if they were acknowledged", async () => {
-  const sent: number[] = [];
-  const runtime = {
-    ...unusedMethods,
-    register: async () => undefined,
-    async schedule({ id, payload }: Registration) {
-      const payloadBytes = payload?.length ?? 0;
-      if (sent.push(payloadBytes) === 1) throw new KronError("KRON_OUTCOME_UNKNOWN", "No response");
-      return { timerId: id, action: "created" } as const;
-    },
-  };
-  const beforeStart = new BeforeStart(rejectUnexpectedCall);
-  for (const [index, id] of ["t", "other", "t"].entries()) beforeStart.schedule(registrationOf(id, index), noop);
-  assert.is(await codeOf(() => beforeStart.applyTo(runtime)), "KRON_OUTCOME_UNKNOWN");
-  await yieldToEventLoop();
-  await beforeStart.applyTo(runtime);
-  assert.equal(sent, [0, 1, 2, 0, 2]);
-});
-
-test("a retried start resends an unanswered change as the same call, even as the new leader", async () => {
-  const requestIds: (string | undefined)[] = [];
-  const runtime = {
-    ...unusedMethods,
-    async schedule({ id }: Registration, _callback: unknown, requestId?: RequestIdSource) {
-      if (requestIds.push(requestId?.()) === 1) throw new KronError("KRON_OUTCOME_UNKNOWN", "No response");
-      return { timerId: id, action: "created" } as const;
-    },
-  };
-  const beforeStart = queue(["t"], 0);
-  assert.is(await codeOf(() => beforeStart.applyTo({ ...runtime, canLoseResponses: true })), "KRON_OUTCOME_UNKNOWN");
-  await beforeStart.applyTo(runtime);
-
-  const [original, resent] = requestIds.map((id) => parseRequestId(id, []));
-  assert.equal({ ...resent, ageMs: undefined }, original);
-  assert.type(resent?.ageMs, "number");
 });
 
 test.slow("keeps the calls in flight below the connection's limit", async () => {

@@ -62,7 +62,7 @@ test("stepping down aborts running attempts, and the next term retries them", as
   assert.equal(work.executing, 0);
   assert.equal(work.contexts[0]?.signal.aborted, true);
   assert.equal(rig.store.length, entries);
-  assert.deepEqual(rig.engine.interruptedRuns, [], "a later shutdown doesn't report this run as interrupted");
+  assert.deepEqual(rig.engine.stopper.interruptedRuns, [], "a later shutdown doesn't report this run as interrupted");
   rig.log.proposeError = undefined;
   rig.engine.step("lead");
   await rig.clock.advance(15_000);

@@ -12,8 +12,8 @@ import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import { defaultStateLimits, State, type StateLimits } from "../../src/core/state/state.ts";
 import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views/views.ts";
+import type { ProcessCondition } from "../../src/engine/apps/app-liveness.ts";
 import type { Message } from "../../src/engine/apps/app-protocol.ts";
-import type { ProcessCondition } from "../../src/engine/apps/apps.ts";
 import type { BacklogLimits } from "../../src/engine/commands/back-pressure.ts";
 import { Commands, type ScheduleResult } from "../../src/engine/commands/commands.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
@@ -138,7 +138,11 @@ export class EngineRig {
   /** The attached apps that the test has created, by ID. */
   readonly apps = new Map<
     string,
-    { readonly condition: ProcessCondition; readonly spooled: readonly Message[] | undefined }
+    {
+      readonly condition: ProcessCondition;
+      readonly hasHeartbeat?: boolean;
+      readonly spooled: readonly Message[] | undefined;
+    }
   >();
   /** Adopts the next engine's running attempts if that engine steps down. */
   successor: AppAttempts | undefined;
@@ -197,6 +201,7 @@ export class EngineRig {
       processProbe: {
         realClock: clock,
         conditionOf: (id) => this.apps.get(id)?.condition ?? "gone",
+        takeHeartbeat: (id) => this.apps.get(id)?.hasHeartbeat === true,
         spooledMessagesOf: (id) => (this.apps.has(id) ? this.apps.get(id)?.spooled : []),
       },
       adoptAttempts: successor && ((attempts) => successor.adopt(attempts)),

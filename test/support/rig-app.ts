@@ -7,8 +7,8 @@ import { parseQueueLimits, type QueueLimitOptions } from "../../src/core/options
 import type { ScheduleOptions } from "../../src/core/options/timer-options.ts";
 import type { QueueDeclaration } from "../../src/core/policy/queue.ts";
 import type { App } from "../../src/engine/apps/app.ts";
+import type { ProcessCondition } from "../../src/engine/apps/app-liveness.ts";
 import { FromApp, type Message } from "../../src/engine/apps/app-protocol.ts";
-import type { ProcessCondition } from "../../src/engine/apps/apps.ts";
 import type { Link } from "../../src/ports.ts";
 import type { Callback } from "../../src/runners/callback-context.ts";
 import type { EngineRig } from "./engine-rig.ts";
@@ -36,7 +36,7 @@ export class RigApp {
   readonly #rig: EngineRig;
   readonly #options: RigAppOptions;
   readonly #tasks = new Map<string, { readonly callback: Callback; readonly limit: QueueDeclaration | undefined }>();
-  #condition: ProcessCondition = "sleeping";
+  #condition: "running" | "blocked" | "suspended" | "gone" = "running";
   /** Steps deferred until the app resumes. Undefined unless it's halted. */
   #pending: (() => void)[] | undefined;
   #app: App | undefined;
@@ -57,7 +57,13 @@ export class RigApp {
   }
 
   get condition(): ProcessCondition {
-    return this.#options.isRemote === true ? "unknown" : this.#condition;
+    if (this.#options.isRemote === true) return "unknown";
+    return this.#condition === "gone" ? "gone" : "alive";
+  }
+
+  /** A remote app's heartbeats go through `Apps.onThreadHeartbeat` instead. */
+  get hasHeartbeat(): boolean {
+    return this.#condition === "blocked" && this.#options.isRemote !== true;
   }
 
   /** The engine's record of this app. */
@@ -89,7 +95,8 @@ export class RigApp {
       },
     });
     for (const [name, { callback, limit }] of this.#tasks) this.#addTask(name, callback, limit);
-    for (const id of this.callbacks.keys()) engine.apps.addCallback(this.app, engine.state.timers.indexOf(id) ?? -1);
+    for (const id of this.callbacks.keys())
+      engine.apps.registry.addCallback(this.app, engine.state.timers.indexOf(id) ?? -1);
     await this.#rig.settle(
       engine.apps.markReady(this.app, this.#options.concurrency ?? 64, this.#options.concurrency !== undefined),
     );
@@ -105,7 +112,7 @@ export class RigApp {
     const { commands, engine } = this.#rig;
     this.callbacks.set(id, callback);
     return commands.schedule(this.#rig.registrationOf(id, options), (timerIndex) =>
-      engine.apps.addCallback(this.app, timerIndex),
+      engine.apps.registry.addCallback(this.app, timerIndex),
     );
   }
 
@@ -117,8 +124,8 @@ export class RigApp {
     );
   }
 
-  /** Stops the app from reading or sending messages. */
-  halt(condition: "stopped" | "cpu-bound" | "sleeping" | "same-thread"): void {
+  /** Stops the app from reading or sending messages. A blocked app's thread still heartbeats. */
+  halt(condition: "blocked" | "suspended"): void {
     this.#condition = condition;
     this.#pending ??= [];
   }
@@ -126,7 +133,7 @@ export class RigApp {
   /** Resumes after `halt`. */
   async wake(): Promise<void> {
     const pending = this.#pending ?? [];
-    this.#condition = "sleeping";
+    this.#condition = "running";
     this.#pending = undefined;
     for (const step of pending) queueMicrotask(step);
     await this.#rig.clock.settle();
@@ -139,7 +146,7 @@ export class RigApp {
 
   /** Closes the app's sockets immediately. Its process exits `afterMs` later. */
   kill(afterMs = 0): void {
-    this.halt("cpu-bound");
+    this.halt("suspended");
     this.cut();
     if (afterMs === 0) this.#condition = "gone";
     else this.#rig.clock.wakeAfter(afterMs, () => (this.#condition = "gone"));
@@ -158,7 +165,7 @@ export class RigApp {
 
   #addTask(name: string, callback: Callback, limit: QueueDeclaration | undefined): void {
     this.#tasks.set(name, { callback, limit });
-    this.#rig.engine.apps.addTasks(this.app, [name], limit === undefined ? [] : [limit]);
+    this.#rig.engine.apps.registry.addTasks(this.app, [name], limit === undefined ? [] : [limit]);
   }
 
   #whenAwake(step: () => void): void {

@@ -78,7 +78,7 @@ export function engineStats(engine: Engine): Omit<RuntimeView, "state" | "dataDi
     concurrency,
     waiting: scheduler.waitingCount,
     due: scheduler.dueCount(clock.nowMs()),
-    abandoned: dispatcher.abandonedCount + engine.apps.abandonedCount,
+    abandoned: dispatcher.abandonedCount + engine.apps.registry.abandonedCount,
     isWritable: logWriter.isWritable,
   };
 }
@@ -115,7 +115,7 @@ export async function shutdown(
   const { engine } = runtime;
   const running = engine.runningCount;
   await runtime.shutdown(drainMs);
-  return { pid: process.pid, running, interruptedRuns: engine.interruptedRuns };
+  return { pid: process.pid, running, interruptedRuns: engine.stopper.interruptedRuns };
 }
 
 /** Writes a snapshot and deletes the journal segments that are no longer needed. */

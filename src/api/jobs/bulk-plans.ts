@@ -93,7 +93,7 @@ async function sharedPlan(
     case "promote":
       return planPromote;
     case "remove":
-      return planRemove(context.engine.isOverdue);
+      return planRemove(context.engine.stopper.isOverdue);
     case "trigger":
       return context.commands.planTrigger(undefined, by);
     case "dismiss":

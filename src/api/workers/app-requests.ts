@@ -50,8 +50,6 @@ export interface AppRequest {
   readonly instance: number | undefined;
   /** See `formatProcess`. */
   readonly process: string | undefined;
-  /** See `AppLink.isNetworked`. */
-  readonly isNetworked: boolean;
 }
 
 /** The maximum number of IDs in one `app.register` request. */
@@ -132,7 +130,6 @@ export function unpackJobs(params: unknown, nowMs: number): readonly Registratio
 /** Parses the parameters of `app.attach`. Throws `KRON_IPC_PROTOCOL`. */
 export function parseAttachRequest(params: unknown): AppRequest {
   if (!isPlainObject(params)) throw malformedRequest();
-  // Version 0.1 didn't encode payloads. It called this field `format`, so neither version accepts the other's apps.
   const { tokens, maxFormat: format, key, instance, process } = params;
   const id = parseAppId(params);
 
@@ -141,7 +138,7 @@ export function parseAttachRequest(params: unknown): AppRequest {
   if (process !== undefined && (typeof process !== "string" || process.length > 3 * maxNameChars))
     throw malformedRequest();
 
-  const request = { id, tokens, format, process, isNetworked: params.isNetworked === true };
+  const request = { id, tokens, format, process };
   if (key === undefined && instance === undefined) return { ...request, key, instance };
   if (typeof key !== "string" || key.length > 100 || typeof instance !== "number") throw malformedRequest();
   return { ...request, key, instance };

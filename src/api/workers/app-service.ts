@@ -4,7 +4,7 @@
  *
  * | method         | parameters                   | effect                                                           |
  * | -------------- | ---------------------------- | ---------------------------------------------------------------- |
- * | `app.attach`   | `{ id, maxFormat, … }`       | opens the attempt link (see `engine/execution/app-protocol.ts`)  |
+ * | `app.attach`   | `{ id, maxFormat, … }`       | opens the attempt link (see `engine/apps/app-protocol.ts`)       |
  * | `app.schedule` | `{ timer, requestId }`       | schedules a timer, and registers its callback if it has one      |
  * | `app.register` | `{ ids }`                    | registers this app's callbacks for existing timers               |
  * | `app.tasks`    | `{ tasks, queues, options }` | registers the tasks that this app handles                        |
@@ -122,11 +122,11 @@ export class AppService {
         const { engine } = this.#options;
         const tasks = parseNames(params, "tasks");
         for (const [task, options] of parseTaskOptionsList(tasks, params)) engine.taskDefaults.set(task, options);
-        engine.apps.addTasks(connection.app, tasks, parseQueueDeclarations(params));
+        engine.apps.registry.addTasks(connection.app, tasks, parseQueueDeclarations(params));
         return null;
       }),
       unary("app.remove", async (params, { app }) => {
-        await this.#options.engine.apps.removeHandlers(app, parseNames(params, "tasks"));
+        await this.#options.engine.apps.registry.removeHandlers(app, parseNames(params, "tasks"));
         return null;
       }),
       unary("app.notify", (params) => {
@@ -152,8 +152,8 @@ export class AppService {
       pid: peer.pid ?? null,
       instance: request.instance ?? null,
       state: app.state === "absent" ? "draining" : app.state,
-      callbacks: this.#options.engine.apps.callbackCountOf(app),
-      running: app.runCount - this.#options.engine.apps.prefetchedCountOf(app),
+      callbacks: this.#options.engine.apps.registry.callbackCountOf(app),
+      running: app.runCount - this.#options.engine.apps.leases.prefetchedCountOf(app),
       attachedAtMs,
       process: parseProcess(request.process ?? "") ?? null,
       tasks: [...app.tasks.keys()],
@@ -200,13 +200,12 @@ export class AppService {
       link,
       pid: peer.pid,
       process: request.process,
-      isNetworked: request.isNetworked,
       isOwn: key !== undefined && isOwn?.(key) === true,
       output: (spec, message) => forwardOutput(output, spec, message),
-      close: (error, isBlocked) => {
+      close: (error, isStuck) => {
         this.#connections.delete(peer.id);
         peer.close(error);
-        if (isBlocked) this.#onBlocked(request, peer);
+        if (isStuck) this.#onBlocked(request, peer);
       },
     });
 
@@ -218,7 +217,7 @@ export class AppService {
       lastRequestedAtMs: 0,
     });
     link.onClose(() => this.#connections.delete(peer.id));
-    return { isRemote: engine.apps.isRemote(app) };
+    return {};
   }
 
   async #ready({ concurrency, isCeiling }: AppConcurrency, { app, request: { key } }: Connection): Promise<null> {
@@ -257,7 +256,7 @@ export class AppService {
     // Compile first, so that an invalid definition is rejected before it reaches the log.
     if (definition.schedule.kind === "cron") engine.recurrences.compile(id, definition.schedule);
     const attach = (timerIndex: number): void => {
-      if (definition.target.kind === "callback") engine.apps.addCallback(connection.app, timerIndex);
+      if (definition.target.kind === "callback") engine.apps.registry.addCallback(connection.app, timerIndex);
     };
     return commands.scheduleOnce(registration, attach, requestId);
   }
@@ -275,7 +274,7 @@ export class AppService {
       if (timerIndex === undefined || (!engine.state.isJob(timerIndex) && engine.state.isIdFree(timerIndex)))
         unknown.push(id);
       else {
-        engine.apps.addCallback(connection.app, timerIndex);
+        engine.apps.registry.addCallback(connection.app, timerIndex);
         if (engine.canRun(timerIndex)) engine.onCallbackRegistered(timerIndex);
       }
     }

@@ -58,14 +58,6 @@ function leaderLeftError(cause: unknown): KronError {
   });
 }
 
-/**
- * Backs off before the next `attachOrLead`. A process that's shutting down may still accept connections but reject
- * their calls.
- */
-export function backOffBeforeAttaching(signal: AbortSignal): Promise<void> {
-  return sleep(systemClock(), retryDelayMs, signal);
-}
-
 /** Whether the error means that there's no leader, or that it's been deposed or is about to exit. */
 export function isLeaderGone(error: unknown): boolean {
   return (

@@ -1,9 +1,10 @@
 /**
- * How a group of processes agrees on a leader. `ElectedRuntime` does everything else the same way for all of them.
+ * How a process finds its leader, or becomes it. An app always attaches to the leader, even when that's an engine in
+ * its own process, so to `RemoteRuntime`, every failover is just a reconnect.
  *
  * | election  | the leader is            | its engine runs         | an app drops its connection when |
  * | --------- | ------------------------ | ----------------------- | -------------------------------- |
- * | directory | the holder of the lock   | in the app itself       | the socket closes                |
+ * | directory | the holder of the lock   | in the app's thread     | the socket closes                |
  * | store     | the holder of the lease  | in a `StoreEngine`      | the epoch changes                |
  * | Raft      | the elected node         | in a `ClusterNode`      | its own node sees a new leader   |
  */
@@ -12,67 +13,44 @@ import type { AppAttempts } from "../../attach/app-attempts.ts";
 import type { DialedLeader } from "../../attach/app-connection.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
+import type { EventName } from "../../engine/events/event-hub.ts";
 import type { KronError } from "../../primitives/errors.ts";
-import type { LocalRuntime } from "../runtimes/local-runtime.ts";
-import type { RemoteEvents } from "../runtimes/remote-events.ts";
-import type { RemoteRuntime, SuccessorState } from "../runtimes/remote-runtime.ts";
 
 /** One way of choosing a leader. */
-export type Election = DirectoryElection | NodeElection;
-
-/** The app attaches to the lock holder, or takes the lock and leads until it closes. */
-export interface DirectoryElection {
-  readonly kind: "directory";
-  /** The data directory. */
-  readonly location: string;
-  /** Forwards the leader's events to this process's listeners. */
-  readonly remoteEvents: RemoteEvents;
-  /** Opens the engine. Rejects with `KRON_DIR_LOCKED` while another process leads. */
-  lead(successor: SuccessorState | undefined): Promise<LocalRuntime>;
-}
-
-/**
- * The app always attaches to the leader, even when that's its own process's node. To the app, a failover is just a
- * reconnect.
- */
-export interface NodeElection {
-  readonly kind: "node";
+export interface Election {
   /** A label for messages, such as "the store". */
   readonly location: string;
-  readonly remoteEvents: RemoteEvents;
-  /** How long to keep retrying a call that finds no leader. */
+  /** How long a call waits for a leader. */
   readonly callTimeoutMs: number;
   /** The error for a call that found no leader. */
   readonly unreachable: KronError;
-  /** Set once this process's node has stopped permanently. */
-  readonly failure: KronError | undefined;
   readonly isLeading: boolean;
-  /** Connects to the leader, and destroys the socket once there's a new one. */
+  /** Whether this process's engine has stopped permanently. */
+  readonly isFailed: boolean;
+  /** The error that calls reject with after such a failure, if they can't reach a leader anymore. */
+  readonly failure?: KronError | undefined;
+  /** Finds the leader, which may be this process's own engine. */
   readonly dial: () => Promise<DialedLeader>;
-  /** Retries `attach` for as long as a start should wait for a leader. */
-  join(attach: () => Promise<RemoteRuntime>, signal: AbortSignal): Promise<RemoteRuntime>;
-  /** Calls `listener` when `failure` is set. */
+  /** Called when the leader is unreachable. Resolves to whether this process has replaced it. */
+  takeOver?(): Promise<boolean>;
+  /** Whether to ask the leader for this event. By default, the app gets all that it listens for. */
+  forwardsEvent?(name: EventName): boolean;
+  /** Calls `listener` when `isFailed` becomes true. */
   onFailed(listener: () => void): void;
-  /**
-   * Withdraws this process. The node's own runs get `timeoutMs` to finish. `attempts` may still have unrecorded
-   * results.
-   */
-  close(timeoutMs: number, attempts?: AppAttempts): Promise<void>;
-  /** Set if the node's work depends on its app, as a store's does. */
-  readonly appHooks: AppHooks | undefined;
-}
-
-/** What an app tells its election. */
-export interface AppHooks {
   /** Converts a registration's timestamp to the clock that the leader uses. */
-  toLeaderTime(registration: Registration): Registration;
+  toLeaderTime?(registration: Registration): Registration;
   /** The app has scheduled a timer with a callback. */
-  onCallbackScheduled(registration: Registration, result: ScheduleResult): void;
+  onCallbackScheduled?(registration: Registration, result: ScheduleResult): void;
   /** The app has made its initial changes, and accepts runs. */
-  onReady(): Promise<void>;
+  onReady?(): Promise<void>;
   /**
-   * The app has started to drain. Resolves after `appDrained` and the node's own runs, to whether no more runs can
+   * The app has started to drain. Resolves after `appDrained` and the engine's own runs, to whether no more runs can
    * finish anywhere.
    */
-  onDrain(appDrained: Promise<void>): Promise<boolean>;
+  onDrain?(appDrained: Promise<void>): Promise<boolean>;
+  /**
+   * Withdraws this process. The engine's own runs get `timeoutMs` to finish. `attempts` is set if no leader has heard
+   * the app's last results, or that it has left.
+   */
+  close(timeoutMs: number, attempts?: AppAttempts): Promise<void>;
 }

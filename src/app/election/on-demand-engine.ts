@@ -120,6 +120,7 @@ export class OnDemandEngine {
 
     const engine: EngineHandle = {
       declare: thread.method("declare"),
+      setHeartbeat: thread.method("setHeartbeat"),
       lead: thread.method("lead"),
       resume: thread.method("resume"),
       standBy: thread.method("standBy"),

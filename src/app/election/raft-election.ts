@@ -9,12 +9,12 @@ import type { Metric } from "../../api/contract/results.ts";
 import { AppAttempts } from "../../attach/app-attempts.ts";
 import { AppConnection, AppHandlers, type DialedLeader } from "../../attach/app-connection.ts";
 import { readSpool, spoolResults } from "../../attach/app-processes.ts";
-import { startTicking } from "../../attach/event-loop-ticks.ts";
+import { startEngineHeartbeat } from "../../attach/event-loop-ticks.ts";
 import { stoppedError } from "../../attach/shutdown-errors.ts";
 import type { EmbeddedNodeSettings } from "../../config/cluster-options.ts";
 import { appLeaseMs } from "../../core/state/worker-table.ts";
 import { FromApp, type Message } from "../../engine/apps/app-protocol.ts";
-import type { EventSink } from "../../engine/events/events.ts";
+import type { EventName } from "../../engine/events/event-hub.ts";
 import type { ClusterNode } from "../../host/nodes/cluster-node.ts";
 import type { KnownLeader } from "../../host/nodes/node-messages.ts";
 import { KronError } from "../../primitives/errors.ts";
@@ -22,18 +22,15 @@ import { dial } from "../../raft/transport/handshake.ts";
 import { systemClock } from "../../system/system.ts";
 import { resolvesWithin, sleep } from "../../system/waiting.ts";
 import { stoppedEarlyError } from "../call-arguments.ts";
-import { ElectedRuntime } from "../runtimes/elected-runtime.ts";
 import type { LocalRuntimeDeps } from "../runtimes/local-runtime.ts";
-import { RemoteEvents } from "../runtimes/remote-events.ts";
-import type { RemoteRuntime } from "../runtimes/remote-runtime.ts";
+import { RemoteRuntime } from "../runtimes/remote-runtime.ts";
 import { attachOrLead } from "./attach-or-lead.ts";
-import type { NodeElection } from "./election.ts";
+import type { Election } from "./election.ts";
 import { NodeThread } from "./node-thread.ts";
 
 const minRedialMs = 10;
 const maxRedialMs = 1_000;
 const maxDeliveryTries = 5;
-const ignore = (): undefined => undefined;
 
 /**
  * Starts this process's node, and resolves once the app is attached to the leader. It waits indefinitely for a quorum,
@@ -48,7 +45,7 @@ export async function joinCluster(
   deps: LocalRuntimeDeps,
   signal: AbortSignal,
   onNode: (node: Pick<ClusterNode, "metrics">) => Promise<void>,
-): Promise<ElectedRuntime> {
+): Promise<RemoteRuntime> {
   // Read this first, because the node deletes the file if its copy of the log has no running attempts.
   const spool = readSpool(dataDir) ?? [];
   const election = new RaftElection(dataDir, cluster, deps);
@@ -58,7 +55,9 @@ export async function joinCluster(
   try {
     await onNode(election);
     for (const [id, messages] of spool) await election.deliver(id, messages);
-    const runtime = await ElectedRuntime.open(election, deps, signal);
+
+    const attach = () => RemoteRuntime.open(election, deps, signal);
+    const runtime = await attachOrLead({ attach }, signal, Number.POSITIVE_INFINITY);
     if (!deps.settings.keepAlive) election.thread.unref();
     return runtime;
   } catch (error) {
@@ -69,12 +68,9 @@ export async function joinCluster(
   }
 }
 
-class RaftElection implements NodeElection {
-  readonly kind = "node";
+class RaftElection implements Election {
   readonly location = "the cluster";
   readonly callTimeoutMs = 30_000;
-  readonly appHooks = undefined;
-  readonly remoteEvents: RemoteEvents;
   readonly thread: NodeThread<ClusterNode>;
   failure: KronError | undefined;
   readonly #dataDir: string;
@@ -87,7 +83,6 @@ class RaftElection implements NodeElection {
   #onFailed: (() => void) | undefined;
 
   constructor(dataDir: string, cluster: EmbeddedNodeSettings, deps: LocalRuntimeDeps) {
-    const { primary } = deps.events;
     this.#dataDir = dataDir;
     this.#cluster = cluster;
     this.#deps = deps;
@@ -95,13 +90,15 @@ class RaftElection implements NodeElection {
       onLeader: (leader) => this.#setLeader(leader),
       onFailed: (error) => this.#fail(error),
     });
+  }
 
-    // Don't forward the leader's `error` events. To a listener, `error` means that this instance has failed.
-    const withoutErrors: EventSink = {
-      has: (name, isRoutine) => name !== "error" && primary.has(name, isRoutine),
-      emit: (name, event) => primary.emit(name, event),
-    };
-    this.remoteEvents = new RemoteEvents(withoutErrors, deps.settings.logger);
+  /** To a listener, `error` means that this instance has failed, rather than the leader. */
+  forwardsEvent(name: EventName): boolean {
+    return name !== "error";
+  }
+
+  get isFailed(): boolean {
+    return this.failure !== undefined;
   }
 
   get isLeading(): boolean {
@@ -132,11 +129,8 @@ class RaftElection implements NodeElection {
             ? listen.replace(/^0\.0\.0\.0:/, "127.0.0.1:").replace("[::]", "[::1]")
             : leader.address;
           const { link } = await dial(target, { clock, random, credentials, signal }, hello);
-          return {
-            endpoint: link.release(),
-            isNetworked: !leader.isLocal,
-            startHeartbeat: (appId) => this.#startHeartbeat(appId),
-          };
+          const startHeartbeat = (appId: string) => startEngineHeartbeat(appId, this.thread.method("setHeartbeat"));
+          return { endpoint: link.release(), startHeartbeat };
         } catch (err) {
           logger.debug({ err }, "Cannot attach to the leader yet");
         }
@@ -149,24 +143,10 @@ class RaftElection implements NodeElection {
     throw this.failure ?? stoppedError();
   };
 
-  join(attach: () => Promise<RemoteRuntime>, signal: AbortSignal): Promise<RemoteRuntime> {
-    return attachOrLead({ attach }, signal, Number.POSITIVE_INFINITY);
-  }
-
   /** A node that has stopped has no metrics. */
   metrics(input: InputOf<"runtime.metrics">): Promise<readonly Metric[]> {
     const collect = this.thread.method("metrics");
     return collect(input).catch(() => []);
-  }
-
-  #startHeartbeat(appId: string): () => void {
-    const setHeartbeat = this.thread.method("setHeartbeat");
-    const { ticks, stop } = startTicking();
-    setHeartbeat({ id: appId, ticks }).catch(ignore);
-    return () => {
-      stop();
-      setHeartbeat().catch(ignore);
-    };
   }
 
   /**
@@ -183,7 +163,7 @@ class RaftElection implements NodeElection {
       id,
       messages.filter(([kind]) => kind !== FromApp.LEAVE),
     );
-    const options = { dataDir: this.location, dial: this.dial, supervision: undefined, settings, attempts };
+    const options = { dial: this.dial, supervision: undefined, settings, attempts };
 
     for (let tries = 0; tries < maxDeliveryTries && attempts.results.length > 0; tries++) {
       try {

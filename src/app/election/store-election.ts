@@ -4,7 +4,8 @@
  */
 
 import type { DialedLeader } from "../../attach/app-connection.ts";
-import { canStartHeartbeatThread, startAppHeartbeat, startLeaderHeartbeat } from "../../attach/heartbeat.ts";
+import { startEngineHeartbeat } from "../../attach/event-loop-ticks.ts";
+import { startAppHeartbeat, startLeaderHeartbeat } from "../../attach/heartbeat.ts";
 import type { StoreSettings } from "../../config/store-options.ts";
 import { isOneShot } from "../../core/plan/recurrence.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
@@ -16,35 +17,28 @@ import { StoreNode, twoApplicationsHint } from "../../postgres/store-node.ts";
 import { findProblems } from "../../postgres/store-status.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
-import { ElectedRuntime } from "../runtimes/elected-runtime.ts";
 import type { LocalRuntimeDeps } from "../runtimes/local-runtime.ts";
-import { RemoteEvents } from "../runtimes/remote-events.ts";
-import type { RemoteRuntime } from "../runtimes/remote-runtime.ts";
+import { RemoteRuntime } from "../runtimes/remote-runtime.ts";
 import { attachOrLead } from "./attach-or-lead.ts";
 import { Candidacy } from "./candidacy.ts";
-import type { AppHooks, NodeElection } from "./election.ts";
+import type { Election } from "./election.ts";
 import { OnDemandEngine } from "./on-demand-engine.ts";
 
 /** How long a new leader gets to load the state, on top of the lease period. */
 const stateLoadTimeoutMs = 20_000;
 /** How long after startup we assume that the application is still declaring its timers. */
 const startupMs = 60_000;
-/**
- * Failover errors that aren't worth reporting: another process won, the database is unavailable, or this process is
- * shutting down.
- */
-const expectedFailoverCodes: readonly string[] = ["KRON_UNREACHABLE", "KRON_STORE_FAILED", "KRON_STOPPED"];
 const ignore = (): undefined => undefined;
 
 /**
  * Connects to the database, then leads or joins the leader. `directory` is a worker's private temporary directory.
- * Rejects like `StoreNode.open`, `StoreNode.lockJournal` and `ElectedRuntime.open`.
+ * Rejects like `StoreNode.open`, `StoreNode.lockJournal` and `attachOrLead`.
  */
 export async function joinStore(
   store: StoreSettings,
   deps: LocalRuntimeDeps,
   signal: AbortSignal,
-): Promise<{ readonly runtime: ElectedRuntime; readonly directory: string | undefined }> {
+): Promise<{ readonly runtime: RemoteRuntime; readonly directory: string | undefined }> {
   const { settings } = deps;
   const { random, durability, logger } = settings;
   const node = await StoreNode.open(store, {
@@ -69,7 +63,7 @@ export async function joinStore(
 
     const withClock = { ...deps, settings: { ...settings, clock: clock ?? settings.clock } };
     election = new StoreElection(store, node, withClock);
-    const runtime = await ElectedRuntime.open(election, withClock, signal);
+    const runtime = await election.join(signal);
     if (!runtime.hasEngine && store.application === undefined) election.watchForReplacedTimers();
     return { runtime, directory: settings.role === "worker" ? node.directory : undefined };
   } catch (error) {
@@ -80,12 +74,9 @@ export async function joinStore(
 }
 
 /** The `Election` for a store. Closing it closes the `StoreNode`. */
-export class StoreElection implements NodeElection, AppHooks {
-  readonly kind = "node";
+export class StoreElection implements Election {
   readonly location = "the store";
-  readonly remoteEvents: RemoteEvents;
   readonly callTimeoutMs: number;
-  readonly appHooks: AppHooks = this;
   failure: KronError | undefined;
   isLeading = false;
   readonly #node: StoreNode;
@@ -99,19 +90,16 @@ export class StoreElection implements NodeElection, AppHooks {
   #phase: "joining" | "starting" | "ready" | "draining" = "joining";
   /** Set while the most recent leader was another process. */
   #followedJournalId: string | undefined;
-  /** The code of the last error that prevented this process from becoming the leader. */
-  #lastFailoverCode: string | undefined;
   #isOutageLogged = false;
   #onFailed: (() => void) | undefined;
 
   constructor(store: StoreSettings, node: StoreNode, deps: LocalRuntimeDeps) {
-    const { clock, logger } = deps.settings;
+    const { clock } = deps.settings;
     this.#node = node;
     this.#deps = deps;
     this.#engine = new OnDemandEngine({ ...deps, store, node, onFailed: (error) => this.#fail(error) });
     this.#candidacy = new Candidacy(this.#engine);
     this.#storeClock = clock instanceof StoreClock ? clock : undefined;
-    this.remoteEvents = new RemoteEvents(deps.events.primary, logger);
     this.callTimeoutMs = node.table.leaseMs + stateLoadTimeoutMs;
   }
 
@@ -119,7 +107,13 @@ export class StoreElection implements NodeElection, AppHooks {
     return this.#node.unreachableError;
   }
 
-  async join(attach: () => Promise<RemoteRuntime>, signal: AbortSignal): Promise<RemoteRuntime> {
+  get isFailed(): boolean {
+    return this.failure !== undefined;
+  }
+
+  /** Attaches this process's app to the leader. */
+  async join(signal: AbortSignal): Promise<RemoteRuntime> {
+    const attach = () => RemoteRuntime.open(this, this.#deps, signal);
     const open = () => attachOrLead({ attach }, signal, this.callTimeoutMs);
     const runtime = await this.#node.table.database.retryWhileUnavailable(open, signal);
     this.#phase = "starting";
@@ -137,9 +131,7 @@ export class StoreElection implements NodeElection, AppHooks {
     try {
       return await this.#lead();
     } catch (error) {
-      if (isKronError(error, "KRON_STORE_LOCKED")) throw this.unreachable;
-      if (isKronError(error) && this.#phase !== "joining") this.#reportFailedFailover(error);
-      throw error;
+      throw isKronError(error, "KRON_STORE_LOCKED") ? this.unreachable : error;
     }
   };
 
@@ -156,12 +148,9 @@ export class StoreElection implements NodeElection, AppHooks {
     const { socket, route } = await this.#node.dial();
     return {
       endpoint: socket,
-      // Without a reliable heartbeat, only the OS can tell the leader that this process is just busy.
-      isNetworked: route !== undefined && !this.#node.table.database.hasHooks && canStartHeartbeatThread(),
-      startHeartbeat: route && ((appId) => startAppHeartbeat(appId, { kind: "store", ...route }, logger)),
+      startHeartbeat: route && ((appId) => startAppHeartbeat(appId, route, logger)),
       onAttached: (client) => {
         this.#followedJournalId = client.server.uuid;
-        this.#lastFailoverCode = undefined;
         this.#isOutageLogged = false;
         return this.#isWorker ? this.#candidacy.offerTo(client) : Promise.resolve();
       },
@@ -184,12 +173,15 @@ export class StoreElection implements NodeElection, AppHooks {
     else if (this.#phase === "draining") engine.drain().catch(ignore);
 
     if (this.#phase !== "joining") this.#deps.settings.logger.warn({}, "This process is now the leader of the store");
-    return { endpoint: directory, onAttached: async (client) => this.#onAttachedToOwnEngine(client) };
+    return {
+      endpoint: directory,
+      startHeartbeat: (appId) => startEngineHeartbeat(appId, (app) => engine.setHeartbeat(app)),
+      onAttached: async (client) => this.#onAttachedToOwnEngine(client),
+    };
   }
 
   #onAttachedToOwnEngine(client: IpcClient): void {
     this.#followedJournalId = undefined;
-    this.#lastFailoverCode = undefined;
     this.#isOutageLogged = false;
     this.isLeading = true;
     client.onClose(() => {
@@ -203,16 +195,6 @@ export class StoreElection implements NodeElection, AppHooks {
 
     this.#isOutageLogged = true;
     this.#deps.settings.logger.warn({ err }, "The store is unavailable. Kron will keep retrying");
-  }
-
-  /** Reports each distinct failure once. */
-  #reportFailedFailover(error: KronError): void {
-    const { code, hint, message } = error;
-    if (expectedFailoverCodes.includes(code) || code === this.#lastFailoverCode) return;
-
-    this.#lastFailoverCode = code;
-    this.#deps.settings.logger.error({ code, hint }, message);
-    this.#deps.events.emit("warning", error);
   }
 
   async onReady(): Promise<void> {

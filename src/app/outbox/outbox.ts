@@ -92,7 +92,7 @@ export interface OutboxDeps extends Omit<OutboxReaderDeps, "schema" | "connect">
   readonly finished: (id: string, options: FinishedOptions) => Promise<RunResult>;
   /** The `start()` in progress, if any. */
   readonly starting: () => Promise<void> | undefined;
-  /** See `Lifecycle.earlierChanges`. */
+  /** See `Calls.earlierChanges`. */
   readonly earlierChanges: (scope: Scope) => Promise<void> | undefined;
 }
 

@@ -9,7 +9,6 @@ import { engineStats, type RuntimePhase, type ServedRuntime } from "../../api/ha
 import type { Runtime, RuntimeStats, TaskHandler } from "../../attach/runtime.ts";
 import type { KronSettings } from "../../config/kron-options.ts";
 import type { Tenant } from "../../core/model/ids.ts";
-import type { RequestIdSource } from "../../core/model/request-id.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { Jobs } from "../../engine/commands/jobs.ts";
@@ -19,14 +18,11 @@ import type { Attempt } from "../../engine/execution/attempt.ts";
 import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
 import { EngineHost } from "../../host/engine-host.ts";
 import { createLocalService, createOutputEmitter } from "../../host/local-service.ts";
-import { nodeDisk } from "../../journal/fs/node-disk.ts";
-import { readJournalInfo } from "../../journal/inspect.ts";
 import type { Logger, Random } from "../../ports.ts";
 import { isKronError, KronError, messageOf } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
 import type { TargetGuard } from "../../runners/target-guard.ts";
 import { withLinkedSignal } from "../../system/link-signals.ts";
-import type { SuccessorState } from "./remote-runtime.ts";
 
 /** The dependencies that a local runtime gets from its `Kron` instance. */
 export interface LocalRuntimeDeps {
@@ -41,24 +37,21 @@ export interface LocalRuntimeDeps {
   shutdown(timeoutMs: number): void;
   /** What this process has declared. Only set with a store. */
   readonly guard?: TargetGuard | undefined;
-  /** Set if this process was attached to the previous leader. */
-  readonly successor?: SuccessorState | undefined;
 }
 
 /** A `Runtime` whose engine is in this process. */
 export class LocalRuntime implements Runtime {
-  readonly canLoseResponses = false;
   readonly hasEngine = true;
   readonly isConnected = true;
   readonly #host: EngineHost;
   readonly #context: QueryContext;
   readonly #jobs: Jobs;
   /** Settles once clients can connect, or once listening has failed. */
-  readonly #serving: Promise<Server | undefined> | undefined;
+  readonly #serving: Promise<Server | KronError> | undefined;
   /** Aborted once no more runs can finish. */
   readonly #closed = new AbortController();
 
-  private constructor(host: EngineHost, serving: Promise<Server | undefined> | undefined, context: QueryContext) {
+  private constructor(host: EngineHost, serving: Promise<Server | KronError> | undefined, context: QueryContext) {
     this.#context = context;
     this.#jobs = new Jobs(host.engine);
     this.#host = host;
@@ -69,9 +62,8 @@ export class LocalRuntime implements Runtime {
 
   /** Opens `dataDir` and starts serving it. Rejects like `EngineHost.open`. */
   static async open(dataDir: string, deps: LocalRuntimeDeps): Promise<LocalRuntime> {
-    const { settings, recurrences, events, successor } = deps;
+    const { settings, recurrences, events } = deps;
     const output = createOutputEmitter(events, settings.logger);
-    if (successor !== undefined) requireJournal(successor.journalId, dataDir, deps);
 
     const host = await EngineHost.open(dataDir, {
       settings,
@@ -80,56 +72,32 @@ export class LocalRuntime implements Runtime {
       output,
       startsPaused: true,
     });
-    successor?.attempts.connectLocally(host.engine.apps, host.output);
-    if (successor !== undefined) host.engine.apps.expectReconnects();
 
     const service = createLocalService(host, { ...deps, dataDir, disk: settings.disk, mode: "embedded" });
     if (!settings.ipc) return new LocalRuntime(host, undefined, service);
 
     const serving = listen(service, settings.logger, settings.random);
     host.beforeClosing(async () => {
-      await (await serving)?.close();
+      const server = await serving;
+      if (!isKronError(server)) await server.close();
     });
     return new LocalRuntime(host, serving, service);
-  }
-
-  /** The last log entry whose events have been emitted. */
-  get appliedIndex(): number {
-    return this.#host.engine.state.appliedIndex;
   }
 
   get isFailed(): boolean {
     return this.#host.engine.phase === "failed";
   }
 
-  schedule(
-    registration: Registration,
-    callback: Callback | undefined,
-    requestId?: RequestIdSource,
-  ): Promise<ScheduleResult> {
-    return this.#host.schedule(registration, callback, requestId?.());
+  schedule(registration: Registration, callback: Callback | undefined, requestId?: string): Promise<ScheduleResult> {
+    return this.#host.schedule(registration, callback, requestId);
   }
 
-  execute<Name extends HandlerName>(
-    name: Name,
-    input: InputOf<Name>,
-    callerTenant: Tenant,
-    requestId?: RequestIdSource,
-  ): Promise<ResponseOf<Name>> {
-    return executeOperation(
-      this.#context,
-      name,
-      requestId ? { ...input, requestId: requestId() } : input,
-      callerTenant,
-    );
+  execute<Name extends HandlerName>(name: Name, input: InputOf<Name>, callerTenant: Tenant): Promise<ResponseOf<Name>> {
+    return executeOperation(this.#context, name, input, callerTenant);
   }
 
-  enqueue(
-    jobs: readonly Registration[],
-    areIdsNew = false,
-    requestId?: RequestIdSource,
-  ): Promise<readonly ScheduleResult[]> {
-    return requestId ? this.#jobs.enqueueOnce(jobs, areIdsNew, requestId()) : this.#jobs.enqueue(jobs, areIdsNew);
+  enqueue(jobs: readonly Registration[], areIdsNew = false, requestId?: string): Promise<readonly ScheduleResult[]> {
+    return requestId ? this.#jobs.enqueueOnce(jobs, areIdsNew, requestId) : this.#jobs.enqueue(jobs, areIdsNew);
   }
 
   queue(declaration: QueueDeclaration): void {
@@ -152,15 +120,6 @@ export class LocalRuntime implements Runtime {
     return this.#host.engine.logWriter.caughtUp();
   }
 
-  async register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {
-    this.#host.register(byTimer);
-  }
-
-  /** This process's callbacks, by timer ID. */
-  get callbacks(): ReadonlyMap<string, Callback> {
-    return this.#host.callbacks;
-  }
-
   async checkpoint(): Promise<void> {
     const { snapshots, engine } = this.#host;
     await snapshots.checkpoint();
@@ -171,6 +130,18 @@ export class LocalRuntime implements Runtime {
     return engineStats(this.#host.engine);
   }
 
+  /** Resolves once clients can connect. Rejects if they can't. */
+  async requireServing(): Promise<void> {
+    const server = await this.#serving;
+    if (isKronError(server)) throw server;
+  }
+
+  /** After `drain`, whether no more runs can finish. */
+  get isDrained(): boolean {
+    const { phase, apps } = this.#host.engine;
+    return (phase === "draining" || !apps.registry.isActive) && apps.leases.size === 0;
+  }
+
   async ready(): Promise<void> {
     await this.#serving;
     this.#host.markStarted();
@@ -178,11 +149,6 @@ export class LocalRuntime implements Runtime {
 
   onListenersChanged(): void {
     // Nothing to do, because a local engine checks for listeners before each event.
-  }
-
-  /** See `EngineHost.stepDown`. */
-  stepDown(): Promise<void> {
-    return this.#host.stepDown().finally(() => this.#stopWaiting());
   }
 
   async finished(timerId: string, { runId, signal }: FinishedOptions): Promise<RunResult> {
@@ -196,7 +162,7 @@ export class LocalRuntime implements Runtime {
     await this.#host.drain();
     // No more runs can finish, so a request waiting for one would only delay the shutdown.
     const { phase, apps } = this.#host.engine;
-    if (phase === "draining" && apps.runCount === 0) this.#stopWaiting();
+    if (phase === "draining" && apps.leases.size === 0) this.#stopWaiting();
   }
 
   close(timeoutMs: number): Promise<void> {
@@ -212,28 +178,13 @@ export class LocalRuntime implements Runtime {
   }
 }
 
-/**
- * Throws if the journal with ID `expected` is missing, since becoming the leader would create an empty one. Doesn't
- * modify any files.
- */
-function requireJournal(expected: string, dataDir: string, { settings }: LocalRuntimeDeps): void {
-  const { disk = nodeDisk } = settings;
-  const uuid = disk.exists(dataDir) ? readJournalInfo(dataDir, disk).uuid : undefined;
-  const actual = Buffer.from(uuid ?? []).toString("hex");
-  if (actual === expected) return;
-  const message = `Timers have stopped because ${actual === "" ? "the journal is missing from" : "there's a different journal in"} ${dataDir}`;
-  throw new KronError("KRON_DIR_LOST", message, {
-    hint: "Put the original journal back and this process will resume automatically. To start over without those timers, restart the process",
-  });
-}
-
 /** An `IpcServer`. */
 interface Server {
   close(): Promise<void>;
 }
 
-/** Starts serving clients. On failure, logs the error and emits it as a `warning`. */
-async function listen(runtime: Required<ServedRuntime>, logger: Logger, random: Random): Promise<Server | undefined> {
+/** Starts serving clients. On failure, logs the error, emits it as a `warning`, and returns it. */
+async function listen(runtime: Required<ServedRuntime>, logger: Logger, random: Random): Promise<Server | KronError> {
   try {
     // Loaded lazily, so that apps with `ipc: false` don't pay for it.
     const { serveRuntime } = await import("../../host/serve.ts");
@@ -245,7 +196,7 @@ async function listen(runtime: Required<ServedRuntime>, logger: Logger, random: 
       `CLI commands can't connect to this process: ${error.message}`,
     );
     runtime.events.emit("warning", error);
-    return undefined;
+    return error;
   }
 }
 

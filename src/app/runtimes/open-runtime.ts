@@ -18,6 +18,7 @@ import type { StoreSettings } from "../../config/store-options.ts";
 import { optionError } from "../../core/options/option-parser.ts";
 import type { ClusterNode } from "../../host/nodes/cluster-node.ts";
 import { checkNotReserved } from "../../host/storage/service-files.ts";
+import { isKronError, KronError } from "../../primitives/errors.ts";
 import type { Supervision } from "../../supervisor/supervision.ts";
 import { type HotReloadContext, openWithHotReload } from "../hot-reload.ts";
 import { LocalRuntime, type LocalRuntimeDeps } from "./local-runtime.ts";
@@ -51,28 +52,42 @@ export function openRuntime(context: StartContext): Promise<Runtime> {
   return context.canLead && !isSupervised ? openSharedDirectory(context) : openAttached(context);
 }
 
-async function openEmbedded(
-  { dataDir, deps, hotReload }: StartContext,
-  handover?: Pick<LocalRuntimeDeps, "successor">,
-): Promise<LocalRuntime> {
+async function openEmbedded({ dataDir, deps, hotReload }: StartContext): Promise<LocalRuntime> {
   if (!deps.isService) checkNotReserved(dataDir);
-  return openWithHotReload(dataDir, hotReload, () => LocalRuntime.open(dataDir, { ...deps, ...handover }));
+  return openWithHotReload(dataDir, hotReload, () => LocalRuntime.open(dataDir, deps));
 }
 
-async function openAttached({ dataDir, deps: { settings, events }, supervision }: StartContext): Promise<Runtime> {
-  const [{ RemoteRuntime }, { RemoteEvents }] = await Promise.all([
-    import("./remote-runtime.ts"),
-    import("./remote-events.ts"),
-  ]);
+async function openAttached({ dataDir, deps, supervision, signal }: StartContext): Promise<Runtime> {
+  const [{ RemoteRuntime }, { DirectoryElection }] = await importFollower();
 
-  const remoteEvents = new RemoteEvents(events.primary, settings.logger);
-  return RemoteRuntime.open(dataDir, { settings, events, remoteEvents, supervision });
+  try {
+    return await RemoteRuntime.open(new DirectoryElection(dataDir, deps), { ...deps, supervision }, signal);
+  } catch (error) {
+    if (!isKronError(error, "KRON_UNREACHABLE")) throw error;
+    throw new KronError("KRON_UNREACHABLE", error.message, {
+      cause: error,
+      hint: "Start Kron in that directory first, or call start() without attach to run it in this process",
+    });
+  }
 }
 
 async function openSharedDirectory(context: StartContext): Promise<Runtime> {
   const { dataDir, deps, signal } = context;
-  const { joinDirectory } = await import("../election/directory-election.ts");
-  return joinDirectory(dataDir, deps, signal, (handover) => openEmbedded(context, handover));
+  const [{ RemoteRuntime }, { DirectoryElection }, { attachOrLead }] = await importFollower();
+
+  // A successor's own app attaches to it, so it has to listen.
+  const successor = { ...context, deps: { ...deps, settings: { ...deps.settings, ipc: true } } };
+  const attach = () =>
+    RemoteRuntime.open(new DirectoryElection(dataDir, deps, () => openEmbedded(successor)), deps, signal);
+  return attachOrLead({ attach, lead: () => openEmbedded(context) }, signal);
+}
+
+function importFollower() {
+  return Promise.all([
+    import("./remote-runtime.ts"),
+    import("../election/directory-election.ts"),
+    import("../election/attach-or-lead.ts"),
+  ]);
 }
 
 async function openStore(store: StoreSettings, context: StartContext): Promise<Runtime> {

@@ -31,6 +31,7 @@ interface Subscription {
 export class RemoteEvents {
   readonly #sink: EventSink;
   readonly #logger: Logger;
+  readonly #isForwarded: (name: EventName) => boolean;
   readonly #streamId = randomId(systemRandom());
   #client: IpcClient | undefined;
   #subscription: Subscription | undefined;
@@ -39,7 +40,8 @@ export class RemoteEvents {
   /** Undefined while the leader is known to be sending events. */
   #liveWaiters: (() => void)[] | undefined;
 
-  constructor(sink: EventSink, logger: Logger) {
+  constructor(sink: EventSink, logger: Logger, isForwarded: (name: EventName) => boolean) {
+    this.#isForwarded = isForwarded;
     this.#sink = sink;
     this.#logger = logger;
   }
@@ -90,7 +92,7 @@ export class RemoteEvents {
   }
 
   #isWanted(name: EventName): boolean {
-    return !localEventNames.has(name) && this.#sink.has(name);
+    return !localEventNames.has(name) && this.#isForwarded(name) && this.#sink.has(name);
   }
 
   async #read({ stream, abort: { signal } }: Subscription, previousReading: Promise<void> | undefined): Promise<void> {

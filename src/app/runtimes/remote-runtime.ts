@@ -2,18 +2,18 @@
  * The runtime for an engine in another process: a supervisor, a server, the holder of the data directory, or an elected
  * leader. Calls go over a connection, and handlers run here.
  *
- * If the connection is lost, this process reconnects and registers its handlers again. Calls wait for that, since a
- * deploy may be replacing the other process, and reject with `KRON_UNREACHABLE` after `reconnectTimeoutMs`. With
- * `promote`, this process becomes the leader once the log is free, unless the last leader was a server or supervisor.
- * Attempts keep running throughout (see `app-attempts.ts`). A supervised process is the exception: it aborts its
- * attempts, and exits unless it reconnects within `orphanTimeoutMs`.
+ * If the connection is lost, this process reconnects and registers its handlers again. Its `Election` finds the next
+ * leader, which may be an engine in this process. Calls wait for that, and are resent if they got no response. Attempts
+ * keep running throughout (see `app-attempts.ts`). A supervised process is the exception: it aborts its attempts, and
+ * exits unless it reconnects within a few seconds.
  */
 
+import { setMaxListeners } from "node:events";
 import type { FinishedOptions, RunResult } from "../../api/contract/finished.ts";
 import { type InputOf, isLoggedChange, type ResponseOf } from "../../api/contract/operations.ts";
 import type { HandlerName } from "../../api/handlers/handlers.ts";
 import { AppAttempts } from "../../attach/app-attempts.ts";
-import { type AppCalls, AppConnection, AppHandlers, type DialedLeader } from "../../attach/app-connection.ts";
+import { AppConnection, AppHandlers } from "../../attach/app-connection.ts";
 import { spoolResults } from "../../attach/app-processes.ts";
 import type { Runtime, RuntimeStats, TaskHandler } from "../../attach/runtime.ts";
 import { shutdownTimeoutError, stoppedError } from "../../attach/shutdown-errors.ts";
@@ -21,63 +21,40 @@ import type { KronSettings } from "../../config/kron-options.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import { ClientSession, clientIdBytes, type RequestIdSource } from "../../core/model/request-id.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
-import { FromApp } from "../../engine/apps/app-protocol.ts";
 import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import { type Attempt, abortGraceMs } from "../../engine/execution/attempt.ts";
 import type { Clock } from "../../ports.ts";
-import { isKronError, isMissingResponse, KronError, outcomeUnknown } from "../../primitives/errors.ts";
+import { isKronError, isMissingResponse, isNotReceived, KronError, outcomeUnknown } from "../../primitives/errors.ts";
 import type { Callback } from "../../runners/callback-context.ts";
 import type { Supervision } from "../../supervisor/supervision.ts";
+import { withLinkedSignal } from "../../system/link-signals.ts";
 import { randomId, systemClock, systemRandom } from "../../system/system.ts";
 import { resolvesWithin } from "../../system/waiting.ts";
 import { isLeaderGone } from "../election/attach-or-lead.ts";
+import type { Election } from "../election/election.ts";
 import { Reconnector } from "./reconnector.ts";
-import type { RemoteEvents } from "./remote-events.ts";
+import { RemoteEvents } from "./remote-events.ts";
 import { ResendQueue } from "./resend-queue.ts";
 
-/** The state that an attached app carries over when it becomes the leader. */
-export interface SuccessorState {
-  readonly callbacks: ReadonlyMap<string, Callback>;
-  /** The attempts that this process is running. */
-  readonly attempts: AppAttempts;
-  /** The previous leader's journal ID, in hex. */
-  readonly journalId: string;
-}
-
-/** The dependencies that a remote runtime gets from its `Kron` instance. */
-export interface RemoteRuntimeDeps {
+interface RemoteRuntimeDeps {
   readonly settings: KronSettings;
   readonly events: EventHub;
-  /** Forwards the other process's events to `events`. */
-  readonly remoteEvents: RemoteEvents;
-  /** Undefined unless a supervisor started this process. */
-  readonly supervision: Supervision | undefined;
-  /**
-   * Makes this process the leader and switches to the new runtime. Rejects with `KRON_DIR_LOCKED` while another
-   * process holds the directory.
-   */
-  readonly promote?: ((successor: SuccessorState) => Promise<Runtime>) | undefined;
-  /** Connects to a store's or cluster's leader. If set, `dataDir` is only a label for messages. */
-  readonly dial?: (() => Promise<DialedLeader>) | undefined;
-  /** This process's attempts, if they predate this runtime and may outlive it. */
-  readonly attempts?: AppAttempts | undefined;
+  /** Set if a supervisor started this process. */
+  readonly supervision?: Supervision | undefined;
 }
 
-/** How long after losing the connection calls keep waiting for a new one. */
-const reconnectTimeoutMs = 10_000;
-/** How many times to send a call whose response keeps getting lost. */
-const maxSends = 3;
+const retryDelayMs = 50;
 /** Makes a call wait for a connection. It never reaches the caller. */
-const notConnected = new Error("Not connected");
+const notConnected = new KronError("KRON_UNREACHABLE", "Not connected");
 
-/** Failover errors that aren't worth reporting: another process won, or this process is shutting down. */
-const expectedFailoverCodes: readonly string[] = ["KRON_DIR_LOCKED", "KRON_STOPPED"];
+/** Reasons for a failed reconnect that aren't worth reporting: another process won, or something is unavailable. */
+const expectedFailoverCodes: readonly string[] = ["KRON_DIR_LOCKED", "KRON_STORE_FAILED", "KRON_DEADLINE"];
 
 /** This process's phases, in order. Some may be skipped. */
 type Phase =
-  /** Not accepting runs yet. Calls don't wait for a reconnect, because the whole start is retried instead. */
+  /** Not accepting runs yet. */
   | "starting"
   | "ready"
   /** No longer accepting runs. */
@@ -87,143 +64,219 @@ type Phase =
   /** No longer reconnecting. */
   | "closed";
 
-/** The state while there's no connection. */
-interface Disconnected {
-  readonly kind: "disconnected";
-  /** When the last connection was lost, on the monotonic clock. */
-  readonly sinceMs: number;
-  /** Stops reconnecting. */
-  stop: () => void;
-  /** Set when waiting is pointless because the journal is gone. New calls reject with it immediately. */
-  fatalError?: KronError | undefined;
-  /** The code of the last error that prevented this process from becoming the leader. */
-  lastFailoverCode?: string;
-  promotion?: Promise<unknown>;
-}
-
-/** Where calls go. */
-type CallTarget =
-  | { readonly kind: "connected"; readonly calls: AppConnection }
-  /** This process has become the leader. Only calls made before that still come through here. */
-  | { readonly kind: "promoted"; readonly calls: AppCalls }
-  | Disconnected;
-
 /** A connection to the leader, and to each of its successors. */
 export class RemoteRuntime implements Runtime {
-  readonly canLoseResponses = true;
-  readonly isFailed = false;
-  readonly hasEngine = false;
-  readonly #dataDir: string;
+  readonly #election: Election;
   readonly #deps: RemoteRuntimeDeps;
+  /** Aborted by a shutdown during the start. */
+  readonly #startSignal: AbortSignal;
   readonly #clock: Clock = systemClock();
   readonly #session = new ClientSession(randomId(systemRandom(), clientIdBytes), this.#clock);
   readonly #changes = new ResendQueue();
   readonly #handlers = new AppHandlers();
   readonly #attempts: AppAttempts;
+  readonly #remoteEvents: RemoteEvents;
   #phase: Phase = "starting";
-  #target: CallTarget = { kind: "disconnected", sinceMs: 0, stop: () => undefined };
-  /** Called once calls can proceed again or have to give up. */
-  readonly #reconnectWaiters: (() => void)[] = [];
-  /**
-   * The last leader's identity. Its mode says whether it's an app like this one, or a service that we should expect to
-   * come back.
-   */
-  #lastLeader: { readonly mode: string; readonly uuid: string } | undefined;
+
+  #connection: AppConnection | undefined;
+  #stopReconnecting: (() => void) | undefined;
+  /** The last reason that was reported for not reconnecting. */
+  #reconnectError: KronError | undefined;
+  /** The calls that are waiting for a connection. */
+  readonly #waiting = new Set<() => void>();
+  #journalId: string | undefined;
+
   /** Resolves once the leader knows that this process has stopped accepting runs. */
   #drained: Promise<void> | undefined;
+  /** Aborted once no more runs can finish. */
+  readonly #noMoreRuns = new AbortController();
   /** Whether a task or queue was defined while starting or disconnected, and so hasn't been sent to the leader. */
   #hasUnsentTasks = false;
   /** The connection that handlers were last registered on, which may not be in use yet. */
   #registeredOn: AppConnection | undefined;
 
-  private constructor(dataDir: string, deps: RemoteRuntimeDeps) {
-    const attempts = deps.attempts ?? new AppAttempts(deps.settings);
-    this.#dataDir = dataDir;
+  private constructor(election: Election, deps: RemoteRuntimeDeps, signal: AbortSignal) {
+    const { settings, events, supervision } = deps;
+    this.#election = election;
     this.#deps = deps;
-    this.#attempts = attempts;
+    this.#startSignal = signal;
+    this.#attempts = new AppAttempts(settings);
+    this.#remoteEvents = new RemoteEvents(
+      events.primary,
+      settings.logger,
+      (name) => election.forwardsEvent?.(name) ?? true,
+    );
+
+    // Every pending `finished()` call listens to this signal.
+    setMaxListeners(0, this.#noMoreRuns.signal);
     // A supervised process can be killed at any moment after losing its connection, so spool results immediately.
-    if (deps.supervision !== undefined)
-      attempts.onUnsentResults = (results) => spoolResults(dataDir, attempts.id, results);
+    if (supervision !== undefined)
+      this.#attempts.onUnsentResults = (results) => spoolResults(election.location, this.#attempts.id, results);
   }
 
-  /** Connects to the process that holds `dataDir`. Rejects with `KRON_UNREACHABLE`, or like `IpcClient.connect`. */
-  static async open(dataDir: string, deps: RemoteRuntimeDeps): Promise<RemoteRuntime> {
-    const runtime = new RemoteRuntime(dataDir, deps);
+  /**
+   * Attaches to the current leader. Closing the runtime closes `election`. Rejects with `KRON_UNREACHABLE`, or like
+   * `IpcClient.connect`.
+   */
+  static async open(election: Election, deps: RemoteRuntimeDeps, signal: AbortSignal): Promise<RemoteRuntime> {
+    const runtime = new RemoteRuntime(election, deps, signal);
     try {
       runtime.#use(await runtime.#connect());
-      return runtime;
     } catch (error) {
       // A producer starts even if no worker is running.
-      if (runtime.#isProducer && isLeaderGone(error)) {
-        runtime.#startReconnecting(undefined);
-        return runtime;
-      }
-
-      if (!isKronError(error, "KRON_UNREACHABLE") || deps.dial !== undefined) throw error;
-      throw new KronError("KRON_UNREACHABLE", error.message, {
-        cause: error,
-        hint: "Start Kron in that directory first, or call start() without attach to run it in this process",
-      });
+      if (!runtime.#isProducer || !isLeaderGone(error)) throw error;
+      runtime.#startReconnecting(undefined);
     }
+
+    signal.addEventListener("abort", () => runtime.#wakeWaiting(), { once: true });
+    // Stay connected, so that the runs in progress can still report their results.
+    election.onFailed(() => {
+      void runtime.drain();
+      runtime.#wakeWaiting();
+    });
+    return runtime;
   }
 
-  schedule(
+  get isFailed(): boolean {
+    return this.#election.isFailed;
+  }
+
+  get hasEngine(): boolean {
+    return this.#election.isLeading;
+  }
+
+  get isConnected(): boolean {
+    return this.#connection !== undefined;
+  }
+
+  get #isProducer(): boolean {
+    return this.#deps.settings.role === "producer";
+  }
+
+  // Calls
+
+  async schedule(
     registration: Registration,
     callback: Callback | undefined,
-    requestId?: RequestIdSource,
+    requestId?: string,
   ): Promise<ScheduleResult> {
-    return this.#change((calls, id) => calls.schedule(registration, callback, id), requestId);
+    const adjusted = this.#toLeaderTime(registration);
+    const result = await this.#change((connection, id) => connection.schedule(adjusted, callback, id), requestId);
+
+    if (callback !== undefined) this.#election.onCallbackScheduled?.(registration, result);
+    return result;
   }
 
-  execute<Name extends HandlerName>(
-    name: Name,
-    input: InputOf<Name>,
-    callerTenant: Tenant,
-    requestId?: RequestIdSource,
-  ): Promise<ResponseOf<Name>> {
-    if (!isLoggedChange(name)) return this.#call((calls) => calls.execute(name, input, callerTenant), "read");
-    return this.#change(
-      (calls, id) => calls.execute(name, input, callerTenant, id),
-      requestId ?? ownRequestIdOf(input),
-    );
+  enqueue(jobs: readonly Registration[], _areIdsNew?: boolean, requestId?: string): Promise<readonly ScheduleResult[]> {
+    const adjusted = jobs.map((job) => this.#toLeaderTime(job));
+    return this.#change((connection, id) => connection.enqueue(adjusted, id), requestId);
   }
 
-  enqueue(
-    jobs: readonly Registration[],
-    _areIdsNew?: boolean,
-    requestId?: RequestIdSource,
-  ): Promise<readonly ScheduleResult[]> {
-    return this.#change((calls, id) => calls.enqueue(jobs, false, id), requestId);
+  #toLeaderTime(registration: Registration): Registration {
+    return this.#election.toLeaderTime?.(registration) ?? registration;
   }
 
-  /** Once a wait has started, it carries over to the next leader, however long that takes. */
-  async finished(timerId: string, options: FinishedOptions): Promise<RunResult> {
-    for (;;) {
-      const calls = await this.#waitForTarget();
-      if (calls === undefined) throw this.#unreachable();
+  execute<Name extends HandlerName>(name: Name, input: InputOf<Name>, callerTenant: Tenant): Promise<ResponseOf<Name>> {
+    const send = (connection: AppConnection, id?: RequestIdSource) => connection.execute(name, input, callerTenant, id);
+    if (!isLoggedChange(name)) return this.#call(send, "read");
 
-      try {
-        return await calls.finished(timerId, options);
-      } catch (error) {
-        options.signal?.throwIfAborted();
-        if (this.#isClosing || !isKronError(error, "KRON_DISCONNECTED")) throw error;
-        await this.#whenReconnected(options.signal);
-      }
-    }
+    // A sender that has its own request ID, such as the dashboard, may repeat the whole call.
+    const { requestId } = input as { readonly requestId?: string };
+    return this.#change(send, requestId);
+  }
+
+  finished(timerId: string, options: FinishedOptions): Promise<RunResult> {
+    const noMoreRuns = this.#noMoreRuns.signal;
+    const wait = (signal: AbortSignal) =>
+      this.#call((connection) => connection.finished(timerId, { ...options, signal }), "wait", signal);
+    return options.signal === undefined ? wait(noMoreRuns) : withLinkedSignal([options.signal, noMoreRuns], wait);
   }
 
   checkpoint(): Promise<void> {
-    return this.#call((calls) => calls.checkpoint(), "read");
+    return this.#call((connection) => connection.checkpoint(), "read");
   }
 
   stats(): Promise<RuntimeStats> {
-    return this.#call((calls) => calls.stats(), "read");
+    return this.#call((connection) => connection.stats(), "read");
   }
 
-  async register(byTimer: ReadonlyMap<string, Callback>): Promise<void> {
-    for (const [id, callback] of byTimer) this.#handlers.callbacks.set(id, { callback, isScheduling: false });
-    await this.#requireConnection().register([...byTimer.keys()]);
+  #change<Result>(
+    change: (connection: AppConnection, requestId: RequestIdSource) => Promise<Result>,
+    requestId: string | undefined,
+  ): Promise<Result> {
+    const send = (id: RequestIdSource) => this.#call((connection) => change(connection, id), "change");
+    return requestId === undefined ? this.#session.call(send) : send(() => requestId);
   }
+
+  /**
+   * Makes a call as soon as there's a leader, and resends it until one responds, for up to `callTimeoutMs`. If we give
+   * up on a change that may have arrived, it rejects with `KRON_OUTCOME_UNKNOWN`. A `wait` is a read that can take
+   * arbitrarily long, so once a leader has taken it, it carries over to the next one whenever that comes.
+   */
+  #call<Result>(
+    call: (connection: AppConnection) => Promise<Result>,
+    kind: "read" | "wait" | "change",
+    signal?: AbortSignal,
+  ): Promise<Result> {
+    let deadlineMs = this.#clock.monotonicMs() + this.#election.callTimeoutMs;
+    let unknownOutcome: KronError | undefined;
+
+    const send = (): Promise<Result> => {
+      if (this.#connection === undefined || this.#election.failure !== undefined) throw notConnected;
+      if (kind === "wait") deadlineMs = Number.POSITIVE_INFINITY;
+      return call(this.#connection);
+    };
+
+    const recover = (error: unknown): Promise<void> => {
+      signal?.throwIfAborted();
+      if (!isMissingResponse(error) && !isNotReceived(error)) throw error;
+      if (isMissingResponse(error) && kind === "change") unknownOutcome ??= outcomeUnknown(error);
+
+      const remainingMs = deadlineMs - this.#clock.monotonicMs();
+      // The leader's own reason for leaving, such as `KRON_STOPPED`, would seem to be about this process.
+      const timeoutError = () => (isLeaderGone(error) ? this.#election.unreachable : error);
+      const finalError = this.#reasonToGiveUp ?? (remainingMs > 0 ? undefined : timeoutError());
+      if (finalError !== undefined) throw unknownOutcome ?? finalError;
+
+      return this.#waitBeforeResending(remainingMs, signal);
+    };
+
+    // A read has no place in line to keep.
+    return (kind === "change" ? this.#changes : new ResendQueue()).run({ send, recover });
+  }
+
+  /** Set if there's no point in waiting for a leader. */
+  get #reasonToGiveUp(): KronError | undefined {
+    if (this.#phase === "closing" || this.#phase === "closed" || this.#startSignal.aborted) return stoppedError();
+    return this.#election.failure ?? (this.#isJournalLost ? this.#reconnectError : undefined);
+  }
+
+  get #isJournalLost(): boolean {
+    return this.#reconnectError?.code === "KRON_DIR_LOST";
+  }
+
+  /** Waits for a connection or, if there is one, for a moment, since its leader is about to leave. */
+  #waitBeforeResending(remainingMs: number, signal: AbortSignal | undefined): Promise<void> {
+    const waitMs = Math.min(remainingMs, this.isConnected ? retryDelayMs : this.#election.callTimeoutMs);
+
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        cancel();
+        signal?.removeEventListener("abort", wake);
+        this.#waiting.delete(wake);
+        resolve();
+      };
+      const cancel = this.#clock.wakeAfter(Math.ceil(waitMs), wake);
+      signal?.addEventListener("abort", wake);
+      this.#waiting.add(wake);
+    });
+  }
+
+  #wakeWaiting(): void {
+    for (const wake of this.#waiting) wake();
+  }
+
+  // Handlers
 
   queue(declaration: QueueDeclaration): void {
     this.#handlers.queues.set(declaration[0], declaration);
@@ -275,234 +328,146 @@ export class RemoteRuntime implements Runtime {
     if (this.#hasUnsentTasks) this.#registerTasks([...this.#handlers.tasks], [...this.#handlers.queues.values()]);
   }
 
+  onListenersChanged(): void {
+    this.#remoteEvents.update();
+  }
+
+  // Starting and stopping
+
   async ready(): Promise<void> {
     if (this.#isProducer && !this.isConnected) {
       if (this.#phase === "starting") this.#phase = "ready";
       return;
     }
 
-    const connection = this.#requireConnection();
+    await this.#call((connection) => this.#readyOn(connection), "read");
+    await this.#election.onReady?.();
+  }
+
+  async #readyOn(connection: AppConnection): Promise<void> {
     // Rules are declared only once, so that an old process reconnecting after a deploy doesn't restore its outdated
     // ones.
     await Promise.all([this.#registerAllTasks(connection), connection.declareRules()]);
 
     if (this.#phase === "starting") this.#phase = "ready";
     this.#registerLateTasks();
-    await Promise.all([connection.ready(), this.#deps.remoteEvents.whenLive()]);
+    await Promise.all([connection.ready(), this.#remoteEvents.whenLive()]);
   }
 
-  onListenersChanged(): void {
-    this.#deps.remoteEvents.update();
+  async drain(): Promise<void> {
+    const appDrained = this.#drainApp();
+    const isLast = await this.#election.onDrain?.(appDrained);
+    await appDrained;
+    if (isLast !== true) return;
+
+    // A request that's waiting for a run would only delay the shutdown. A round trip lets the last runs' results arrive
+    // first.
+    await this.#connection?.stats().catch(() => undefined);
+    this.#noMoreRuns.abort(new KronError("KRON_STOPPED", "Kron shut down before the run finished"));
   }
 
   /** We keep reconnecting during the drain, because runs and HTTP requests may still make calls. */
-  async drain(): Promise<void> {
+  async #drainApp(): Promise<void> {
     await this.#stopAcceptingRuns();
     await this.#attempts.whenIdle();
+
     // The last runs' events arrive once their results are recorded, and their listeners may make calls too.
-    if (this.#target.kind === "connected")
-      await resolvesWithin(this.#clock, this.#attempts.whenRecorded(), abortGraceMs);
+    if (this.isConnected) await resolvesWithin(this.#clock, this.#attempts.whenRecorded(), abortGraceMs);
+  }
+
+  #stopAcceptingRuns(): Promise<void> {
+    if (this.#phase === "starting" || this.#phase === "ready") this.#phase = "draining";
+    this.#drained ??= this.#connection?.drain() ?? Promise.resolve();
+    return this.#drained;
   }
 
   async close(timeoutMs: number): Promise<void> {
+    const deadlineMs = this.#clock.monotonicMs() + timeoutMs;
     const stopped = this.#stopAcceptingRuns();
     this.#phase = "closing";
     await stopped;
 
     const mayBeRecorded = (): boolean =>
-      this.#target.kind !== "disconnected" || (this.#deps.supervision ?? this.#target.fatalError) === undefined;
+      this.isConnected || (this.#deps.supervision === undefined && !this.#isJournalLost);
     const abandoned = await this.#attempts.finish(timeoutMs, mayBeRecorded);
-    await this.#close({ isFinal: true });
+
+    await this.#close(Math.max(0, deadlineMs - this.#clock.monotonicMs()));
     if (abandoned.length > 0) throw shutdownTimeoutError(abandoned);
   }
 
   closeNow(): Promise<void> {
-    return this.#close({ isFinal: this.#deps.attempts === undefined });
+    return this.#close(0);
   }
 
-  /** `isFinal` is whether this process's attempts end along with this runtime. */
-  async #close({ isFinal }: { readonly isFinal: boolean }): Promise<void> {
+  async #close(engineTimeoutMs: number): Promise<void> {
     this.#phase = "closed";
-    this.#wakeWaiters();
-    if (this.#target.kind === "disconnected") {
-      this.#target.stop();
-      await this.#target.promotion?.catch(() => undefined);
-    }
-    const target = this.#target;
+    this.#stopReconnecting?.();
+    this.#wakeWaiting();
+
     const attempts = this.#attempts;
-    if (isFinal) attempts.leave();
+    attempts.leave();
+    const isUnheard = this.isConnected ? attempts.results.length > 0 : !this.#isJournalLost;
 
-    const isUnrecorded =
-      target.kind === "disconnected"
-        ? target.fatalError === undefined
-        : target.kind === "connected" && attempts.results.length > 0;
-    // With a store or cluster, there's no shared directory to spool results to. See `NodeElection.close`.
-    if (isUnrecorded && this.#deps.dial === undefined && !this.#isProducer)
-      spoolResults(this.#dataDir, attempts.id, [...attempts.results, [FromApp.LEAVE]]);
-
-    await this.#connection?.close();
+    try {
+      await this.#connection?.close();
+    } finally {
+      await this.#election.close(engineTimeoutMs, isUnheard ? attempts : undefined);
+    }
   }
 
-  get isConnected(): boolean {
-    return this.#target.kind !== "disconnected";
-  }
-
-  get #isProducer(): boolean {
-    return this.#deps.settings.role === "producer";
-  }
-
-  get #isClosing(): boolean {
-    return this.#phase === "closing" || this.#phase === "closed";
-  }
-
-  get #connection(): AppConnection | undefined {
-    return this.#target.kind === "connected" ? this.#target.calls : undefined;
-  }
-
-  #requireConnection(): AppConnection {
-    if (this.#connection !== undefined) return this.#connection;
-    throw this.#unreachable();
-  }
-
-  #stopAcceptingRuns(): Promise<void> {
-    if (!this.#isClosing) this.#phase = "draining";
-    this.#drained ??= this.#connection?.drain() ?? Promise.resolve();
-    return this.#drained;
-  }
-
-  #change<Result>(
-    change: (calls: AppCalls, requestId: RequestIdSource) => Promise<Result>,
-    requestId: RequestIdSource | undefined,
-  ): Promise<Result> {
-    const send = (id: RequestIdSource): Promise<Result> => this.#call((calls) => change(calls, id), "change");
-    return requestId === undefined ? this.#session.call(send) : send(requestId);
-  }
-
-  /**
-   * Makes a call as soon as there's a leader, and retries it if the connection drops before the response. A change that
-   * never gets a response rejects with `KRON_OUTCOME_UNKNOWN`.
-   */
-  #call<Result>(call: (calls: AppCalls) => Promise<Result>, kind: CallKind): Promise<Result> {
-    let lostResponseError: KronError | undefined;
-    let sends = 0;
-
-    const send = (): Promise<Result> => {
-      if (this.#target.kind === "disconnected") throw notConnected;
-      sends += 1;
-      return call(this.#target.calls);
-    };
-
-    const recover = (error: unknown): Promise<void> => {
-      if (isMissingResponse(error)) {
-        if (kind === "change") lostResponseError = outcomeUnknown(error);
-        const canResend = this.#phase !== "starting" && sends < maxSends;
-        if (!canResend || error.code !== "KRON_DISCONNECTED") throw lostResponseError ?? error;
-      } else if (error !== notConnected) {
-        throw lostResponseError !== undefined && isKronError(error, "KRON_STOPPED") ? lostResponseError : error;
-      }
-
-      return this.#waitForTarget().then((calls) => {
-        if (calls !== undefined) return;
-
-        const isCutShort = this.#isClosing && sends > 0;
-        throw this.#fatalError ?? lostResponseError ?? (isCutShort ? stoppedError() : this.#unreachable());
-      });
-    };
-
-    // A read has no place in line to keep.
-    return (kind === "change" ? this.#changes : new ResendQueue()).run({ send, recover });
-  }
-
-  /**
-   * Waits for somewhere to send calls. Resolves to undefined if there's still no leader `reconnectTimeoutMs` after the
-   * connection was lost.
-   */
-  async #waitForTarget(): Promise<AppCalls | undefined> {
-    const remainingMs =
-      this.#target.kind === "disconnected" ? this.#target.sinceMs + reconnectTimeoutMs - this.#clock.monotonicMs() : 0;
-    if (remainingMs > 0 && this.#phase !== "starting")
-      await resolvesWithin(this.#clock, this.#whenReconnected(undefined), remainingMs);
-    return this.#target.kind === "disconnected" ? undefined : this.#target.calls;
-  }
-
-  /** Resolves once calls can proceed again or have to give up. Rejects if `signal` is aborted first. */
-  #whenReconnected(signal: AbortSignal | undefined): Promise<void> {
-    if (this.#target.kind !== "disconnected" || this.#target.fatalError !== undefined || this.#phase === "closed")
-      return Promise.resolve();
-
-    return new Promise((resolve, reject) => {
-      this.#reconnectWaiters.push(resolve);
-      signal?.addEventListener("abort", () => reject(signal.reason), { once: true });
-    });
-  }
-
-  #wakeWaiters(): void {
-    for (const resolve of this.#reconnectWaiters.splice(0)) resolve();
-  }
-
-  get #fatalError(): KronError | undefined {
-    return this.#target.kind === "disconnected" ? this.#target.fatalError : undefined;
-  }
-
-  #unreachable(cause?: KronError): KronError {
-    if (this.#fatalError !== undefined) return this.#fatalError;
-    const problem = this.#lastLeader === undefined ? "Cannot reach" : "Lost the connection to";
-    return new KronError("KRON_UNREACHABLE", `${problem} the leader of ${this.#dataDir}`, {
-      cause,
-      hint: "Kron reconnects automatically. Try again in a moment",
-    });
-  }
+  // Connecting
 
   async #connect(): Promise<AppConnection> {
-    const appOptions = { dataDir: this.#dataDir, handlers: this.#handlers, attempts: this.#attempts };
-    const connection = await AppConnection.open({ ...this.#deps, ...appOptions });
+    const { settings, supervision } = this.#deps;
+    const { dial, location } = this.#election;
+    const attempts = this.#attempts;
+    const connection = await AppConnection.open({ dial, settings, supervision, handlers: this.#handlers, attempts });
 
-    const { server } = connection.client;
-    if (this.#lastLeader !== undefined && this.#lastLeader.uuid !== server.uuid) {
+    const { uuid } = connection.client.server;
+    if (uuid !== (this.#journalId ?? uuid)) {
       // Continue with the new journal's timers, since they're already running.
-      this.#attempts.dropAll();
-      const message = `The leader of ${this.#dataDir} is now using a different journal, which doesn't have the earlier timers`;
+      attempts.dropAll();
+      const message = `The leader of ${location} is now using a different journal, which doesn't have the earlier timers`;
       const hint = "If that wasn't intended, stop all processes, then put the directory back or restore a backup";
       this.#report(new KronError("KRON_DIR_LOST", message, { hint }));
     }
 
-    this.#lastLeader = server;
+    this.#journalId = uuid;
     return connection;
   }
 
   #use(connection: AppConnection): void {
-    this.#setTarget({ kind: "connected", calls: connection });
+    this.#stopReconnecting?.();
+    this.#connection = connection;
+    this.#reconnectError = undefined;
+    this.#wakeWaiting();
+
     this.#registerLateTasks();
     if (this.#drained !== undefined) this.#drained = connection.drain();
-    this.#deps.remoteEvents.connect(connection.client);
+    this.#remoteEvents.connect(connection.client);
     connection.client.onClose((error) => this.#onDisconnected(error));
   }
 
-  #setTarget(target: CallTarget): void {
-    if (this.#target.kind === "disconnected") this.#target.stop();
-    this.#target = target;
-    this.#wakeWaiters();
-  }
-
   #onDisconnected(cause: KronError | undefined): void {
+    this.#connection = undefined;
+    this.#remoteEvents.disconnect();
+    if (this.#phase === "closed") return;
+
     this.#startReconnecting(cause);
-    if (this.#isClosing) return;
+    if (this.#phase === "closing") return;
 
     const { events, settings } = this.#deps;
-    settings.logger.warn({ location: this.#dataDir }, "The leader has exited or is unreachable");
-    events.emit("warning", this.#unreachable(cause));
+    const { location } = this.#election;
+    const hint = "Kron reconnects automatically. Try again in a moment";
+    settings.logger.warn({ location }, "The leader has exited or is unreachable");
+    events.emit(
+      "warning",
+      new KronError("KRON_UNREACHABLE", `Lost the connection to the leader of ${location}`, { cause, hint }),
+    );
   }
 
   #startReconnecting(cause: KronError | undefined): void {
-    const { remoteEvents, settings, supervision, dial } = this.#deps;
-    const disconnected: Disconnected = {
-      kind: "disconnected",
-      sinceMs: this.#clock.monotonicMs(),
-      stop: () => undefined,
-    };
-    this.#target = disconnected;
-    remoteEvents.disconnect();
-    if (this.#phase === "closed") return;
+    const { settings, supervision } = this.#deps;
 
     // A supervised process will exit in a few seconds, so abort its attempts now.
     const abort = (): void => this.#attempts.abortAll("lost");
@@ -514,25 +479,24 @@ export class RemoteRuntime implements Runtime {
       keepAlive: settings.keepAlive,
       isSupervised: supervision !== undefined,
       // A leader that shuts down cleanly announces it, and still needs time to write its last entries.
-      isUrgent: dial !== undefined && cause?.code === "KRON_DISCONNECTED",
-      connect: () => this.#reconnect(disconnected),
+      isUrgent: cause?.code === "KRON_DISCONNECTED",
+      connect: () => this.#reconnect(),
       // If we're already shutting down, the process will exit on its own.
       exit: () => void (this.#drained ?? process.exit(1)),
     });
-    disconnected.stop = () => {
+
+    this.#stopReconnecting = () => {
       cancelAbort?.();
       reconnector.stop();
     };
   }
 
   /** Rejects if it should be retried. */
-  async #reconnect(disconnected: Disconnected): Promise<void> {
-    let connection: AppConnection;
-    try {
-      connection = await this.#connect();
-    } catch (error) {
-      return await this.#tryPromote(disconnected, error);
-    }
+  async #reconnect(): Promise<void> {
+    const connection = await this.#connectOrTakeOver().catch((error: unknown) => {
+      this.#onReconnectFailed(error);
+      throw error;
+    });
 
     try {
       await this.#registerAllTasks(connection);
@@ -549,32 +513,25 @@ export class RemoteRuntime implements Runtime {
     else this.#use(connection);
   }
 
-  /**
-   * Called after connecting failed with `error`. Becomes the leader if possible, and throws otherwise. Reports each
-   * distinct failure once.
-   */
-  async #tryPromote(disconnected: Disconnected, error: unknown): Promise<void> {
-    const { promote } = this.#deps;
-    const lastLeader = this.#lastLeader;
-    const attempts = this.#attempts;
-    if (promote === undefined || lastLeader?.mode !== "embedded" || !isKronError(error, "KRON_UNREACHABLE"))
-      throw error;
-    // A process that's shutting down starts no runs, so it only becomes the leader to record its final results.
-    if (this.#phase === "closed" || (this.#phase === "closing" && attempts.executing.length > 0)) throw error;
-
-    const callbacks = new Map(Array.from(this.#handlers.callbacks, ([id, { callback }]) => [id, callback]));
-    const promoted = promote({ callbacks, attempts, journalId: lastLeader.uuid });
-    disconnected.promotion = promoted.then((calls) => this.#setTarget({ kind: "promoted", calls }));
-
+  async #connectOrTakeOver(): Promise<AppConnection> {
     try {
-      await disconnected.promotion;
-    } catch (failure) {
-      if (!isKronError(failure) || expectedFailoverCodes.includes(failure.code)) throw failure;
-      if (failure.code !== disconnected.lastFailoverCode) this.#report(failure);
-      disconnected.lastFailoverCode = failure.code;
-      disconnected.fatalError = failure.code === "KRON_DIR_LOST" ? failure : undefined;
-      throw failure;
+      return await this.#connect();
+    } catch (error) {
+      // A process that's closing starts no runs, so it only becomes the leader to record its final results.
+      const canLead = this.#phase !== "closing" || this.#attempts.executing.length === 0;
+      if (!isKronError(error, "KRON_UNREACHABLE") || !canLead || !(await this.#election.takeOver?.())) throw error;
+      return await this.#connect();
     }
+  }
+
+  /** Reports each distinct reason once. */
+  #onReconnectFailed(error: unknown): void {
+    if (!isKronError(error) || error === this.#election.failure || error.code === this.#reconnectError?.code) return;
+    if (isLeaderGone(error) || expectedFailoverCodes.includes(error.code)) return;
+
+    this.#reconnectError = error;
+    this.#report(error);
+    this.#wakeWaiting();
   }
 
   #report(error: KronError): void {
@@ -582,15 +539,4 @@ export class RemoteRuntime implements Runtime {
     settings.logger.error({ code: error.code, hint: error.hint }, error.message);
     events.emit("warning", error);
   }
-}
-
-/** A `wait` is a read that can take arbitrarily long. */
-export type CallKind = "read" | "wait" | "change";
-
-/**
- * Returns the request ID in an operation's input, if any. Its sender, such as the dashboard, may repeat the whole call.
- */
-export function ownRequestIdOf(input: object): RequestIdSource | undefined {
-  const { requestId } = input as { readonly requestId?: string };
-  return requestId === undefined ? undefined : () => requestId;
 }

@@ -29,7 +29,7 @@ export class ResendQueue {
       const onError = async (error: unknown): Promise<void> => {
         try {
           const recovered = call.recover(error);
-          this.hold();
+          this.#isHolding = true;
           await recovered;
           this.#held.push({ position, send });
         } catch (finalError) {
@@ -50,11 +50,6 @@ export class ResendQueue {
       if (this.#isHolding) this.#held.push({ position, send });
       else send();
     });
-  }
-
-  /** Holds new calls back while any earlier ones are active. Call it when they would take a different route. */
-  hold(): void {
-    this.#isHolding = this.#activeCount > 0;
   }
 
   #onInactive(): void {

@@ -15,7 +15,7 @@ import type { QueueRegistry } from "../queue-registry.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import type { Slot } from "../scheduling/slot.ts";
 
-interface EngineView {
+export interface StrandedAttemptsEngine {
   readonly state: State;
   readonly scheduler: Scheduler;
   readonly apps: Apps;
@@ -27,12 +27,12 @@ interface EngineView {
 
 /** Watches the waiting handlers in processes that are draining. */
 export class StrandedAttempts {
-  readonly #engine: EngineView;
+  readonly #engine: StrandedAttemptsEngine;
   readonly #runner: Runner;
   /** Empty except during a drain, so `take` is normally free. */
   readonly #watched = new Set<Slot>();
 
-  constructor(engine: EngineView, runner: Runner) {
+  constructor(engine: StrandedAttemptsEngine, runner: Runner) {
     this.#engine = engine;
     this.#runner = runner;
   }
@@ -70,16 +70,17 @@ export class StrandedAttempts {
   #isDraining(run: Run): boolean {
     const { apps, scheduler, isWindingDown } = this.#engine;
     const task = scheduler.router.taskOf(run.timerIndex);
-    if (!apps.has(run)) {
+    if (!apps.leases.has(run)) {
       const hasHandler = task === undefined ? this.#runner.canRun(run.timerIndex) : this.#runner.tasks?.includes(task);
       return isWindingDown || !hasHandler;
     }
 
-    const app = apps.executorOf(run);
+    const app = apps.leases.executorOf(run);
     if (app === undefined) return false;
     if (app.state === "draining" || (app.isOwn && isWindingDown)) return true;
 
-    const hasHandler = task === undefined ? apps.groupOf(run.timerIndex)?.apps.includes(app) : app.tasks.has(task);
+    const hasHandler =
+      task === undefined ? apps.registry.groupOf(run.timerIndex)?.apps.includes(app) : app.tasks.has(task);
     return app.state === "ready" && !hasHandler;
   }
 

@@ -106,7 +106,7 @@ export class Balancer {
 
   #currentIndex(): Index {
     const { local } = this.#router;
-    const { ready } = this.#apps;
+    const { ready } = this.#apps.registry;
     const { poolsVersion } = this.#slots;
     const index = this.#index;
     if (index?.local === local && index.ready === ready && index.poolsVersion === poolsVersion) return index;

@@ -9,7 +9,10 @@ import type { Slots, SlotsDeps } from "./slots.ts";
 import type { TaskRouter, TaskRouterDeps } from "./task-router.ts";
 import type { WaitReasons } from "./wait-reasons.ts";
 
-export interface SchedulerDeps extends OccurrenceDeps, TaskRouterDeps, Omit<SlotsDeps, "router" | "groupRates"> {
+export interface SchedulerDeps
+  extends OccurrenceDeps,
+    Omit<TaskRouterDeps, "apps">,
+    Omit<SlotsDeps, "apps" | "router" | "groupRates"> {
   readonly apps: Apps;
   readonly prefetch: PrefetchBuffer;
   readonly rejections: PayloadRejections;

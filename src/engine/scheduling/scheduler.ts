@@ -59,13 +59,14 @@ export class Scheduler implements SchedulerParts {
     this.#deps = deps;
     this.#state = deps.state;
 
-    this.router = new TaskRouter(deps);
+    const apps = deps.apps.registry;
+    this.router = new TaskRouter({ ...deps, apps });
     this.#groupRates = new GroupRates(deps.state.queues.groupStarts, deps.clock, (queueKey, groupKey) =>
       this.lanes.onRateChanged(queueKey, groupKey, deps.clock.nowMs()),
     );
 
     this.lanes = new Lanes(this.router, this.#groupRates);
-    this.slots = new Slots({ ...deps, router: this.router, groupRates: this.#groupRates }, this.lanes);
+    this.slots = new Slots({ ...deps, apps, router: this.router, groupRates: this.#groupRates }, this.lanes);
     this.waitReasons = new WaitReasons(this.#state, this.router);
 
     this.occurrences = new Occurrences(deps);

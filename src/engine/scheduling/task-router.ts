@@ -13,7 +13,7 @@ import { bypassesConcurrencyLimit } from "../../core/model/timers/timer-definiti
 import type { Queue, QueuePause } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
 import type { Runner } from "../../ports.ts";
-import type { AppRoster } from "../apps/app.ts";
+import type { AppRegistry } from "../apps/app-registry.ts";
 import type { TaskDefaults } from "../commands/task-defaults.ts";
 import type { Settle } from "../log-writer.ts";
 import type { QueueRegistry } from "../queue-registry.ts";
@@ -63,7 +63,7 @@ export interface Executor {
 export interface TaskRouterDeps {
   readonly state: State;
   readonly runner: Runner;
-  readonly apps: AppRoster;
+  readonly apps: AppRegistry;
   readonly queues: QueueRegistry;
   readonly defaults: TaskDefaults;
   readonly signals: WorkerSignals;

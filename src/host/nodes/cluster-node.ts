@@ -7,7 +7,7 @@ import { once } from "node:events";
 import type { InputOf } from "../../api/contract/operations.ts";
 import type { Metric } from "../../api/contract/results.ts";
 import type { RuntimePhase } from "../../api/handlers/served-runtime.ts";
-import { watchTicks } from "../../attach/event-loop-ticks.ts";
+import { type TickingApp, watchTicks } from "../../attach/event-loop-ticks.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
 import type { RunEvent } from "../../engine/events/events.ts";
 import { toKronError } from "../../ipc/protocol.ts";
@@ -48,7 +48,7 @@ export class ClusterNode {
   }
 
   /** Renews the app's lease whenever `ticks` stalls. Omit `app` to stop the heartbeat. */
-  async setHeartbeat(app?: { readonly id: string; readonly ticks: Int32Array }): Promise<void> {
+  async setHeartbeat(app?: TickingApp): Promise<void> {
     this.#heartbeat?.abort();
     if (app === undefined) return;
 

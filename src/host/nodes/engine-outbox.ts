@@ -20,8 +20,8 @@ export function createEngineOutbox(
 ): OutboxReader {
   const jobs = new Jobs(host.engine);
   const calls: OutboxCalls = {
-    enqueue: (registrations, _areIdsNew, requestId) => jobs.enqueueOnce(registrations, false, requestId?.()),
-    schedule: (registration, callback, requestId) => host.schedule(registration, callback, requestId?.()),
+    enqueue: (registrations, _areIdsNew, requestId) => jobs.enqueueOnce(registrations, false, requestId),
+    schedule: (registration, callback, requestId) => host.schedule(registration, callback, requestId),
     execute: (name, input, callerTenant) => executeOperation(context, name, input, callerTenant),
   };
 

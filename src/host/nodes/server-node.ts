@@ -162,7 +162,7 @@ export class ServerNode {
 
   /** The runs that `stop` had to interrupt. */
   get interruptedRuns(): readonly InterruptedRun[] {
-    return this.#host.engine.interruptedRuns;
+    return this.#host.engine.stopper.interruptedRuns;
   }
 
   /**

@@ -7,6 +7,7 @@
 import type { RuntimePhase } from "../../api/handlers/served-runtime.ts";
 import { AppAttempts } from "../../attach/app-attempts.ts";
 import { AppConnection, AppHandlers } from "../../attach/app-connection.ts";
+import { type TickingApp, watchTicks } from "../../attach/event-loop-ticks.ts";
 import { shutdownTimeoutError, stoppedError } from "../../attach/shutdown-errors.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
 import { Recurrences } from "../../engine/scheduling/recurrences.ts";
@@ -72,6 +73,7 @@ export class StoreEngine {
   /** Changes of role take turns, because they share the directory. */
   #lastChange: Promise<unknown> = Promise.resolve();
   #reporting: Promise<void> | undefined;
+  #heartbeat: AbortController | undefined;
 
   /** `disconnect` is called at the end of `close`. */
   constructor(node: StoreNode, context: NodeContext, disconnect?: () => Promise<void>) {
@@ -113,6 +115,17 @@ export class StoreEngine {
   /** Trusts what this process's app has declared. See `TargetGuard.digests`. */
   async declare(digests: readonly string[]): Promise<void> {
     this.#guard.add(digests);
+  }
+
+  /** Renews the app's lease whenever `ticks` stalls. Omit `app` to stop the heartbeat. */
+  async setHeartbeat(app?: TickingApp): Promise<void> {
+    this.#heartbeat?.abort();
+    if (app === undefined) return;
+
+    this.#heartbeat = new AbortController();
+    void watchTicks(app.ticks, this.#heartbeat.signal, (isBlocked) => {
+      if (isBlocked) this.#term?.host.engine.apps.onThreadHeartbeat(app.id);
+    });
   }
 
   /** Lets runs start, now that the app has. */
@@ -166,7 +179,7 @@ export class StoreEngine {
   /** Whether this engine leads, and no app is running anything or could start to. */
   async isDrained(): Promise<boolean> {
     const apps = this.#term?.host.engine.apps;
-    return apps !== undefined && !apps.isActive && apps.runCount === 0;
+    return apps !== undefined && !apps.registry.isActive && apps.leases.size === 0;
   }
 
   /**
@@ -189,6 +202,7 @@ export class StoreEngine {
       const abandoned = await this.#attempts.finish(remainingMs(), () => term === undefined && timeoutMs > 0);
       if (abandoned.length > 0) throw shutdownTimeoutError(abandoned);
     } finally {
+      this.#heartbeat?.abort();
       this.#attempts.leave();
       this.#attempts.dropAll();
       await this.#disconnect?.();
@@ -297,7 +311,7 @@ export class StoreEngine {
     const { settings } = this.#context;
     const attempts = this.#attempts;
     const dial = async () => ({ endpoint: (await this.#node.dial()).socket });
-    const options = { dataDir: "the store", dial, supervision: undefined, settings, attempts };
+    const options = { dial, supervision: undefined, settings, attempts };
 
     while (attempts.tokens.length > 0 && this.#term === undefined) {
       try {

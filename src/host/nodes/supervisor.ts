@@ -256,8 +256,8 @@ export class Supervisor {
 
     this.#instances.force();
     for (const processes of this.#processes) processes.force();
-    engine.interruptAll();
-    engine.terminateAll();
+    engine.stopper.interruptAll();
+    engine.stopper.terminateAll();
   }
 
   /**
@@ -307,7 +307,7 @@ export class Supervisor {
     }
 
     await this.#output.close();
-    for (const { timerId, runId } of engine.interruptedRuns)
+    for (const { timerId, runId } of engine.stopper.interruptedRuns)
       print(`run ${runId} of ${timerId} was interrupted`, "warn");
     this.#log.close();
     this.#phase = "stopped";

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { equal } from "uvu/assert";
-import { createAppId, createProcessProbe, spoolResults } from "../../../src/attach/app-processes.ts";
+import { createProcessProbe, spoolResults } from "../../../src/attach/app-processes.ts";
 import { EngineRig } from "../../support/engine-rig.ts";
 import { RigApp } from "../../support/rig-app.ts";
 import { suite } from "../../support/suite.ts";
@@ -43,9 +43,5 @@ for (const [title, unreadableMs, outcome] of [
     equal(rig.runEvents("t")[2], outcome);
   });
 }
-
-test("a leader doesn't take an earlier instance in its own process for a busy app", () => {
-  equal(createProcessProbe(".", false).conditionOf(createAppId()), "same-thread");
-});
 
 test.run();

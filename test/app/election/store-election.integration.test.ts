@@ -3,11 +3,11 @@ import { until } from "../../../scripts/harness/deadline.ts";
 import { PostgresServer, postgresMissing } from "../../../scripts/harness/postgres-server.ts";
 import { quiet } from "../../../scripts/harness/quiet.ts";
 import { StoreElection } from "../../../src/app/election/store-election.ts";
-import { ElectedRuntime } from "../../../src/app/runtimes/elected-runtime.ts";
 import { parseKronOptions } from "../../../src/config/kron-options.ts";
 import { parseStore } from "../../../src/config/store-options.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
 import { Recurrences } from "../../../src/engine/scheduling/recurrences.ts";
+import type { IpcClient } from "../../../src/ipc/client.ts";
 import type { PostgresJournal } from "../../../src/postgres/postgres-journal.ts";
 import { StoreNode } from "../../../src/postgres/store-node.ts";
 import { KronError } from "../../../src/primitives/errors.ts";
@@ -61,7 +61,7 @@ test("reacquires leadership if the lease is lost during startup", async () => {
     return journal;
   };
   Object.assign(node, { lockJournal: openLate });
-  const runtime = await ElectedRuntime.open(new StoreElection(store, node, deps), deps, new AbortController().signal);
+  const runtime = await new StoreElection(store, node, deps).join(new AbortController().signal);
   await until(() => openCount === 2 && runtime.hasEngine, "the runtime is the leader again");
   await runtime.closeNow();
   is(logged.slice(-2).join(), "lost: The engine has started,lost: The engine has stopped");
@@ -70,10 +70,11 @@ test("reacquires leadership if the lease is lost during startup", async () => {
 test("a call that runs out of time doesn't pass on the last leader's reason for leaving", async () => {
   const { store, node, deps } = await prepare("leaving");
   const election = new StoreElection(store, node, deps);
-  const join = election.join.bind(election);
+  const dial = election.dial;
   let failure: KronError;
-  election.join = async (...args) => Object.assign(await join(...args), { ready: () => Promise.reject(failure) });
-  const runtime = await ElectedRuntime.open(election, deps, new AbortController().signal);
+  const onAttached = async (client: IpcClient) => void Object.assign(client, { call: () => Promise.reject(failure) });
+  Object.assign(election, { dial: async () => ({ ...(await dial()), onAttached }) });
+  const runtime = await election.join(new AbortController().signal);
   Object.assign(election, { callTimeoutMs: 0 });
 
   const codes = new Set<unknown>();

@@ -185,7 +185,7 @@ test("a CPU-bound app keeps its run when the new leader's clock is a year ahead"
   rig.clock.stepWallClock("365d");
   rig.restart();
   await app.connect();
-  app.halt("cpu-bound");
+  app.halt("blocked");
   await rig.clock.advance("8s");
   await app.wake();
   await rig.clock.advance("1s");

@@ -29,18 +29,6 @@ function lastEvent(rig: EngineRig, id = "t"): string | undefined {
   return rig.runEvents(id).at(-1);
 }
 
-test("a suspended process keeps its runs if it's checked after it resumes but before it responds", async () => {
-  const { rig, app } = await startBusyApp(1_000);
-  await app.add("short", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
-  app.halt("stopped");
-  await rig.clock.advance("7s");
-  app.halt("cpu-bound");
-  await rig.clock.advance("1s");
-  await app.wake();
-  await rig.clock.advance("1s");
-  equal([rig.runEvents("t"), app.closeReasons], [singleRunEvents, []]);
-});
-
 test("a handler in an app gets the same context as a local one, and its logs, progress, and result are recorded", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
@@ -150,11 +138,11 @@ test("a task's concurrency limit in an app includes overdue handlers", async () 
   app.task("mail", ignoreAbort, { concurrency: 1 });
   for (const id of ["a", "b"]) await rig.add(id, { task: "mail", after: 0, timeout: "1s", grace: "1s", retry: false });
   await rig.clock.advance("10s");
-  equal([lastEvent(rig, "a"), rig.engine.apps.abandonedCount], ["RUN_STARTED 1", 0]);
+  equal([lastEvent(rig, "a"), rig.engine.apps.registry.abandonedCount], ["RUN_STARTED 1", 0]);
   app.cut();
   await app.connect();
   await rig.clock.advance("1m");
-  equal([startTimes, rig.engine.apps.abandonedCount], [[0, 30], 0]);
+  equal([startTimes, rig.engine.apps.registry.abandonedCount], [[0, 30], 0]);
 });
 
 for (const limit of ["rate", "groupRate"]) {
@@ -287,21 +275,18 @@ test("a new engine doesn't wait for an app that already shut down, even if its p
   is(lastEvent(rig), "RUN_RETRYING 2");
 });
 
-for (const [what, options, condition, seconds] of [
-  ["on another machine", { isRemote: true }, "cpu-bound", 11],
-  ["that's suspended", {}, "stopped", 11],
-  ["that's alive but unresponsive", {}, "sleeping", 31],
-] as const) {
-  test(`a new engine waits ${seconds} s for a process ${what}`, async () => {
-    const { rig, app } = await startBusyApp(600_000, options);
-    app.halt(condition);
-    rig.restart();
-    await rig.clock.advance(seconds * 1_000 - 1);
-    is(lastEvent(rig), "RUN_STARTED 1");
-    await rig.clock.advance(1);
-    is(lastEvent(rig), "RUN_RETRYING 2");
-  });
-}
+test("a new engine waits for a disconnected app's lease, or for as long as its thread heartbeats", async () => {
+  const { rig, app } = await startBusyApp(600_000);
+  app.halt("blocked");
+  rig.restart();
+  await rig.clock.advance("1m");
+
+  app.halt("suspended");
+  await rig.clock.advance(10_000 - 1);
+  is(lastEvent(rig), "RUN_STARTED 1");
+  await rig.clock.advance(1);
+  is(lastEvent(rig), "RUN_RETRYING 2");
+});
 
 for (const isRemote of [false, true]) {
   const where = isRemote ? "another" : "this";
@@ -313,7 +298,7 @@ for (const isRemote of [false, true]) {
     await otherApp.connect();
     await app.add("tick", { after: "2001ms" }, suspended.run);
     await otherApp.add("tick", { after: "2001ms" }, healthy.run);
-    app.halt("stopped");
+    app.halt("suspended");
     await rig.clock.advance("12s");
     equal([healthy.startedAt[0], lastEvent(rig), app.closeReasons], [2.001, "RUN_SUCCEEDED 2", ["closed"]]);
     match(rig.history("t")[0]?.failures[0]?.error.message ?? "", "The app (pid 7) was unresponsive for 10 s");
@@ -326,7 +311,7 @@ for (const isRemote of [false, true]) {
   test(`a briefly suspended process on ${where} machine keeps its runs, even if one times out meanwhile`, async () => {
     const { rig, app } = await startBusyApp(1_000, { isRemote });
     await app.add("short", { after: 0, timeout: 10, grace: 10, retry: false }, () => rig.sleep(8_500));
-    app.halt("stopped");
+    app.halt("suspended");
     await rig.clock.advance("8s");
     await app.wake();
     await rig.clock.advance("1s");
@@ -338,7 +323,7 @@ for (const isRemote of [false, true]) {
 
   test(`a process on ${where} machine that stays CPU-bound past a timeout is reported as blocked`, async () => {
     const { rig, app } = await startBusyApp(600_000, { isRemote }, { timeout: "5s", grace: "1s" });
-    app.halt("cpu-bound");
+    app.halt("blocked");
     for (let second = 0; second < 10; second += 2) {
       if (isRemote) rig.engine.apps.onThreadHeartbeat(app.attempts.id);
       await rig.clock.advance("2s");
@@ -349,7 +334,7 @@ for (const isRemote of [false, true]) {
   test(`a CPU-bound process on ${where} machine keeps its runs but gets no new ones`, async () => {
     const { rig, app } = await startBusyApp(1_000, { isRemote });
     await app.add("later", { after: "30s" }, () => undefined);
-    app.halt("cpu-bound");
+    app.halt("blocked");
     for (let second = 0; second < 60; second += 2) {
       if (isRemote) rig.engine.apps.onThreadHeartbeat(app.attempts.id);
       await rig.clock.advance("2s");
@@ -361,17 +346,13 @@ for (const isRemote of [false, true]) {
   });
 }
 
-test("an idle local process isn't pinged, and gets no runs once it's suspended", async () => {
+test("an idle local process isn't pinged", async () => {
   const rig = new EngineRig();
   const app = await RigApp.start(rig);
   await app.add("t", { after: "1h" }, () => undefined);
   await rig.clock.advance("59m");
   equal(app.received, []);
-  app.halt("stopped");
-  await rig.clock.advance("65s");
-  equal(rig.runEvents("t"), []);
-  await app.wake();
-  await rig.clock.advance(1);
+  await rig.clock.advance("1m");
   equal(rig.runEvents("t"), singleRunEvents);
 });
 
@@ -383,7 +364,7 @@ for (const [seconds, startCount] of [
     const rig = new EngineRig();
     const app = await RigApp.start(rig, { isRemote: true });
     const work = new Work(rig, 0);
-    app.halt("stopped");
+    app.halt("suspended");
     await app.add("t", { after: 0 }, work.run);
     await rig.clock.advance(seconds * 1_000);
     await app.wake();
@@ -394,7 +375,7 @@ for (const [seconds, startCount] of [
 test("a process blocked past a handler's timeout and grace period is reported and loses its runs", async () => {
   const { rig, app } = await startBusyApp(600_000, {}, { timeout: "20s", grace: "5s" });
   await app.add("other", { after: 0 }, hang);
-  app.halt("cpu-bound");
+  app.halt("blocked");
   await rig.clock.advance("26s");
   equal(app.closeReasons, []);
   await rig.clock.advance("1s");
@@ -405,17 +386,10 @@ test("a process blocked past a handler's timeout and grace period is reported an
   );
 });
 
-test("an app that shares the engine's slow event loop keeps its runs while its responses are on their way", async () => {
-  const { rig, app } = await startBusyApp(600_000, {}, { timeout: "1s", grace: 0 });
-  app.halt("same-thread");
-  await rig.clock.advance("6s");
-  equal(app.closeReasons, []);
-});
-
 test("an engine that was suspended reads an app's pending messages before declaring it blocked", async () => {
   const { rig, app } = await startBusyApp(1_000);
   await app.add("short", { after: 0, timeout: 10, grace: 10, retry: false }, hang);
-  app.halt("sleeping");
+  app.halt("blocked");
   await rig.clock.advance("1s");
   // The next check runs 7 s late, before the messages sent in the meantime are read.
   const monotonicMs = rig.clock.monotonicMs.bind(rig.clock);
@@ -455,7 +429,7 @@ test("a dead app's timers are orphaned unless another process has their handlers
   for (const id of ["alone", "both", "here"]) await first.add(id, { every: "1m" }, hang);
   await otherApp.add("both", { every: "1m" }, work.run);
   await rig.add("here", { every: "1m" }, work.run);
-  is(rig.engine.apps.callbackCountOf(first.app), 3);
+  is(rig.engine.apps.registry.callbackCountOf(first.app), 3);
   first.kill();
   await rig.clock.advance("1m");
   equal([rig.view("alone").state, work.startedAt], ["orphaned", [60, 60]]);
@@ -621,7 +595,7 @@ test("a busy app aborts an assigned attempt as soon as it hears of the cancellat
     const rig = new EngineRig();
     const app = await RigApp.start(rig);
     const work = new Work(rig, 60_000);
-    app.halt("cpu-bound");
+    app.halt("blocked");
     await app.add("t", { after: 0, grace: "1m" }, work.run);
 
     await rig.settle(rig.commands.cancel("t", true));

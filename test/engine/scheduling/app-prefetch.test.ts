@@ -49,7 +49,7 @@ async function startBacklog(workMs: number, setup: Setup = {}) {
 /** Like `startBacklog`, but checks that jobs were prefetched, and releases the log. */
 async function startPrefetching(workMs: number, setup?: Setup) {
   const started = await startBacklog(workMs, setup);
-  ok(started.rig.engine.apps.prefetchedCountOf(started.app.app) >= 10);
+  ok(started.rig.engine.apps.leases.prefetchedCountOf(started.app.app) >= 10);
   started.rig.log.release();
   return started;
 }
@@ -86,7 +86,7 @@ for (const [name, setup] of Object.entries({
 })) {
   test(`an app refills ${name} slots without hearing from the engine`, async () => {
     const { rig, app, work } = await startBacklog(1, setup);
-    app.halt("sleeping");
+    app.halt("blocked");
     await rig.clock.advance(9);
     is(work.contexts.length, 20);
 
@@ -113,7 +113,7 @@ test("jobs that wait too long go back in order", async () => {
 
 test("an app that's cut off doesn't start jobs that have waited too long", async () => {
   const { rig, app, work } = await startPrefetching(2 * maxPrefetchWaitMs);
-  app.halt("sleeping");
+  app.halt("blocked");
   await rig.clock.advance("1s");
   is(work.contexts.length, 2);
 
@@ -132,7 +132,7 @@ test("prefetched jobs count as waiting, and clearing the queue cancels them", as
 
 test("clearing a queue doesn't wait indefinitely for a blocked app", async () => {
   const { rig, app } = await startPrefetching(60_000);
-  app.halt("sleeping");
+  app.halt("blocked");
   const cleared = clearQueue(queryContextOf(rig), { queue: "work" });
   await rig.clock.advance("3s");
   is((await cleared).changedCount, jobIds.length - app.app.runCount);
@@ -140,7 +140,7 @@ test("clearing a queue doesn't wait indefinitely for a blocked app", async () =>
 
 test("a cancelled job is recalled, or aborted if it has started in the meantime", async () => {
   const { rig, app, work } = await startPrefetching(30);
-  app.halt("sleeping");
+  app.halt("blocked");
   await rig.clock.advance(30);
   for (const id of ["job-2", "job-4"]) await rig.settle(rig.commands.cancel(id, true));
   await app.wake();
@@ -161,7 +161,7 @@ test("a higher-priority job only waits for prefetched jobs until they expire", a
 for (const limit of ["rate", "groupRate"]) {
   test(`a queue with a ${limit} doesn't prefetch`, async () => {
     const { rig, app } = await startBacklog(30, { limits: { [limit]: "1000/1s" } });
-    is(rig.engine.apps.prefetchedCountOf(app.app), 0);
+    is(rig.engine.apps.leases.prefetchedCountOf(app.app), 0);
   });
 }
 
@@ -183,7 +183,7 @@ test("a prefetched job that coalesces runs once, with the new payload", async ()
 for (const [name, stop] of Object.entries<(rig: EngineRig, app: RigApp) => unknown>({
   "a pause": ({ engine }) => engine.logWriter.submit([Kind.ALL_PAUSED, "", 0, ""]),
   "draining the app": ({ engine }, { app }) => engine.apps.drain(app),
-  "stopping the task": ({ engine }, { app }) => engine.apps.removeHandlers(app, ["work"]),
+  "stopping the task": ({ engine }, { app }) => engine.apps.registry.removeHandlers(app, ["work"]),
   "draining the engine": ({ engine }) => engine.step("drain"),
 })) {
   test(`${name} recalls prefetched jobs`, async () => {
@@ -224,7 +224,7 @@ test("an attempt that started before its queue had a limit counts toward it", as
   app.task("work", work.run, { concurrency: 8 });
   await rig.settle(Promise.all(jobIds.map((id) => enqueue(rig, id))));
   await rig.clock.advance(1);
-  ok(rig.engine.apps.prefetchedCountOf(app.app) > 0);
+  ok(rig.engine.apps.leases.prefetchedCountOf(app.app) > 0);
   await assertDrainsInOrder(rig, work, 7);
 });
 

@@ -68,7 +68,7 @@ async function checkOrder(seed: number, isAttached: boolean, oneAtATime?: QueueL
       [30, () => rig.clock.advance(random.int(1, 3))],
       [3, () => rig.clock.advance(maxPrefetchWaitMs)],
       [3, () => rig.engine.scheduler.onQueuesChanged()],
-      [4, () => app?.halt("sleeping")],
+      [4, () => app?.halt("blocked")],
       [10, () => app?.wake()],
     ]);
     await rig.clock.settle();

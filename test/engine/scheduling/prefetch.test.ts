@@ -4,7 +4,7 @@ import { getQueue } from "../../../src/api/queues/queue-handlers.ts";
 import { encodePayload } from "../../../src/core/model/payload.ts";
 import { kindName } from "../../../src/core/model/record.ts";
 import { formatRunId, type Run } from "../../../src/core/model/runs/run.ts";
-import type { Apps } from "../../../src/engine/apps/apps.ts";
+import type { AppLeases } from "../../../src/engine/apps/app-leases.ts";
 import { Jobs, parseJobRegistration } from "../../../src/engine/commands/jobs.ts";
 import { RunCommands } from "../../../src/engine/commands/run-commands.ts";
 import { EventHub } from "../../../src/engine/events/event-hub.ts";
@@ -243,7 +243,7 @@ test("yields to the event loop once the dispatch budget is spent", () => {
   };
   const prefetch = new PrefetchBuffer({
     logWriter: {} as LogWriter,
-    apps: {} as Apps,
+    apps: {} as AppLeases,
     clock: clock as unknown as Clock,
     slots: () => ({}) as Slots,
     canBuffer: () => true,

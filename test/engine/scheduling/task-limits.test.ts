@@ -103,7 +103,7 @@ for (const limit of ["rate", "groupRate"]) {
       const app = await RigApp.start(rig);
       const work = new Work(rig, 60_000);
       app.task("mail", work.run, isLate ? { [limit]: "2/1h" } : {});
-      app.halt("sleeping");
+      app.halt("blocked");
       await enqueue(rig, "mail", 1);
       await rig.clock.advance("1s");
       await app.wake();

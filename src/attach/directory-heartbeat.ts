@@ -1,0 +1,69 @@
+/**
+ * Keeps an app's lease with the leader of a data directory while a handler blocks the event loop. A thread creates a
+ * file every second for as long as that lasts, and the leader deletes it when it checks on the app.
+ */
+
+import { unlinkSync } from "node:fs";
+import { join } from "node:path";
+import type { Logger } from "../ports.ts";
+import { minMissedTicks, startTicking, tickMs } from "./event-loop-ticks.ts";
+
+/** The thread's code is inline, so that it survives bundling. It's `watchTicks`, without the imports. */
+const threadSource = `
+const { rm, writeFile } = process.getBuiltinModule("node:fs");
+const { ticks, path, tickMs, minMissedTicks } = process.getBuiltinModule("node:worker_threads").workerData;
+let lastTick = 0;
+let missedTicks = 0;
+
+setInterval(() => {
+  const wasBlocked = missedTicks >= minMissedTicks;
+  const tick = Atomics.load(ticks, 0);
+  missedTicks = tick === lastTick ? missedTicks + 1 : 0;
+  lastTick = tick;
+
+  if (missedTicks >= minMissedTicks) writeFile(path, "", { mode: 0o600 }, () => {});
+  else if (wasBlocked) rm(path, () => {});
+}, tickMs);
+`;
+
+/** Starts the thread, which takes about 10 MB. Returns a function that stops it. */
+export function startDirectoryHeartbeat(dataDir: string, appId: string, logger: Logger): () => void {
+  const { ticks, stop } = startTicking();
+  const workerData = { ticks, path: pathOf(dataDir, appId), tickMs, minMissedTicks };
+
+  try {
+    const { Worker } = process.getBuiltinModule("node:worker_threads");
+    // An empty `execArgv` keeps the application's `--import` and `--require` hooks out of the thread.
+    const thread = new Worker(threadSource, { eval: true, name: "kron-heartbeat", execArgv: [], workerData });
+    thread.on("error", (error) => warnAboutMissingHeartbeat(logger, error)).unref();
+
+    return () => {
+      stop();
+      void thread.terminate();
+    };
+  } catch (error) {
+    warnAboutMissingHeartbeat(logger, error);
+    return stop;
+  }
+}
+
+/** See `ProcessProbe.takeHeartbeat`. */
+export function takeDirectoryHeartbeat(dataDir: string, appId: string): boolean {
+  try {
+    unlinkSync(pathOf(dataDir, appId));
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+export function warnAboutMissingHeartbeat(logger: Logger, err: unknown): void {
+  const message =
+    "The heartbeat thread isn't running, so a handler that blocks the event loop past its lease will run again";
+  logger.warn({ err }, message);
+}
+
+/** An app's ID ends with random characters. It comes from the app, so it's encoded before it goes in a path. */
+function pathOf(dataDir: string, appId: string): string {
+  return join(dataDir, `kron.alive.${Buffer.from(appId.slice(-12)).toString("hex")}`);
+}

@@ -1,0 +1,131 @@
+/**
+ * Stops attempts, whether they're in this process, an attached app, or a worker: for a cancellation, for a shutdown, or
+ * because a drain would wait for them in vain.
+ */
+
+import type { Cancellation, Run } from "../../core/model/runs/run.ts";
+import type { EncodedValue } from "../../core/values/encoded-value.ts";
+import type { Runner } from "../../ports.ts";
+import type { InterruptedRun } from "./attempt.ts";
+import type { Dispatcher } from "./dispatcher.ts";
+import type { RunOutput } from "./run-output.ts";
+import { StrandedAttempts, type StrandedAttemptsEngine } from "./stranded-attempts.ts";
+import type { WorkerRegistry } from "./worker-registry.ts";
+
+interface EngineView extends StrandedAttemptsEngine {
+  readonly dispatcher: Dispatcher;
+  readonly workerRegistry: WorkerRegistry;
+  readonly output: RunOutput;
+  rearm(): void;
+  wakeSoon(): void;
+}
+
+/** Decides which attempts must stop, and tells their executors. */
+export class AttemptStopper {
+  readonly #engine: EngineView;
+  readonly #stranded: StrandedAttempts;
+  readonly #interruptedRuns = new Map<number, InterruptedRun>();
+
+  constructor(engine: EngineView, runner: Runner) {
+    this.#engine = engine;
+    this.#stranded = new StrandedAttempts(engine, runner);
+  }
+
+  /** Aborts the attempts in this process and in the apps it owns, for a shutdown. */
+  abortAll(): void {
+    this.#engine.dispatcher.abortAll();
+    for (const { run } of this.#engine.apps.leases.ownSpecs) this.#engine.apps.leases.abort(run, "shutdown");
+  }
+
+  /** Like `abortAll`, for when the drain timeout expires. Also records the runs for `interruptedRuns`. */
+  interruptAll(): void {
+    const specs = [...this.#engine.dispatcher.executing.map(({ spec }) => spec), ...this.#engine.apps.leases.ownSpecs];
+    for (const { runNumber, timerId, runId } of specs) this.#interruptedRuns.set(runNumber, { timerId, runId });
+
+    this.abortAll();
+  }
+
+  /** The runs that were still executing when `interruptAll` was called. */
+  get interruptedRuns(): InterruptedRun[] {
+    return [...this.#interruptedRuns.values()];
+  }
+
+  /**
+   * After `interruptAll`, terminates the remaining attempts, or abandons those that can't be terminated. Returns the
+   * abandoned runs' names.
+   */
+  terminateAll(): string[] {
+    return [...this.#engine.dispatcher.terminateAll(), ...this.#engine.apps.leases.abandonOwn()];
+  }
+
+  /**
+   * Aborts a cancelled run's attempt if that was requested. An attempt that's only prefetched is released either way.
+   */
+  stop(run: Run): void {
+    if (run.state !== "running") return;
+
+    const { cancellation } = run;
+    const slot = this.#engine.scheduler.slots.of(run);
+    if (slot?.isPrefetched === true) {
+      this.#engine.dispatcher.prefetch.recall([slot]);
+      // An app may have started it already.
+      if (!this.#engine.apps.leases.has(run)) return;
+    }
+
+    if (cancellation === undefined || !this.#shouldAbort(run, cancellation)) return;
+    if (this.#engine.apps.leases.has(run)) this.#engine.apps.leases.abort(run, cancellation.reason);
+    else if (run.worker === 0) this.#engine.dispatcher.abort(run, cancellation.reason);
+    else this.#engine.workerRegistry.stop(run, cancellation.reason);
+  }
+
+  /** There's no point in letting an overdue attempt finish, unless a newer run would overlap it. */
+  #shouldAbort(run: Run, { abort, reason }: Cancellation): boolean {
+    return abort || (reason !== "replaced" && this.isOverdue(run));
+  }
+
+  /** Whether the run's handler has outlived its timeout and grace period. */
+  readonly isOverdue = (run: Run): boolean => this.#engine.scheduler.slots.of(run)?.isOverdue === true;
+
+  onOverdue(run: Run): void {
+    this.#engine.scheduler.slots.of(run)?.markOverdue();
+    // The run may have been cancelled already.
+    this.stop(run);
+  }
+
+  /**
+   * Call when a handler starts waiting in `finished()` for the timer or run `id`. Pass undefined when it stops waiting.
+   */
+  onAwaiting(run: Run, id: string | undefined): void {
+    this.#engine.scheduler.slots.setAwaiting(run, id);
+    if (id === undefined) return;
+
+    this.#stranded.watch(this.#engine.scheduler.slots.of(run));
+    this.#engine.wakeSoon();
+  }
+
+  /**
+   * Saves the cursor of an attempt in this process or an app, then interrupts it if its process is draining. Rejects
+   * like `RunOutput.saveCursor`.
+   */
+  async saveCursor(run: Run, token: number, cursor: EncodedValue): Promise<void> {
+    await this.#engine.output.saveCursor(run, token, cursor);
+    if (run.state !== "running" || run.token !== token || !this.#stranded.canStopEarly(run)) return;
+
+    this.#interrupt(run);
+    this.#engine.rearm();
+  }
+
+  /** Call when a process may have stopped taking some of its work. */
+  watchStranded(): void {
+    this.#stranded.watchAll();
+  }
+
+  interruptStranded(nowMs: number): void {
+    for (const run of this.#stranded.take(nowMs)) this.#interrupt(run);
+  }
+
+  #interrupt(run: Run): void {
+    if (this.#engine.apps.leases.has(run)) this.#engine.apps.leases.abort(run, "shutdown");
+    else this.#engine.dispatcher.abort(run, "shutdown");
+  }
+}
