@@ -2,7 +2,7 @@
 
 import type { Runtime } from "../attach/runtime.ts";
 import { isHandlerTarget } from "../core/model/timers/definition.ts";
-import { abortGraceMs, hasFinished, killTimeoutMs } from "../engine/execution/attempt.ts";
+import { abortGraceMs, hasFinished, stopAttempts } from "../engine/execution/attempt.ts";
 import type { Clock } from "../ports.ts";
 import { pollUntil, resolvesWithin, withRealTime } from "../system/waiting.ts";
 
@@ -26,16 +26,8 @@ export async function stopHandlers(runtime: Runtime, request: StopRequest): Prom
   const attempts = runtime.executing.filter(({ spec }) =>
     task === undefined ? isHandlerTarget(spec.target) : spec.task === task,
   );
-  const remaining = () => attempts.filter((attempt) => !hasFinished(attempt));
-  await pollUntil(clock, () => attempts.every(hasFinished), deadlineMs - clock.monotonicMs());
+  const waitUntilStopped = (ms: number) => pollUntil(clock, () => attempts.every(hasFinished), ms);
+  if (!(await waitUntilStopped(deadlineMs - clock.monotonicMs()))) await stopAttempts(attempts, waitUntilStopped);
 
-  const aborted = remaining();
-  for (const attempt of aborted) attempt.owner.abort(attempt, "shutdown");
-  await pollUntil(clock, () => aborted.every(hasFinished), abortGraceMs);
-
-  for (const attempt of remaining()) attempt.owner.terminate(attempt);
-  await pollUntil(clock, () => aborted.every(({ phase }) => phase !== "terminating"), killTimeoutMs);
-
-  for (const attempt of remaining()) attempt.owner.abandon(attempt);
   await resolvesWithin(clock, runtime.whenRecorded(), abortGraceMs);
 }

@@ -26,15 +26,10 @@ import {
   ToApp,
 } from "../engine/apps/app-protocol.ts";
 import type { Apps } from "../engine/apps/apps.ts";
-import {
-  type Attempt,
-  AttemptTimeouts,
-  abortGraceMs,
-  nameOf,
-  type StoppableSpec,
-} from "../engine/execution/attempt.ts";
+import { type Attempt, abortGraceMs, nameOf, type StoppableSpec, stopAttempts } from "../engine/execution/attempt.ts";
 import type { ResultReport } from "../engine/execution/result-recorder.ts";
-import type { CancelWait, Clock, ContextSpec, Link, Logger, Runner } from "../ports.ts";
+import { SelfWakingTimeouts } from "../engine/execution/self-waking-timeouts.ts";
+import type { Clock, ContextSpec, Link, Logger, Runner } from "../ports.ts";
 import { ChurnMap } from "../primitives/churn-map.ts";
 import { inMicrotask } from "../primitives/microtask.ts";
 import { executeCallback } from "../runners/callback.ts";
@@ -53,8 +48,6 @@ import { AppSlots } from "./app-slots.ts";
 
 /** The longest that shutdown waits for an engine to record the final results. */
 const recordTimeoutMs = 10_000;
-/** The longest delay that a timeout supports. */
-const maxTimeoutMs = 2 ** 31 - 1;
 
 /** Looks up handlers for the attempts that arrive over a connection. */
 export interface AttemptSource {
@@ -89,7 +82,7 @@ export class AppAttempts {
   onUnsentResults: (results: readonly Message[]) => void = () => undefined;
   readonly #clock: Clock;
   readonly #realClock: Clock;
-  readonly #timeouts: AttemptTimeouts;
+  readonly #timeouts: SelfWakingTimeouts;
   readonly #slots: AppSlots;
   /** Keyed by fencing token. */
   readonly #executing = new ChurnMap<number, Attempt>();
@@ -108,8 +101,6 @@ export class AppAttempts {
   readonly #retiredRunners = new Map<() => void, readonly Attempt[]>();
   #engineLink: EngineLink | undefined;
   #droppedLineCount = 0;
-  #cancelWake: CancelWait | undefined;
-  #wakeAtMs = Number.POSITIVE_INFINITY;
   readonly #conditions = new Conditions();
 
   constructor({ clock, logger }: AppAttemptsDeps, realClock = systemClock(), id = createAppId()) {
@@ -122,14 +113,14 @@ export class AppAttempts {
       start: (spec) => {
         this.#report(FromApp.STARTED, spec);
         this.#start(spec);
-        this.#arm();
       },
       onExpired: (tokens) => {
- for (const token of tokens) this.#release(token, { hasExpired: token === tokens[0] });
-},
+        for (const token of tokens) this.#release(token, { hasExpired: token === tokens[0] });
+      },
     });
 
-    this.#timeouts = new AttemptTimeouts({
+    this.#timeouts = new SelfWakingTimeouts({
+      keepAlive: false,
       clock,
       logger,
       onResult: (attempt, report) => this.#onResult(attempt, report),
@@ -219,7 +210,6 @@ export class AppAttempts {
       if (attempt.report === undefined) this.#executing.set(attempt.spec.fencingToken, attempt);
       else this.#onResult(attempt, attempt.report);
     }
-    this.#arm();
   }
 
   /** Saves a running attempt's cursor, waiting for a leader if there's none. */
@@ -244,7 +234,6 @@ export class AppAttempts {
   abortAll(reason: AbortReason): void {
     this.#releasePrefetched();
     for (const attempt of [...this.#executing.values()]) this.#timeouts.abort(attempt, reason);
-    this.#arm();
   }
 
   /**
@@ -263,17 +252,10 @@ export class AppAttempts {
 
   async #stopAfter(timeoutMs: number): Promise<readonly string[]> {
     this.#releasePrefetched();
-    if (await resolvesWithin(this.#realClock, this.whenIdle(), timeoutMs)) return [];
+    const waitUntilStopped = (ms: number) => resolvesWithin(this.#realClock, this.whenIdle(), ms);
+    if (await waitUntilStopped(timeoutMs)) return [];
 
-    const aborted = [...this.#executing.values()];
-    this.abortAll("shutdown");
-    await resolvesWithin(this.#realClock, this.whenIdle(), abortGraceMs);
-
-    const terminated = [...this.#executing.values()].filter((attempt) => this.#timeouts.terminate(attempt));
-    if (terminated.length > 0) await resolvesWithin(this.#realClock, this.whenIdle(), abortGraceMs);
-
-    for (const attempt of [...this.#executing.values()]) this.#timeouts.abandon(attempt);
-    return aborted.filter(({ phase }) => phase === "abandoned").map(nameOf);
+    return (await stopAttempts(this.executing, waitUntilStopped)).map(nameOf);
   }
 
   /**
@@ -285,7 +267,7 @@ export class AppAttempts {
     for (const attempt of [...this.#executing.values()]) this.#timeouts.abandon(attempt);
     this.#engineLink?.sender.send([FromApp.LEAVE]);
     this.#engineLink = undefined;
-    this.#cancelWake?.();
+    this.#timeouts.close();
   }
 
   /** Drops all attempts and results, because no engine will ever request them. */
@@ -328,7 +310,6 @@ export class AppAttempts {
       }
     }
 
-    this.#arm();
     this.#checkWaiters();
   }
 
@@ -459,22 +440,6 @@ export class AppAttempts {
       close();
     }
     this.#conditions.check();
-  }
-
-  #arm(): void {
-    const atMs = this.#timeouts.nextDeadlineMs();
-    // Waking too early is harmless: nothing is due, and we re-arm.
-    if (atMs >= this.#wakeAtMs) return;
-
-    this.#cancelWake?.();
-    this.#wakeAtMs = atMs;
-    const wake = (): void => {
-      this.#wakeAtMs = Number.POSITIVE_INFINITY;
-      this.#timeouts.expire(this.#clock.monotonicMs());
-      this.#arm();
-    };
-    const delayMs = Math.min(maxTimeoutMs, Math.max(0, Math.ceil(atMs - this.#clock.monotonicMs())));
-    this.#cancelWake = this.#clock.wakeAfter(delayMs, wake, false);
   }
 
   /** Sends log lines and progress to the engine. They're dropped while disconnected. */

@@ -17,10 +17,12 @@ import type {
   Report,
   ReportResult,
 } from "../api/contract/handles/work-api.ts";
+import { lookupId } from "../core/model/ids.ts";
 import type { StoredResult } from "../core/model/payload.ts";
-import { type AbortReason, abortError, isInterruption } from "../core/model/runs/abort-reasons.ts";
+import { type AbortReason, isCancellation } from "../core/model/runs/abort-reasons.ts";
 import { cursorRejectionCodes, staleCursorError } from "../core/model/runs/cursor.ts";
-import { toLoggedError } from "../core/model/runs/logged-error.ts";
+import type { LoggedError } from "../core/model/runs/logged-error.ts";
+import { parseRunId } from "../core/model/runs/run.ts";
 import {
   appendLog,
   countLines,
@@ -32,7 +34,11 @@ import {
 } from "../core/model/runs/run-details.ts";
 import type { TaskTags } from "../core/model/tags.ts";
 import type { QueueDeclaration } from "../core/policy/queue.ts";
-import { decodeValue } from "../core/values/encoded-value.ts";
+import { decodeValue, encodeTrusted } from "../core/values/encoded-value.ts";
+import { type Attempt, abortGraceMs, type StoppableSpec, stopAttempts } from "../engine/execution/attempt.ts";
+import type { ResultReport } from "../engine/execution/result-recorder.ts";
+import { SelfWakingTimeouts } from "../engine/execution/self-waking-timeouts.ts";
+import { parseTraceparent } from "../engine/execution/tracing.ts";
 import type { AttemptHandle, AttemptResult, CancelWait, Clock, Logger, Random } from "../ports.ts";
 import { ChurnMap } from "../primitives/churn-map.ts";
 import { isKronError, KronError, type KronErrorCode } from "../primitives/errors.ts";
@@ -79,8 +85,13 @@ export interface WorkerTransport {
   close(): Promise<void>;
 }
 
+/** An attempt that this worker has claimed. */
+export interface ClaimedSpec extends StoppableSpec {
+  readonly claim: Claim;
+}
+
 /** Executes a claim's task. `done` is called exactly once, possibly synchronously. */
-type Execute = (claim: Claim, done: (attemptResult: AttemptResult) => void) => AttemptHandle;
+type Execute = (spec: ClaimedSpec, done: (attemptResult: AttemptResult) => void) => AttemptHandle;
 
 /** Dependencies and settings of `TaskWorker`. */
 export interface TaskWorkerDeps extends WorkerRegistrationInfo {
@@ -96,12 +107,7 @@ export interface TaskWorkerDeps extends WorkerRegistrationInfo {
 /** An attempt that's running in this process. */
 interface TaskRun {
   readonly claim: Claim;
-  handle?: AttemptHandle;
-  abortReason?: Error;
-  /** Cancels the pending timeout or grace period. */
-  cancelWait?: CancelWait;
-  /** True if it outlived its grace period, which frees its slot. */
-  isOverdue?: boolean;
+  readonly attempt: Attempt<ClaimedSpec>;
   /** How many of its log lines the server has acknowledged. */
   logOffset: number;
   /** True once the server has responded to its report. */
@@ -143,8 +149,6 @@ const maxHeartbeatIntervalMs = 5_000;
 const heartbeatsPerLease = 3;
 /** A failed heartbeat is retried after the heartbeat interval divided by this. */
 const triesPerHeartbeat = 5;
-/** During a shutdown, how long aborted runs get to stop and report their results. */
-const abortTimeoutMs = 2_000;
 /** Errors that retrying can't fix, for registrations and for reports respectively. */
 const fatalRegistrationCodes = [
   "KRON_UNAUTHORIZED",
@@ -165,7 +169,7 @@ export class TaskWorker {
   readonly #stoppedTasks = new Set<string>();
   /** Active runs by fencing token. The same run can have two attempts here if the first one doesn't stop. */
   readonly #runs = new ChurnMap<number, TaskRun>();
-  #overdueCount = 0;
+  readonly #timeouts: SelfWakingTimeouts<ClaimedSpec>;
   #cursorSequence = 0;
   /** Log lines and progress that the server hasn't acknowledged yet. */
   readonly #unsent = new Map<TaskRun, Pick<RunMetadata, "log" | "progress">>();
@@ -201,6 +205,13 @@ export class TaskWorker {
     this.#deps = deps;
     this.#activeTasks = new Set(deps.tasks);
     this.#leaseMs = deps.leaseMs;
+    this.#timeouts = new SelfWakingTimeouts<ClaimedSpec>({
+      clock: deps.clock,
+      logger: deps.logger,
+      keepAlive: true,
+      onResult: ({ spec }, report) => this.#onAttemptFinished(spec.fencingToken, report),
+      onOverdue: () => this.#fillSlots(),
+    });
   }
 
   /** Registers the worker, retrying until it succeeds or the server rejects it permanently. */
@@ -304,7 +315,7 @@ export class TaskWorker {
 
     const request = { workerId, runId: run.claim.runId, fencingToken, cursor, sequence: ++this.#cursorSequence };
     const send = async (): Promise<void> => {
-      if (!this.#runs.has(fencingToken) || isKronError(run.abortReason, "KRON_LEASE_LOST")) throw staleCursorError();
+      if (!this.#runs.has(fencingToken) || run.attempt.abortReason === "lost") throw staleCursorError();
       const { canResume } = await transport.saveCursor(request);
       const isDraining = this.#stopping.signal.aborted || this.#stoppedTasks.has(run.claim.task);
       if (canResume && isDraining) this.#abort(run, "shutdown");
@@ -343,6 +354,7 @@ export class TaskWorker {
     } finally {
       this.#stopped.abort();
       this.#conditions.check();
+      this.#timeouts.close();
       this.#cancelHeartbeat?.();
       this.#cancelLeaseWatch?.();
       await this.#deps.transport.close();
@@ -354,23 +366,18 @@ export class TaskWorker {
     const { clock } = this.#deps;
     if (await resolvesWithin(clock, done, drainMs)) return;
 
-    for (const run of findRuns()) this.#abort(run, "shutdown");
-    if (await resolvesWithin(clock, done, abortTimeoutMs)) return;
+    const attempts = findRuns().map(({ attempt }) => attempt);
+    const abandoned = await stopAttempts(attempts, (ms) => resolvesWithin(clock, done, ms));
 
-    const isolated = findRuns().filter(({ handle }) => handle?.terminate !== undefined);
-    for (const { handle } of isolated) handle?.terminate?.();
-    if (isolated.length > 0 && (await resolvesWithin(clock, done, abortTimeoutMs))) return;
+    // Abandoned runs are reported too. If their leases expired instead, the server would count that as a crash.
+    const isReported = await resolvesWithin(clock, done, abandoned.length > 0 && !this.#isFailing ? abortGraceMs : 0);
+    if (isReported && abandoned.length === 0) return;
 
-    const abandoned = findRuns();
     const unsent = this.#unacknowledgedCount;
-    // If their leases expired instead, the server would count that as a crash.
-    for (const run of abandoned) this.#onAttemptFinished(run, { kind: "failed", error: run.abortReason });
-    if (abandoned.length > 0 && !this.#isFailing) await resolvesWithin(clock, done, abortTimeoutMs);
-
     const message = `The drain timed out with unfinished work (runs still active: ${abandoned.length}, results not sent: ${unsent}). The server will retry these runs`;
     throw new KronError("KRON_SHUTDOWN_TIMEOUT", message, {
       hint: "Pass context.signal to whatever your handlers await, or increase `drain`",
-      details: { runs: abandoned.slice(0, 20).map(({ claim }) => claim.runId), unsent },
+      details: { runs: abandoned.slice(0, 20).map(({ spec }) => spec.runId), unsent },
     });
   }
 
@@ -391,7 +398,10 @@ export class TaskWorker {
     if (!this.#isWorking || this.#stopping.signal.aborted || this.#pollsInFlight >= maxRequestsInFlight) return;
     if (this.#unacknowledgedCount >= concurrency * reportsPerSlot) return;
 
-    const max = Math.min(maxRunsPerRequest, concurrency - this.#runs.size + this.#overdueCount - this.#requestedRuns);
+    const max = Math.min(
+      maxRunsPerRequest,
+      concurrency - this.#runs.size + this.#timeouts.overdueCount - this.#requestedRuns,
+    );
     // A second poll must request more runs than the first. Otherwise every finished run would trigger a request.
     if (max > this.#requestedRuns) void this.#poll(max);
   }
@@ -454,18 +464,13 @@ export class TaskWorker {
 
   #startAttempt(claim: Claim): void {
     const { clock, execute } = this.#deps;
-    const { fencingToken, timeoutMs } = claim;
-    const run: TaskRun = { claim, logOffset: 0 };
-    this.#runs.set(fencingToken, run);
-    run.handle = execute(claim, (attemptResult) => this.#onAttemptFinished(run, attemptResult));
-
-    // A synchronous handler has already finished.
-    if (timeoutMs === 0 || !this.#runs.has(fencingToken)) return;
-    run.cancelWait = clock.wakeAfter(timeoutMs, () => this.#abort(run, "timeout"));
+    const attempt = this.#timeouts.create(toSpec(claim, clock.nowMs()));
+    this.#runs.set(claim.fencingToken, { claim, attempt, logOffset: 0 });
+    this.#timeouts.execute(attempt, { start: execute });
   }
 
   #areAllAborted(): boolean {
-    for (const { abortReason } of this.#runs.values()) if (abortReason === undefined) return false;
+    for (const { attempt } of this.#runs.values()) if (attempt.abortReason === undefined) return false;
     return true;
   }
 
@@ -473,39 +478,17 @@ export class TaskWorker {
     for (const run of [...this.#runs.values()]) this.#abort(run, reason);
   }
 
-  /** Aborts the run's signal, at most once, and starts its grace period. */
-  #abort(run: TaskRun, reason: AbortReason): void {
-    const { clock, logger } = this.#deps;
-    const { runId, task, fencingToken, graceMs } = run.claim;
-    if (run.abortReason !== undefined || !this.#runs.has(fencingToken) || this.#stopped.signal.aborted) return;
-
-    run.abortReason = abortError(run.claim, reason);
-    run.cancelWait?.();
-
-    run.cancelWait = clock.wakeAfter(graceMs, () => {
-      const action = run.handle?.terminate === undefined ? "freeing its slot" : "terminating it";
-      logger.warn({ runId, task }, `Run is still executing after being aborted; ${action}`);
-      run.isOverdue = true;
-      this.#overdueCount += 1;
-      run.handle?.terminate?.();
-      this.#fillSlots();
-    });
-
-    run.handle?.abort(run.abortReason);
+  #abort({ attempt }: TaskRun, reason: AbortReason): void {
+    if (!this.#stopped.signal.aborted) this.#timeouts.abort(attempt, reason);
   }
 
-  /** Results of runs that `stop` abandoned are ignored. */
-  #onAttemptFinished(run: TaskRun, attemptResult: AttemptResult): void {
-    if (this.#stopped.signal.aborted || !this.#runs.has(run.claim.fencingToken)) return;
-    run.cancelWait?.();
-    this.#runs.delete(run.claim.fencingToken);
-    if (run.isOverdue === true) this.#overdueCount -= 1;
+  #onAttemptFinished(fencingToken: number, result: ResultReport): void {
+    const run = this.#runs.get(fencingToken);
+    if (run === undefined || this.#stopped.signal.aborted) return;
+    this.#runs.delete(fencingToken);
 
     const [report, bytes] =
-      attemptResult.kind === "succeeded"
-        ? this.#successReport(run, attemptResult)
-        : failureReport(run, attemptResult.error);
-
+      result.kind === "succeeded" ? this.#successReport(run, result) : failureReport(run, result.error);
     const [output, outputBytes] = this.#formatUnsent(run);
     this.#unsent.delete(run);
     this.#report(output === undefined ? report : { ...report, ...output }, bytes + outputBytes, run);
@@ -736,9 +719,29 @@ export class TaskWorker {
   }
 }
 
+function toSpec(claim: Claim, startedAtMs: number): ClaimedSpec {
+  const timerId = lookupId(claim.tenantId ?? null, claim.timerId) ?? claim.timerId;
+  return {
+    ...claim,
+    claim,
+    timerId,
+    timerIndex: -1,
+    jobId: claim.jobId === undefined ? undefined : timerId,
+    target: { kind: "task", task: claim.task },
+    runNumber: parseRunId(claim.runId) ?? 0,
+    startedAtMs,
+    payload: claim.payload === undefined ? undefined : encodeTrusted(claim.payload),
+    cursor: claim.cursor === undefined ? undefined : encodeTrusted(claim.cursor),
+    traceparent: parseTraceparent(claim.traceparent),
+  };
+}
+
 /** Sets `noRetry` on a cancelled attempt, in case the server no longer has a record of the cancellation. */
-function failureReport({ claim: { runId, fencingToken }, abortReason }: TaskRun, thrown: unknown): SizedReport {
-  const [name, message, stack, code, details] = toLoggedError(thrown);
+function failureReport(
+  { claim: { runId, fencingToken }, attempt: { abortReason } }: TaskRun,
+  logged: LoggedError,
+): SizedReport {
+  const [name, message, stack, code, details] = logged;
   const error = {
     name,
     message,
@@ -747,8 +750,8 @@ function failureReport({ claim: { runId, fencingToken }, abortReason }: TaskRun,
     ...(details !== undefined && { details }),
   };
 
-  const retryOverride = isKronError(abortReason, "KRON_CANCELLED") && { noRetry: true };
+  const retryOverride = isCancellation(abortReason) && { noRetry: true };
   const bytes = reportOverheadBytes + message.length + (stack?.length ?? 0);
-  const outcome = isInterruption(abortReason) ? "interrupted" : "failed";
+  const outcome = abortReason === "shutdown" || abortReason === "lost" ? "interrupted" : "failed";
   return [{ runId, fencingToken, outcome, error, ...retryOverride }, bytes];
 }

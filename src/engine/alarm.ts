@@ -10,10 +10,10 @@ interface AlarmOptions {
   readonly keepAlive: boolean;
   readonly onWake: () => void;
   /** Called when the clock reports a step. */
-  readonly onJump: () => void;
+  readonly onJump?: () => void;
 }
 
-/** The engine's only timeout. */
+/** One timeout, for the earliest of many deadlines. */
 export class Alarm {
   readonly #clock: Clock;
   readonly #options: AlarmOptions;
@@ -25,12 +25,12 @@ export class Alarm {
   constructor(clock: Clock, options: AlarmOptions) {
     this.#clock = clock;
     this.#options = options;
-    this.#removeJumpListener = clock.onJump?.(options.onJump);
+    this.#removeJumpListener = options.onJump && clock.onJump?.(options.onJump);
   }
 
-  /** Makes sure that the engine wakes within `delayMs`. An earlier wake-up stays, and has to set the next one. */
+  /** Makes sure that it wakes within `delayMs`. An earlier wake-up stays, and has to set the next one. */
   wakeIn(delayMs: number): void {
-    const limitMs = this.#removeJumpListener === undefined ? maxWakeMs : maxJumpAwareWakeMs;
+    const limitMs = this.#clock.onJump === undefined ? maxWakeMs : maxJumpAwareWakeMs;
     const waitMs = Math.max(0, Math.min(delayMs, limitMs));
     const atMs = this.#clock.monotonicMs() + waitMs;
     if (this.#isClosed || this.#atMonotonicMs <= atMs + 0.5) return;

@@ -37,7 +37,7 @@ function rig(overrides: Partial<TaskWorkerDeps> = {}, finishesImmediately = fals
     clock,
     random: systemRandom(),
     logger: { debug: log, info: log, warn: log, error: log },
-    execute(claim, done) {
+    execute({ claim }, done) {
       const run: Started = { claim, done, aborted: undefined };
       started.push(run);
       if (finishesImmediately) done(succeeded);

@@ -52,7 +52,7 @@ import { type EncodedValue, parseEncodedValue } from "../../core/values/encoded-
 import type { AttemptSpan, CancelWait, Clock, Link } from "../../ports.ts";
 import { KronError, messageOf } from "../../primitives/errors.ts";
 import { isNonNegativeInteger } from "../../primitives/guards.ts";
-import type { StoppableSpec } from "../execution/attempt.ts";
+import type { RunAttemptSpec, StoppableSpec } from "../execution/attempt.ts";
 import type { ResultReport } from "../execution/result-recorder.ts";
 import { parseTraceparent } from "../execution/tracing.ts";
 
@@ -99,7 +99,7 @@ const abortReasons = Object.keys(abortRules) as AbortReason[];
 const callbackTarget: TargetSpec = { kind: "callback" };
 
 /** Encodes the message that starts an attempt. A prefetched one waits in the app until its pools have room. */
-export function startMessage(spec: StoppableSpec, pools: AttemptPools, isPrefetched: boolean): Message {
+export function startMessage(spec: RunAttemptSpec, pools: AttemptPools, isPrefetched: boolean): Message {
   const { target } = spec;
   return [
     ToApp.START,
