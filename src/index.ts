@@ -107,8 +107,9 @@ export type {
   TimerState,
   TimerView,
 } from "./core/views/views.ts";
-export type { ChangeResult, ScheduleResult, TriggerResult } from "./engine/commands/commands.ts";
+export type { ChangeResult, TriggerResult } from "./engine/commands/commands.ts";
 export type { RetryResult, RunCancelResult } from "./engine/commands/run-commands.ts";
+export type { ScheduleResult } from "./engine/commands/schedules.ts";
 export type {
   ClockEvent,
   HealthEvent,

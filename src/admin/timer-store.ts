@@ -13,7 +13,7 @@ import type { State } from "../core/state/state.ts";
 import type { LoggedMark } from "../core/state/sync-marks.ts";
 import { stateOfTombstone } from "../core/state/timers/tombstones.ts";
 import type { TimerRow } from "../core/views/views.ts";
-import type { ScheduleResult } from "../engine/commands/commands.ts";
+import type { ScheduleResult } from "../engine/commands/schedules.ts";
 
 /** The operations that a `TimerStore` is built on. */
 export interface TimerCalls {

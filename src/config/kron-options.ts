@@ -146,7 +146,7 @@ export interface KronOptions {
   readonly segmentSize?: SizeInput | undefined;
   /**
    * Whether the `kron` CLI and other programs run by the same user can connect to this process. Default: true, unless
-   * `disk` is set.
+   * `disk` is set. An attached process that becomes the leader always listens.
    */
   readonly ipc?: boolean | undefined;
   /**

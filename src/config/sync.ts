@@ -10,7 +10,7 @@ import { isOneShot } from "../core/plan/recurrence.ts";
 import { fingerprint, type Mark, planSync, type StoredTimer, type SyncStep } from "../core/plan/sync-plan.ts";
 import type { LoggedMark } from "../core/state/sync-marks.ts";
 import { redactedPlaceholder } from "../core/views/redact-text.ts";
-import type { ScheduleResult } from "../engine/commands/commands.ts";
+import type { ScheduleResult } from "../engine/commands/schedules.ts";
 import type { ConfiguredTimer } from "./config-timers.ts";
 import type { DeclaredTimerOptions } from "./kron-options.ts";
 

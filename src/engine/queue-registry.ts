@@ -8,7 +8,7 @@
 
 import { hasAnythingToCarry } from "../core/apply/move-tasks.ts";
 import { encodeTenant, type Tenant, tenantOf } from "../core/model/ids.ts";
-import { Kind, type LogRecord, pausedGroupOf } from "../core/model/record.ts";
+import { fieldsOf, Kind, type LogRecord, pausedGroupOf } from "../core/model/record.ts";
 import {
   type DeclaredBy,
   DeclaredQueues,
@@ -174,7 +174,7 @@ export class QueueRegistry {
     switch (record[0]) {
       case Kind.WORKER_REGISTERED:
       case Kind.WORKER_LOST: {
-        const { 4: declarations = [] } = record[0] === Kind.WORKER_REGISTERED ? record : [];
+        const declarations = (record[0] === Kind.WORKER_REGISTERED && fieldsOf(record).queues) || [];
         // Most deployments declare no queues, and thousands of workers may register at once.
         if (declarations.length > 0 || this.declared.size > 0) this.#deps.onChanged();
         break;

@@ -6,7 +6,7 @@
 import type { Applied, Outcome } from "../core/apply/applied.ts";
 import { outlivesRuntime } from "../core/apply/apply.ts";
 import { maxFormat } from "../core/model/format.ts";
-import { type Entry, Kind, type LogRecord, type RunFailed } from "../core/model/record.ts";
+import { type Entry, fieldsOf, Kind, type LogRecord, type RunFailed } from "../core/model/record.ts";
 import type { LoggedError } from "../core/model/runs/logged-error.ts";
 import { formatRunId, type Run } from "../core/model/runs/run.ts";
 import type { State } from "../core/state/state.ts";
@@ -235,10 +235,11 @@ export class Term {
       this.#onLost(record, outcome);
   }
 
-  #onLost({ 4: retryAtMs, 6: error }: RunFailed, run: Run): void {
+  #onLost(record: RunFailed, run: Run): void {
     const { state, healthSchedule, logger } = this.#engine;
     healthSchedule.onAttemptLost();
 
+    const { retryAtMs, error } = fieldsOf(record);
     const [, reason] = error;
     const fields = { timerId: state.timers.idOf(run.timerIndex), runId: formatRunId(run.id), attempt: run.attempt };
     logger.debug({ ...fields, reason, isRepeated: retryAtMs !== 0 }, "Attempt interrupted");

@@ -16,12 +16,13 @@ import type { State } from "../core/state/state.ts";
 import type { DataOrigin } from "../engine/alerts/inherited-hooks.ts";
 import type { App } from "../engine/apps/app.ts";
 import type { ClusterControl } from "../engine/cluster-control.ts";
-import { Commands, type ScheduleResult } from "../engine/commands/commands.ts";
+import { Commands } from "../engine/commands/commands.ts";
 import type { Registration } from "../engine/commands/registration.ts";
+import type { ScheduleResult } from "../engine/commands/schedules.ts";
 import { Engine } from "../engine/engine.ts";
 import type { EventSink } from "../engine/events/events.ts";
 import type { Attempt } from "../engine/execution/attempt.ts";
-import { abortGraceMs, killTimeoutMs } from "../engine/execution/attempt.ts";
+import { abortGraceMs, nameOf, stopAttempts } from "../engine/execution/attempt.ts";
 import type { Recurrences } from "../engine/scheduling/recurrences.ts";
 import type { LockRuntimeJournal, RuntimeJournal } from "../history/runtime-journal.ts";
 import type { JournalNotice } from "../journal/format/errors.ts";
@@ -274,8 +275,8 @@ export class EngineHost {
     const attach = (timerIndex: number): void => {
       if (callback !== undefined) callbacks.register(timerIndex, callback);
     };
-    if (requestId !== undefined) return this.commands.scheduleOnce(registration, attach, requestId);
-    return this.commands.schedule(registration, attach);
+    if (requestId !== undefined) return this.commands.schedules.scheduleOnce(registration, attach, requestId);
+    return this.commands.schedules.schedule(registration, attach);
   }
 
   /** Lets runs start, now that the app has finished starting. */
@@ -341,16 +342,19 @@ export class EngineHost {
       await resolvesWithin(this.#clock, awaitedAppsIdle, remainingMs());
     }
 
-    let abandoned: string[] = [];
+    const abandoned: string[] = [];
     if (!(await resolvesWithin(this.#clock, idle, remainingMs()))) {
+      const waitUntilStopped = async (ms: number): Promise<boolean> => {
+        const isIdle = await resolvesWithin(this.#clock, idle, ms);
+        // The attempts in the apps that this process manages can't be terminated one by one.
+        if (!isIdle) abandoned.push(...apps.leases.abandonOwn());
+        return isIdle;
+      };
+
       engine.stopper.interruptAll();
-      if (!(await resolvesWithin(this.#clock, idle, abortGraceMs))) {
-        abandoned = engine.stopper.terminateAll();
-        const isTerminating = dispatcher.executingCount > 0;
-        if (isTerminating && !(await resolvesWithin(this.#clock, idle, killTimeoutMs)))
-          abandoned.push(...dispatcher.abandonAll());
-        await resolvesWithin(this.#clock, idle, abortGraceMs);
-      }
+      const abandonedHere = await stopAttempts(dispatcher.executing, waitUntilStopped);
+      abandoned.push(...abandonedHere.map(nameOf));
+      await resolvesWithin(this.#clock, idle, abortGraceMs);
     }
 
     await this.closeNow();

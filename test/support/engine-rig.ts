@@ -15,9 +15,10 @@ import type { HistoryEntry, TimerRow, TimerView } from "../../src/core/views/vie
 import type { ProcessCondition } from "../../src/engine/apps/app-liveness.ts";
 import type { Message } from "../../src/engine/apps/app-protocol.ts";
 import type { BacklogLimits } from "../../src/engine/commands/back-pressure.ts";
-import { Commands, type ScheduleResult } from "../../src/engine/commands/commands.ts";
+import { Commands } from "../../src/engine/commands/commands.ts";
 import { findTimer } from "../../src/engine/commands/find-timer.ts";
 import type { Registration } from "../../src/engine/commands/registration.ts";
+import type { ScheduleResult } from "../../src/engine/commands/schedules.ts";
 import type { Call } from "../../src/engine/commands/sessions.ts";
 import { Engine } from "../../src/engine/engine.ts";
 import type { EventName } from "../../src/engine/events/event-hub.ts";
@@ -271,8 +272,8 @@ export class EngineRig {
       this.callbacks.rejoin(timerIndex);
       this.runner.register(timerIndex, callback);
     };
-    if (requestId !== undefined) return this.commands.scheduleOnce(registration, attach, requestId);
-    return this.commands.schedule(registration, attach);
+    if (requestId !== undefined) return this.commands.schedules.scheduleOnce(registration, attach, requestId);
+    return this.commands.schedules.schedule(registration, attach);
   }
 
   /** Makes a change under a request ID. */

@@ -111,7 +111,7 @@ export class RigApp {
   schedule(id: string, options: ScheduleOptions, callback: Callback): Promise<unknown> {
     const { commands, engine } = this.#rig;
     this.callbacks.set(id, callback);
-    return commands.schedule(this.#rig.registrationOf(id, options), (timerIndex) =>
+    return commands.schedules.schedule(this.#rig.registrationOf(id, options), (timerIndex) =>
       engine.apps.registry.addCallback(this.app, timerIndex),
     );
   }

@@ -3,7 +3,8 @@
 import { splitScopedId } from "../../core/model/ids.ts";
 import { optionError, parseNonEmptyString, validateOptions } from "../../core/options/option-parser.ts";
 import type { ErrorInfo, HistoryEntry } from "../../core/views/views.ts";
-import type { ScheduleResult, TriggerResult } from "../../engine/commands/commands.ts";
+import type { TriggerResult } from "../../engine/commands/commands.ts";
+import type { ScheduleResult } from "../../engine/commands/schedules.ts";
 import { describe, quote } from "../../primitives/describe.ts";
 import { isKronError, KronError } from "../../primitives/errors.ts";
 

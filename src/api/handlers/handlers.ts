@@ -20,12 +20,12 @@ import { isOneShot, jitterMs, nextOccurrence } from "../../core/plan/recurrence.
 import { checkMayDefine } from "../../core/policy/privileges.ts";
 import type { State } from "../../core/state/state.ts";
 import type { TimerRow } from "../../core/views/views.ts";
-import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { findTimer, isEvicted } from "../../engine/commands/find-timer.ts";
 import { Jobs, parseJobRegistration } from "../../engine/commands/jobs.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
 import { parseImportedDependsOn, parseRegistration } from "../../engine/commands/registration.ts";
 import { RunCommands } from "../../engine/commands/run-commands.ts";
+import type { ScheduleResult } from "../../engine/commands/schedules.ts";
 import type { Call } from "../../engine/commands/sessions.ts";
 import type { Engine } from "../../engine/engine.ts";
 import { parseTraceparent } from "../../engine/execution/tracing.ts";
@@ -305,7 +305,7 @@ function scheduleTimer(
       traceparent: parseTraceparent(input.traceparent),
     };
   };
-  return commands.scheduleWithLock(id, build, call);
+  return commands.schedules.scheduleWithLock(id, build, call);
 }
 
 /** Updates the given options of a timer, preserving the rest, including its secrets and callback. */
@@ -351,7 +351,7 @@ function updateTimer(
     return { ...registration, isDeclared: false, intent: isJob && !hasSchedule ? "edit" : "move" };
   };
 
-  return commands.scheduleWithLock(id, build, call);
+  return commands.schedules.scheduleWithLock(id, build, call);
 }
 
 /**

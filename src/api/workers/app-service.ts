@@ -19,9 +19,10 @@
 import { type ProcessName, parseProcess } from "../../core/model/runs/run-details.ts";
 import { declareRules } from "../../engine/alerts/alert-scheduler.ts";
 import type { App } from "../../engine/apps/app.ts";
-import type { Commands, ScheduleResult } from "../../engine/commands/commands.ts";
+import type { Commands } from "../../engine/commands/commands.ts";
 import { Jobs } from "../../engine/commands/jobs.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
+import type { ScheduleResult } from "../../engine/commands/schedules.ts";
 import type { Engine } from "../../engine/engine.ts";
 import type { IpcCall, IpcMethod, IpcPeer } from "../../ipc/methods.ts";
 import type { Link, Logger } from "../../ports.ts";
@@ -258,7 +259,7 @@ export class AppService {
     const attach = (timerIndex: number): void => {
       if (definition.target.kind === "callback") engine.apps.registry.addCallback(connection.app, timerIndex);
     };
-    return commands.scheduleOnce(registration, attach, requestId);
+    return commands.schedules.scheduleOnce(registration, attach, requestId);
   }
 
   /**

@@ -11,8 +11,8 @@
 
 import type { AppAttempts } from "../../attach/app-attempts.ts";
 import type { DialedLeader } from "../../attach/app-connection.ts";
-import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
+import type { ScheduleResult } from "../../engine/commands/schedules.ts";
 import type { EventName } from "../../engine/events/event-hub.ts";
 import type { KronError } from "../../primitives/errors.ts";
 

@@ -32,13 +32,13 @@ import type { Storable } from "../../core/options/storable.ts";
 import type { ScheduleOptions } from "../../core/options/timer-options.ts";
 import { isOneShot, isSameRecurrence } from "../../core/plan/recurrence.ts";
 import type { TimerRow } from "../../core/views/views.ts";
-import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import {
   checkIdConflict,
   checkOutboxRowChange,
   type Registration,
   rejectTakenIds,
 } from "../../engine/commands/registration.ts";
+import type { ScheduleResult } from "../../engine/commands/schedules.ts";
 import { withActiveTrace } from "../../engine/execution/tracing.ts";
 import { databaseTimeoutMs, OutboxReader, type OutboxReaderDeps } from "../../host/outbox/outbox-reader.ts";
 import { isScheduleRow, parseRowOptions, toRowJson } from "../../host/outbox/outbox-rows.ts";

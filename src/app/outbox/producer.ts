@@ -9,7 +9,7 @@
 
 import type { Runtime } from "../../attach/runtime.ts";
 import { stoppedError } from "../../attach/shutdown-errors.ts";
-import type { ScheduleResult } from "../../engine/commands/commands.ts";
+import type { ScheduleResult } from "../../engine/commands/schedules.ts";
 import { isNotReceived, KronError } from "../../primitives/errors.ts";
 import { systemClock } from "../../system/system.ts";
 import { resolvesWithin, sleep } from "../../system/waiting.ts";

@@ -10,9 +10,9 @@ import type { Runtime, RuntimeStats, TaskHandler } from "../../attach/runtime.ts
 import type { KronSettings } from "../../config/kron-options.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import type { QueueDeclaration } from "../../core/policy/queue.ts";
-import type { ScheduleResult } from "../../engine/commands/commands.ts";
 import { Jobs } from "../../engine/commands/jobs.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
+import type { ScheduleResult } from "../../engine/commands/schedules.ts";
 import type { EventHub } from "../../engine/events/event-hub.ts";
 import type { Attempt } from "../../engine/execution/attempt.ts";
 import type { Recurrences } from "../../engine/scheduling/recurrences.ts";

@@ -13,6 +13,7 @@ import {
   type ClockCorrected,
   type ClockDistrusted,
   type ClockTrusted,
+  fieldsOf,
   Kind,
   keepDueTime,
   type LogRecord,
@@ -41,7 +42,7 @@ export function applyClock(state: State, atMs: number, record: ClockDistrusted |
   }
 
   if (record[0] === Kind.CLOCK_DISTRUSTED) {
-    const { 2: untilMs } = record;
+    const { untilMs } = fieldsOf(record);
     state.untrustedClock = { timers: new Set(), runs: new Set(), ...untrustedClock, untilMs, shiftMs };
     return;
   }

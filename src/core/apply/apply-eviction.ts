@@ -1,10 +1,9 @@
 /** The part of `apply` that evicts finished timers from memory, and restores evicted jobs. */
 
 import { taskHashOf } from "../../primitives/hash.ts";
-import type { TimerRestored } from "../model/record.ts";
+import { fieldsOf, type TimerRestored } from "../model/record.ts";
 import type { TimerDefinition } from "../model/timers/timer-definition.ts";
 import { isOneShot } from "../plan/recurrence.ts";
-import { declaredTimeOf } from "../plan/schedule-plan.ts";
 import type { State } from "../state/state.ts";
 import type { NamedTombstone, Tombstone } from "../state/timers/tombstones.ts";
 import { type Applied, type Rejection, rejected, type TimerOutcome, timerGone } from "./applied.ts";
@@ -81,7 +80,6 @@ export function tombstoneOf(state: State, timerIndex: number): NamedTombstone {
     lastRow: timers.lastRow.get(timerIndex),
     status: timers.status.get(timerIndex),
     lastOutcome: timers.lastOutcome.get(timerIndex),
-    isDeclared: timers.declaredTime.get(timerIndex) !== 0,
     rowCount: timers.historyCount.get(timerIndex),
     taskHash: taskHashOf(target.kind === "task" ? target.task : undefined),
   };
@@ -101,7 +99,7 @@ export function applyRestore(state: State, record: TimerRestored, applied: Appli
 
   state.tombstones.delete(id);
   const timerIndex = restoreTimer(state, record, tombstone);
-  const { 19: dependent } = record;
+  const { dependencies: dependent } = fieldsOf(record);
   if (dependent) restoreDependent(state, timerIndex, dependent);
   markEvictableIfDone(state, timerIndex, applied);
   return { kind: "timer", timerIndex };
@@ -118,7 +116,7 @@ export function restoreTimer(state: State, record: TimerRestored, tombstone: Tom
   setPayload(state, timerIndex, payload);
   timers.setTags(timerIndex, tags);
 
-  const { 18: group, 20: cursor } = record;
+  const { group, reopenCursor: cursor } = fieldsOf(record);
   if (cursor instanceof Uint8Array) timers.setReopenCursor(timerIndex, cursor);
   timers.groups.set(timerIndex, group || undefined);
   if (lastError !== null) timers.lastErrors.set(timerIndex, lastError);
@@ -128,12 +126,6 @@ export function restoreTimer(state: State, record: TimerRestored, tombstone: Tom
   timers.historyCount.set(timerIndex, tombstone.rowCount);
   timers.lastRow.set(timerIndex, lastRow);
   for (const [at, name] of restoredColumns.entries()) timers[name].set(timerIndex, numbers[at] as number);
-
-  if (tombstone.isDeclared) {
-    // Only version 0.1 evicted declared jobs, and only if they still had their declared time.
-    const declaration = { definition: state.definitionOf(timerIndex), atMs: timers.anchorMs.get(timerIndex) };
-    timers.declaredTime.set(timerIndex, declaredTimeOf({ ...declaration, isDeclared: true }) ?? 0);
-  }
   return timerIndex;
 }
 

@@ -6,6 +6,7 @@ import { unreachable } from "../../primitives/assert.ts";
 import { isStorableId } from "../model/ids.ts";
 import {
   CancelMode,
+  fieldsOf,
   JobIntent,
   Kind,
   keepDueTime,
@@ -93,12 +94,12 @@ export function applyTimer(
     case Kind.TIMER_OPTIONS_INHERITED:
       return inheritOptions(state, timerIndex, record);
     case Kind.TIMER_DECLARED: {
-      const { 2: time } = record;
+      const { time } = fieldsOf(record);
       state.timers.declaredTime.set(timerIndex, time);
       return { kind: "timer", timerIndex };
     }
     case Kind.TIMER_RUNS_IMPORTED: {
-      const { 2: count } = record;
+      const { count } = fieldsOf(record);
       if (state.isJob(timerIndex)) return scheduleChanged;
       countRuns(state, timerIndex, Math.max(0, count - (state.timers.runCounts.get(timerIndex) ?? 0)));
       return { kind: "timer", timerIndex };
@@ -108,7 +109,7 @@ export function applyTimer(
     case Kind.TIMER_RESUMED:
       return changeStatus(change, Status.PAUSED, Status.ACTIVE);
     case Kind.TIMER_CANCELLED: {
-      const { 2: mode = CancelMode.LET_FINISH } = record;
+      const { mode = CancelMode.LET_FINISH } = fieldsOf(record);
       return cancel(change, mode);
     }
     case Kind.TIMER_PROMOTED:
@@ -245,15 +246,15 @@ function startSchedule(state: State, atMs: number, timerIndex: number, nextAtMs:
  * current one.
  */
 function anchorAfter({ state, timerIndex }: TimerChange, record: TimerUpdated, { schedule }: TimerDefinition): number {
-  const { 3: anchorMs } = record;
+  const { anchorMs } = fieldsOf(record);
   if (intentOf(record) !== JobIntent.COALESCE || schedule.kind !== "at" || !state.isJob(timerIndex)) return anchorMs;
   const dueMs = unstartedDueMs(state, timerIndex);
   if (dueMs === undefined) return anchorMs;
   return state.definitionOf(timerIndex).schedule.kind === "at" ? state.timers.anchorMs.get(timerIndex) : dueMs;
 }
 
-function intentOf({ 6: intent = JobIntent.MOVE }: TimerUpdated): JobIntent {
-  return intent;
+function intentOf(record: TimerUpdated): JobIntent {
+  return fieldsOf(record).intent ?? JobIntent.MOVE;
 }
 
 /** Returns the timer's new definition, or a rejection. */
@@ -263,7 +264,7 @@ function checkUpdate(
   timerIndex: number,
   record: TimerUpdated,
 ): TimerDefinition | Rejection {
-  const { 2: definitionField, 4: nextAtMs } = record;
+  const { definition: definitionField, nextAtMs } = fieldsOf(record);
   const { timers } = state;
   const wasJob = state.isJob(timerIndex);
   if (!wasJob && timers.status.get(timerIndex) === Status.CANCELLED) return timerCancelled;
@@ -321,7 +322,7 @@ function update(change: TimerChange, record: TimerUpdated): TimerOutcome | Rejec
 
 /** Handles a job's pending run when the timer is or becomes a job. Returns the runs that are superseded. */
 function replaceDueTime(change: TimerChange, record: TimerUpdated, definition: TimerDefinition): readonly Run[] {
-  const { 4: nextAtMs } = record;
+  const { nextAtMs } = fieldsOf(record);
   const wasJob = change.state.isJob(change.timerIndex);
   const intent = intentOf(record);
 

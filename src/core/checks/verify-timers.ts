@@ -10,6 +10,7 @@ import { isKronError } from "../../primitives/errors.ts";
 import type { Rejection, TimerOutcome } from "../apply/applied.ts";
 import {
   countOf,
+  fieldsOf,
   Kind,
   keepDueTime,
   type LogRecord,
@@ -102,7 +103,7 @@ export class TimerVerifier {
     const id = timers.idOf(timerIndex);
 
     if (record[0] === Kind.RUN_DUE || record[0] === Kind.RUN_MISSED || record[0] === Kind.RUN_SKIPPED_OVERLAP) {
-      const { 2: firstMs } = record;
+      const firstMs = record[0] === Kind.RUN_DUE ? fieldsOf(record).scheduledAtMs : fieldsOf(record).firstAtMs;
       this.#consume(index, timerIndex, { firstMs, lastMs: firstMs, count: 1, nextMs: 0 });
       return;
     }

@@ -15,12 +15,6 @@ import type { Tenant } from "./ids.ts";
 /** Returns a call's request ID. Call it once for each time that the call is sent. */
 export type RequestIdSource = () => string;
 
-/** A call whose result is retained until it's acknowledged. */
-export interface PendingCall {
-  readonly requestId: RequestIdSource;
-  readonly acknowledge: () => void;
-}
-
 /** The maximum length of a request ID. */
 export const maxRequestIdLength = 200;
 
@@ -45,14 +39,6 @@ export class ClientSession {
    * not throw.
    */
   call<Result>(send: (requestId: RequestIdSource) => Promise<Result>): Promise<Result> {
-    const { requestId, acknowledge } = this.begin();
-    const result = send(requestId);
-    result.then(acknowledge, acknowledge);
-    return result;
-  }
-
-  /** Like `call`, for a call that may be resent even after it has failed. */
-  begin(): PendingCall {
     const sequence = ++this.#lastSequence;
     this.#pending.add(sequence);
 
@@ -64,7 +50,11 @@ export class ClientSession {
       firstSentMs = nowMs;
       return id;
     };
-    return { requestId, acknowledge: () => void this.#pending.delete(sequence) };
+
+    const result = send(requestId);
+    const acknowledge = (): void => void this.#pending.delete(sequence);
+    result.then(acknowledge, acknowledge);
+    return result;
   }
 }
 

@@ -6,7 +6,7 @@
 import { KronError } from "../../primitives/errors.ts";
 import { hasAnythingToCancel, isPendingLater } from "../apply/apply-job.ts";
 import { splitScopedId } from "../model/ids.ts";
-import { CancelMode, Kind, type LogRecord, type MissReason, type RunTriggered } from "../model/record.ts";
+import { CancelMode, fieldsOf, Kind, type LogRecord, type MissReason, type RunTriggered } from "../model/record.ts";
 import { runCancelled, timerEdited } from "../model/record-builders.ts";
 import { wellFormed } from "../model/runs/logged-error.ts";
 import { finishedStateOf, isFinishedStatus, outcomeOf, Status } from "../model/runs/outcome.ts";
@@ -145,7 +145,7 @@ export function planDismiss(by = ""): ChangePlan {
 /** Triggers a job: `record` gives a finished job a new run, and an unfinished one is promoted instead. */
 export function planJobTrigger(context: PlanContext, timerIndex: number, record: RunTriggered): readonly LogRecord[] {
   const { state } = context;
-  const { 3: payload } = record;
+  const { payload } = fieldsOf(record);
   if (payload !== null && !isFinishedStatus(state.timers.status.get(timerIndex))) {
     const hint = "Update its payload and then promote it, or enqueue a separate job";
     throw stateError(state, timerIndex, "trigger", "it hasn't finished, so it can't run with another payload", hint);

@@ -13,6 +13,7 @@ import { hasPendingRun, unusedDueMs } from "../apply/apply-job.ts";
 import type { RecurrenceOf } from "../checks/verify-timers.ts";
 import { splitScopedId } from "../model/ids.ts";
 import {
+  fieldsOf,
   JobIntent,
   Kind,
   keepDueTime,
@@ -314,7 +315,8 @@ export function planMissedOccurrences(
   reason: MissReason,
 ): RunMissed | RunSkippedOverlap | undefined {
   const { timers } = state;
-  const { 3: firstMs = timers.nextAtMs.get(timerIndex) } = planStaleDueTime(state, recurrences, timerIndex) ?? [];
+  const correction = planStaleDueTime(state, recurrences, timerIndex);
+  const firstMs = correction === undefined ? timers.nextAtMs.get(timerIndex) : fieldsOf(correction).nextAtMs;
   if (firstMs === 0 || firstMs > nowMs || state.isJob(timerIndex)) return undefined;
 
   const id = timers.idOf(timerIndex);

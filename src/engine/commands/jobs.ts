@@ -22,7 +22,6 @@ import { isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import type { Engine } from "../engine.ts";
 import type { Receipt, Settle } from "../log-writer.ts";
 import type { Recurrences } from "../scheduling/recurrences.ts";
-import type { ScheduleResult } from "./commands.ts";
 import {
   blockRecord,
   checkTombstoneConflict,
@@ -33,6 +32,7 @@ import {
   type Registration,
   rejectTakenIds,
 } from "./registration.ts";
+import type { ScheduleResult } from "./schedules.ts";
 import type { Call } from "./sessions.ts";
 
 /**
@@ -268,11 +268,11 @@ export class Jobs {
     const previous = timerIndex === undefined ? state.tombstones.get(job.id) : tombstoneOf(state, timerIndex);
     if (previous === undefined || this.#restoreTried.has(job)) return false;
 
-    const { status, isDeclared } = previous;
-    if (!isDeclared && this.#canExpireEarly(job)) return true;
+    const { status } = previous;
+    if (this.#canExpireEarly(job)) return true;
 
     const getsRun = job.intent === "coalesce" || status === Status.CANCELLED;
-    return getsRun && (job.atMs !== undefined || isDeclared || status === Status.DEAD || status === Status.DISMISSED);
+    return getsRun && (job.atMs !== undefined || status === Status.DEAD || status === Status.DISMISSED);
   }
 
   #plan(job: Registration): PlannedJob {
@@ -398,9 +398,7 @@ function isMerge({ record }: PlannedJob): boolean {
 function isInSameLane(a: PlannedJob, b: PlannedJob): boolean {
   if (a.record[0] !== Kind.TIMER_CREATED || b.record[0] !== Kind.TIMER_CREATED) return false;
 
-  const { 7: group } = a.record;
-  const { 7: otherGroup } = b.record;
-  return a.definition === b.definition && group === otherGroup;
+  return a.definition === b.definition && a.request.group === b.request.group;
 }
 
 const actions: readonly ScheduleResult["action"][] = ["created", "updated", "unchanged"];

@@ -8,7 +8,7 @@
  */
 
 import { splitScopedId, type Tenant, tenantOf } from "../../core/model/ids.ts";
-import { Kind, type LogRecord, timerOf } from "../../core/model/record.ts";
+import { fieldsOf, Kind, type LogRecord, loggedDefinitionOf, timerOf } from "../../core/model/record.ts";
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
 import { maxTenantNames, type QueueDeclaration, queueKey } from "../../core/policy/queue.ts";
 import type { State } from "../../core/state/state.ts";
@@ -135,15 +135,13 @@ export class TaskQuota {
     const state = this.#state;
     switch (record[0]) {
       case Kind.TIMER_CREATED:
-      case Kind.TIMER_UPDATED: {
-        const { 2: definition } = record;
-        return tasksOf(state.definitions.read(definition));
-      }
+      case Kind.TIMER_UPDATED:
+        return tasksOf(state.definitions.read(loggedDefinitionOf(record)));
       case Kind.RUN_TRIGGERED:
       case Kind.RUN_REOPENED:
         return tasksOf(state.definitionOf(state.timers.resolve(timerOf(record)) as number));
       case Kind.WORKER_REGISTERED: {
-        const { 2: tasks, 4: queues } = record;
+        const { tasks, queues } = fieldsOf(record);
         return declaredNames(tasks, queues);
       }
       case Kind.QUEUE_PAUSED:

@@ -1,4 +1,5 @@
-import { Kind, type LogRecord } from "../../core/model/record.ts";
+import { fieldsOf, Kind, type LogRecord } from "../../core/model/record.ts";
+import { runFailed } from "../../core/model/record-builders.ts";
 import type { LoggedError } from "../../core/model/runs/logged-error.ts";
 import { maxInstantMs } from "../../core/time/instant.ts";
 
@@ -19,8 +20,18 @@ export function fallbackResult(record: LogRecord): LogRecord {
     case Kind.RUN_TIMED_OUT:
     case Kind.RUN_LOST:
     case Kind.RUN_LEASE_EXPIRED: {
-      const [kind, run, token, durationUs, retryAtMs, nextAtMs, , ...rest] = record;
-      return [kind, run, token, clamp(durationUs), clamp(retryAtMs), clamp(nextAtMs), unstorableError, ...rest];
+      const failure = fieldsOf(record);
+      return runFailed({
+        ...failure,
+        kind: record[0],
+        durationUs: clamp(failure.durationUs),
+        retryAtMs: clamp(failure.retryAtMs),
+        nextAtMs: clamp(failure.nextAtMs),
+        error: unstorableError,
+        termination: failure.termination ?? undefined,
+        isInterrupted: failure.interrupted === 1,
+        wasStopped: failure.wasStopped === 1,
+      });
     }
     case Kind.RUN_SNOOZED: {
       const [kind, run, token, untilMs] = record;

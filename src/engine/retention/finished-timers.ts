@@ -5,7 +5,7 @@
  */
 
 import type { Applied } from "../../core/apply/applied.ts";
-import { Kind, payloadBytesOf } from "../../core/model/record.ts";
+import { fieldsOf, Kind, payloadBytesOf } from "../../core/model/record.ts";
 import { defaultRetention, type HistorySource, retentionMsOf } from "../../core/model/runs/history.ts";
 import { finishedStateOf, Status } from "../../core/model/runs/outcome.ts";
 import type { TimerDefinition } from "../../core/model/timers/timer-definition.ts";
@@ -335,7 +335,7 @@ export class FinishedTimers {
     if (record === undefined) return this.#state.timers.indexOf(id) !== undefined;
 
     this.#deps.requireWritable();
-    const { 19: dependent } = record;
+    const { dependencies: dependent } = fieldsOf(record);
     const dependencyBytes = dependent ? 3 * JSON.stringify(dependent).length : 0;
 
     const outcome = await this.#logWriter.submit(record, restoreRecordBytes + dependencyBytes + payloadBytesOf(record));

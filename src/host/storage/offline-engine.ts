@@ -12,8 +12,9 @@ import type { StoreSettings } from "../../config/store-options.ts";
 import type { Tenant } from "../../core/model/ids.ts";
 import type { Entry } from "../../core/model/record.ts";
 import type { State } from "../../core/state/state.ts";
-import { Commands, type ScheduleResult } from "../../engine/commands/commands.ts";
+import { Commands } from "../../engine/commands/commands.ts";
 import type { Registration } from "../../engine/commands/registration.ts";
+import type { ScheduleResult } from "../../engine/commands/schedules.ts";
 import { Engine, type EngineOptions } from "../../engine/engine.ts";
 import { EventHub } from "../../engine/events/event-hub.ts";
 import type { Recurrences } from "../../engine/scheduling/recurrences.ts";
@@ -68,7 +69,7 @@ export class InMemoryCopy implements TimerCalls {
   }
 
   async schedule(registration: Registration): Promise<ScheduleResult> {
-    return (await this.#load()).commands.schedule(registration);
+    return (await this.#load()).commands.schedules.schedule(registration);
   }
 
   async execute<Name extends HandlerName>(

@@ -4,7 +4,7 @@ import { openApi, type ServerApi } from "../../../src/api/handlers/engine-api.ts
 import { type JournalEvent, type Replay, reconnectWindowMs } from "../../../src/api/telemetry/event-feeds.ts";
 import { scopedId } from "../../../src/core/model/ids.ts";
 import type { TimerRow, TimerView } from "../../../src/core/views/views.ts";
-import type { ScheduleResult } from "../../../src/engine/commands/commands.ts";
+import type { ScheduleResult } from "../../../src/engine/commands/schedules.ts";
 import { isKronError, type KronErrorCode } from "../../../src/primitives/errors.ts";
 import { historyEvents } from "../../../src/server/http/kron-python.ts";
 import { EventStream } from "../../../src/server/http/server-handlers.ts";

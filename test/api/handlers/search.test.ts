@@ -31,7 +31,9 @@ class Shop extends ServiceRig {
 
   async job(id: string, options: object = {}, tenant: string | null = null): Promise<void> {
     const merged = { task: "mail", after: 0, retry: false, ...options } as ScheduleOptions;
-    await this.rig.settle(this.rig.commands.schedule(scopeToTenant(tenant, this.rig.registrationOf(id, merged))));
+    await this.rig.settle(
+      this.rig.commands.schedules.schedule(scopeToTenant(tenant, this.rig.registrationOf(id, merged))),
+    );
     await this.rig.clock.advance("1ms");
   }
 

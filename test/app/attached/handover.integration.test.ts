@@ -336,6 +336,24 @@ test("an app that reconnects to a leader with a different journal warns and abor
   await next.shutdown();
 });
 
+test("a successor whose engine fails tells its listeners, and acknowledges nothing more", async () => {
+  const dataDir = freshDirectory();
+  const [first, successor] = [createKron({ dataDir }), createKron({ dataDir })];
+  await first.start();
+  is(await codeOf(() => successor.start()), "KRON_DIR_LOCKED");
+  await successor.start({ attach: true });
+  await first.shutdown();
+  await successor.enqueue("mail");
+
+  const errors: string[] = [];
+  successor.on("error", ({ code }) => errors.push(code));
+  rmSync(dataDir, { recursive: true });
+  is(await codeOf(() => successor.enqueue("mail")), "KRON_DIR_LOST");
+  await until(() => errors.length > 0, "the error event");
+  equal([errors, successor.state], [["KRON_DIR_LOST"], "failed"]);
+  await successor.shutdown();
+});
+
 test("an app can shut down while it's reconnecting to a new leader", async () => {
   const dataDir = freshDirectory();
   const leader = spawnApp(dataDir);

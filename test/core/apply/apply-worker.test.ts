@@ -248,7 +248,7 @@ test("a duplicate request is rejected with its original result and changes nothi
   assert.is(lab.state.runs.size, 1);
 });
 
-test("a request ID is stored only if the request changed something, and is scoped to its own entry", () => {
+test("a request ID is stored only if the request changed a run, and is scoped to its own entry", () => {
   const { lab, timer } = labWithWorker();
   lab.entry([Kind.REQUEST_RECORDED, "r", 9], [Kind.TIMER_RESUMED, timer], [Kind.REQUEST_RECORDED, "s", 1]);
   lab.entry([Kind.TIMER_PAUSED, timer]);
@@ -256,7 +256,7 @@ test("a request ID is stored only if the request changed something, and is scope
   lab.entry([Kind.REQUEST_RECORDED, "r", 1], [Kind.RUN_TRIGGERED, timer, 0, null]);
   assert.equal(lab.state.requests.get("r")?.runs, [lab.state.recordCount, 0]);
   lab.entry([Kind.REQUEST_RECORDED, "s", 1], [Kind.TIMER_RESUMED, timer]);
-  assert.equal(lab.state.requests.get("s")?.runs, []);
+  assert.is(lab.state.requests.get("s"), undefined);
 });
 
 test("apply() reports each record to its observer in order, including request markers", () => {

@@ -17,7 +17,7 @@ function enqueue({ engine, clock }: EngineRig, id: string, options: object, inte
 
 /** Like the `update` handler, this keeps the current payload unless `options` has one. */
 function update(rig: EngineRig, id: string, intent: "edit" | "move", options: ScheduleOptions) {
-  return rig.commands.scheduleWithLock(id, () => {
+  return rig.commands.schedules.scheduleWithLock(id, () => {
     const { state } = rig.engine;
     const payload = state.timers.payload(findTimer(state, id));
     return { ...rig.registrationOf(id, { task: "t", payload, ...options }), intent };

@@ -286,7 +286,7 @@ test("an imported timer keeps its original anchor, and reimporting a finished jo
   const importTimer = async (id: string, options: ScheduleOptions, fromMs?: number): Promise<string> => {
     const registration = { ...rig.registrationOf(id, { ...options, task: "work" }), requestedAtMs: fromMs ?? nowMs };
     const imported = { fromMs, isPaused: false };
-    return (await rig.settle(rig.commands.schedule({ ...registration, isDeclared: true, imported }))).action;
+    return (await rig.settle(rig.commands.schedules.schedule({ ...registration, isDeclared: true, imported }))).action;
   };
   await importTimer("every", { every: "1h" }, nowMs - 3_598_000);
   await importTimer("after", { after: "1h" }, nowMs - 3_599_000);

@@ -52,7 +52,7 @@ test("options inherited at the start of a retry don't roll back an edit in fligh
   await rig.add("t", { ...job, payload: "old" });
   rig.engine.taskDefaults.set("mail", { timeout: "1m" });
   rig.log.isHeld = true;
-  const edit = rig.commands.scheduleWithLock("t", () => ({
+  const edit = rig.commands.schedules.scheduleWithLock("t", () => ({
     ...rig.registrationOf("t", { ...job, payload: "new", timeout: "5s" }),
     intent: "edit",
   }));

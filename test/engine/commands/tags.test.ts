@@ -47,7 +47,9 @@ test("jobs with different tags share one definition", async () => {
   for (const customer of ["1", "2", "3"]) {
     const options = { task: "mail", tags: [`customer:${customer}`] };
     await rig.settle(
-      rig.commands.schedule(parseJobRegistration(customer, options, rig.engine.recurrences, rig.clock.nowMs())),
+      rig.commands.schedules.schedule(
+        parseJobRegistration(customer, options, rig.engine.recurrences, rig.clock.nowMs()),
+      ),
     );
   }
   assert.equal([rig.engine.state.definitions.size, rig.view("3").tags], [1, ["customer:3"]]);

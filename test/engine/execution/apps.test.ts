@@ -443,7 +443,7 @@ test.slow("a timer that reuses an evicted timer's index doesn't inherit its apps
   await rig.clock.advance("2s");
   const { timers } = rig.engine.state;
   const { indexCount } = timers;
-  await rig.settle(rig.commands.schedule(rig.registrationOf("new", { every: "1h" })));
+  await rig.settle(rig.commands.schedules.schedule(rig.registrationOf("new", { every: "1h" })));
   is(timers.indexCount, indexCount);
   is(rig.engine.canRun(timers.indexOf("new") ?? -1), false);
 });

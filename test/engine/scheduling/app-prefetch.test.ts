@@ -168,7 +168,7 @@ for (const limit of ["rate", "groupRate"]) {
 test("a prefetched job runs once, with its updated payload", async () => {
   const { rig, work } = await startPrefetching(30);
   const registration = rig.registrationOf("job-3", { task: "work", after: 0, payload: "new" });
-  await rig.settle(rig.commands.scheduleWithLock("job-3", () => ({ ...registration, intent: "edit" })));
+  await rig.settle(rig.commands.schedules.scheduleWithLock("job-3", () => ({ ...registration, intent: "edit" })));
   await rig.clock.advance("10s");
   equal(payloadsOf(work, "job-3"), ["new"]);
 });

@@ -143,7 +143,7 @@ test.slow("a prefetched job that's updated to another task waits for a process t
   const { rig } = await rigWithJobs(10);
   rig.log.release();
   const registration = { ...rig.registrationOf("job-5", { task: "print", after: 0 }), intent: "edit" } as const;
-  await rig.settle(rig.commands.scheduleWithLock("job-5", () => registration));
+  await rig.settle(rig.commands.schedules.scheduleWithLock("job-5", () => registration));
   await rig.clock.advance("1s");
   const print = new Work(rig, 1);
   rig.task("print", print.run);
@@ -159,7 +159,7 @@ test("a prefetched job that's updated to a lower priority goes behind the others
   const { rig, work } = await rigWithJobs(10);
   rig.log.release();
   const registration = rig.registrationOf("job-5", { task: "work", after: 0, priority: 1 });
-  await rig.settle(rig.commands.scheduleWithLock("job-5", () => ({ ...registration, intent: "edit" })));
+  await rig.settle(rig.commands.schedules.scheduleWithLock("job-5", () => ({ ...registration, intent: "edit" })));
   await rig.clock.advance("1m");
   assert.is(work.contexts.at(-1)?.timerId, "job-5");
 });

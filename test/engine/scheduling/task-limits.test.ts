@@ -192,7 +192,7 @@ test("a tenant's workers neither run nor limit other tenants' jobs", async () =>
   const { recurrences } = rig.engine;
   for (const name of ["a", "b"]) {
     const registration = parseRegistration(name, { task: "mail", after: 0 }, recurrences, rig.clock.nowMs());
-    await rig.settle(rig.commands.schedule({ ...registration, id: scopedId("acme", name) }, () => undefined));
+    await rig.settle(rig.commands.schedules.schedule({ ...registration, id: scopedId("acme", name) }, () => undefined));
   }
   for (const id of ["c", "d"]) await rig.add(id, { task: "mail", after: 0 });
   assert.is((await workers.claim("w", { tenant: "acme", max: 10 })).length, 1);

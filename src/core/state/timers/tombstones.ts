@@ -10,7 +10,7 @@
  * sorted array of little-endian entries:
  *
  *     0          4                                8             14                                   15
- *     | hash: 32 | hash: 20, hash of the task: 12 | lastRow: 48 | declared: 1, status: 3, outcome: 4 | rows: 8 |
+ *     | hash: 32 | hash: 20, hash of the task: 12 | lastRow: 48 | status: 4, outcome: 4              | rows: 8 |
  *
  * Equal logs therefore produce equal bytes, and no change moves more than one part.
  *
@@ -28,8 +28,6 @@ export interface Tombstone {
   /** Its `Status`, and the `outcomeCode` of that row. */
   readonly status: number;
   readonly lastOutcome: number;
-  /** Whether it was ever scheduled by a declaration. */
-  readonly isDeclared: boolean;
   /** How many history rows it had, capped at 255. */
   readonly rowCount: number;
   /** See `taskHashOf`. */
@@ -87,7 +85,6 @@ const rowsPerGroup = 4_096;
 const taskHashMask = (1 << taskHashBits) - 1;
 const noBytes = new Uint8Array(0);
 const deadCode = outcomeCode("DEAD");
-const declaredFlag = 0x80;
 const batchSize = 64;
 /**
  * Scratch space for the batch being added. Nothing reads `fetched`, but without it V8 would eliminate the prefetch
@@ -388,7 +385,7 @@ export function* buildGroups({ groups, parts }: TombstoneChanges): Generator<num
 }
 
 function statusOf(stateByte: number): number {
-  return (stateByte & ~declaredFlag) >> 4;
+  return stateByte >> 4;
 }
 
 function groupOf(row: number): number {
@@ -467,20 +464,19 @@ class Entries {
       lastRow: this.lastRowAt(at),
       status: statusOf(stateByte),
       lastOutcome: stateByte & 15,
-      isDeclared: (stateByte & declaredFlag) !== 0,
       rowCount: view.getUint8(at + 15),
       taskHash: view.getUint32(at + 4, true) & taskHashMask,
     };
   }
 
   write(at: number, hash: Uint32Array, tombstone: Tombstone): void {
-    const { lastRow, status, lastOutcome, isDeclared, rowCount, taskHash } = tombstone;
+    const { lastRow, status, lastOutcome, rowCount, taskHash } = tombstone;
     const view = this.#view;
     view.setUint32(at, hash[0] as number, true);
     view.setUint32(at + 4, ((hash[1] as number) << taskHashBits) | taskHash, true);
     view.setUint32(at + 8, lastRow, true);
     view.setUint16(at + 12, Math.floor(lastRow / 2 ** 32), true);
-    view.setUint8(at + 14, (isDeclared ? declaredFlag : 0) | (status << 4) | lastOutcome);
+    view.setUint8(at + 14, (status << 4) | lastOutcome);
     view.setUint8(at + 15, Math.min(rowCount, maxCountedRows));
   }
 

@@ -25,7 +25,6 @@ function tombstoneAt(lastRow: number): Tombstone {
     lastRow,
     status: isDead ? Status.DEAD : Status.COMPLETED,
     lastOutcome,
-    isDeclared: lastRow % 3 === 0,
     rowCount: 1,
     taskHash: lastRow % 4_096,
   };

@@ -1,0 +1,351 @@
+/** Turns `schedule` calls into log records. `core/plan/schedule-plan.ts` decides what a call changes. */
+
+import { checkDependencies } from "../../core/apply/apply-dependencies.ts";
+import { wouldRedirectPayload } from "../../core/apply/apply-timer.ts";
+import { tenantOf } from "../../core/model/ids.ts";
+import { atomicBatch, Kind, keepDueTime, nextAtMsOf, previousTimer } from "../../core/model/record.ts";
+import { definitionKey, encodeDefinition } from "../../core/model/timers/definition-codec.ts";
+import { isEnqueued } from "../../core/model/timers/timer-definition.ts";
+import { declaredTimeOf, planSchedule, type SchedulePlan } from "../../core/plan/schedule-plan.ts";
+import { isReboot } from "../../core/state/timers/definition-table.ts";
+import { ChurnMap } from "../../primitives/churn-map.ts";
+import { KronError } from "../../primitives/errors.ts";
+import type { Engine } from "../engine.ts";
+import type { Receipt, Settle } from "../log-writer.ts";
+import { findTimer } from "./find-timer.ts";
+import {
+  blockRecord,
+  checkIdConflict,
+  checkOutboxRowChange,
+  estimateRecordBytes,
+  type Registration,
+  taskOf,
+  withCurrentClock,
+} from "./registration.ts";
+import type { Call } from "./sessions.ts";
+
+import { ignoreOutcome, maxConflictRetries, rejectionError, type TimerLocks } from "./timer-locks.ts";
+
+/**
+ * The result of `schedule`. `queued` means that the call is held in memory until `start()`, or takes effect once its
+ * transaction commits. `replaced` means that a later call for the same timer superseded it.
+ */
+export interface ScheduleResult {
+  readonly timerId: string;
+  readonly action: "created" | "updated" | "unchanged" | "queued" | "replaced";
+}
+
+interface ScheduleArguments {
+  readonly registration: Registration;
+  readonly attach: ((timerIndex: number) => void) | undefined;
+  readonly call: Call | undefined;
+}
+
+/** A `schedule` call that's waiting for its turn. A later call can replace it. */
+interface PendingSchedule {
+  args: ScheduleArguments;
+  readonly result: Promise<ScheduleResult>;
+  readonly ticket: object | undefined;
+}
+
+/** Creates and updates timers. Each promise resolves once the change is durable. */
+export class Schedules {
+  readonly #engine: Engine;
+  readonly #locks: TimerLocks;
+  /** Each timer's latest waiting call. */
+  readonly #pending = new ChurnMap<string, PendingSchedule>();
+
+  constructor(engine: Engine, locks: TimerLocks) {
+    this.#engine = engine;
+    this.#locks = locks;
+  }
+
+  /**
+   * Creates or updates the timer. `attach` receives the timer's index before any run can start. Rejects with
+   * `KRON_ID_TAKEN`.
+   */
+  async schedule(
+    registration: Registration,
+    attach?: ScheduleArguments["attach"],
+    call?: Call,
+  ): Promise<ScheduleResult> {
+    const { id } = registration;
+    const args = { registration, attach, call };
+
+    // If a call that may be resent were replaced, it would have no receipt.
+    if (call !== undefined) return this.#locks.withLock(id, async () => this.#write(args), call);
+    if ((this.#engine.admission.lastTicketOf(id) ?? this.#locks.shiftProvisional()) !== undefined)
+      return this.#waitInLine(args);
+
+    // At startup, most timers are unchanged, and those calls need no ticket.
+    const result = this.#write(args);
+    return result instanceof Promise ? this.#locks.admit(id, () => result) : result;
+  }
+
+  /** Like `schedule`, for a call that may be resent. See `Sessions.run`. */
+  async scheduleOnce(
+    registration: Registration,
+    attach: (timerIndex: number) => void,
+    requestId: unknown,
+  ): Promise<ScheduleResult> {
+    let isResend = true;
+    const result = await this.#engine.sessions.run(requestId, ["schedule", registration.id], null, (call) => {
+      isResend = false;
+      return this.schedule(registration, attach, call);
+    });
+
+    // Callbacks aren't in the log, so this leader may not have it yet.
+    const timerIndex = isResend ? this.#engine.state.timers.indexOf(registration.id) : undefined;
+    if (timerIndex !== undefined) {
+      attach(timerIndex);
+      this.#engine.onCallbackRegistered(timerIndex);
+    }
+    return result;
+  }
+
+  /**
+   * Like `schedule`, for a registration that depends on the timer's current state. `buildRegistration` is called with
+   * the timer's index once earlier changes have completed, and may throw. This call is never replaced.
+   */
+  async scheduleWithLock(
+    id: string,
+    buildRegistration: (timerIndex: number | undefined) => Registration,
+    call?: Call,
+  ): Promise<ScheduleResult> {
+    const change = async (): Promise<ScheduleResult> =>
+      this.#write({ registration: buildRegistration(this.#engine.state.timers.indexOf(id)), attach: undefined, call });
+    return this.#locks.withLock(id, change, call);
+  }
+
+  /**
+   * Waits for the timer's earlier changes. An app may postpone a timer on every request, so a call takes the place of
+   * the one before it where `mayReplace` allows.
+   */
+  #waitInLine(args: ScheduleArguments): Promise<ScheduleResult> {
+    const { admission } = this.#engine;
+    const { registration } = args;
+    const { id } = registration;
+    const ticketAhead = admission.lastTicketOf(id);
+
+    // Replacing a call that has other changes behind it would overtake them.
+    const earlier = this.#pending.get(id);
+    if (
+      earlier !== undefined &&
+      earlier.ticket === ticketAhead &&
+      mayReplace(registration, earlier.args.registration)
+    ) {
+      earlier.args = args;
+      return resultOf(earlier, registration);
+    }
+
+    const result = this.#locks.withLock(id, async () => {
+      if (this.#pending.get(id) === pending) this.#pending.delete(id);
+      return this.#write(pending.args);
+    });
+
+    const pending: PendingSchedule = { args, result, ticket: admission.lastTicketOf(id) };
+    // The call gets no ticket if too many are waiting.
+    if (pending.ticket !== ticketAhead) this.#pending.set(id, pending);
+    return resultOf(pending, registration);
+  }
+
+  /** Restores the timer if it has been evicted, and changes it. Returns synchronously if there's nothing to write. */
+  #write(args: ScheduleArguments, conflictCount = 0): ScheduleResult | Promise<ScheduleResult> {
+    const restoring = this.#engine.finishedTimers.restore(args.registration.id);
+    if (restoring === undefined) return this.#planAndPropose(args, conflictCount);
+
+    // It may have been evicted again by the time that we continue.
+    return restoring.then((isRestored) =>
+      isRestored ? this.#write(args, conflictCount) : this.#planAndPropose(args, conflictCount),
+    );
+  }
+
+  #planAndPropose(args: ScheduleArguments, conflictCount: number): ScheduleResult | Promise<ScheduleResult> {
+    const engine = this.#engine;
+    const { state, backPressure, scheduler } = engine;
+    const registration = withCurrentClock(args.registration, engine.clock);
+    const { id, intent } = registration;
+
+    // A cancelled timer's ID is free for a new one.
+    const timerIndex = state.timers.indexOf(id);
+    const existing =
+      timerIndex !== undefined && (intent !== undefined || !state.isIdFree(timerIndex)) ? timerIndex : undefined;
+
+    const plan = this.#plan(registration, timerIndex, existing);
+    if (plan === undefined) {
+      if (timerIndex !== undefined) {
+        args.attach?.(timerIndex);
+        engine.onCallbackRegistered(timerIndex);
+        this.#recordDeclaration(registration, timerIndex);
+      }
+      return { timerId: id, action: "unchanged" };
+    }
+
+    if (conflictCount === maxConflictRetries) throw tooManyConflictsError(id);
+    engine.requireWritable();
+
+    // Rejecting an app's declaration could keep it from starting, and so from draining its backlog.
+    const { change } = plan;
+    const isExempt = registration.isDeclared === true && registration.isFromClient !== true;
+    const growth = backPressure.reserve(isExempt ? [] : [change]);
+
+    this.#warnIfExhausted(registration, nextAtMsOf(change));
+    if (existing !== undefined)
+      scheduler.timeline.beginChange(existing, {
+        holdsRuns: state.isJob(existing) && nextAtMsOf(change) !== keepDueTime,
+      });
+
+    // This can't be an `await`: the handler has to be attached, or the retry proposed, before the scheduler sees the timer.
+    const result: ScheduleResult = { timerId: id, action: change[0] === Kind.TIMER_CREATED ? "created" : "updated" };
+    const retry = async (): Promise<ScheduleResult> => this.#write(args, conflictCount + 1);
+    return new Promise((resolve, reject) => {
+      this.#propose(registration, plan, args.call?.receipt(result), (outcome, error) => {
+        backPressure.release(growth);
+        if (existing !== undefined) engine.scheduler.timeline.endChange(existing);
+
+        if (outcome === undefined) {
+          // The change failed, so any occurrence that was due still is.
+          if (existing !== undefined) engine.onCallbackRegistered(existing);
+          reject(error);
+        } else if (outcome.kind === "timer") {
+          this.#onScheduled(args, outcome.timerIndex);
+          resolve(result);
+        } else if (outcome.kind === "rejected" && outcome.code === "KRON_TIMERS_FULL") {
+          reject(rejectionError(id, outcome));
+        } else {
+          resolve(retry());
+        }
+      });
+    });
+  }
+
+  /** Returns undefined if the timer is unchanged. Throws if the change isn't allowed. */
+  #plan(
+    registration: Registration,
+    timerIndex: number | undefined,
+    existing: number | undefined,
+  ): SchedulePlan | undefined {
+    const { state, taskDefaults, recurrences, clock } = this.#engine;
+    const { id, intent, definition } = registration;
+
+    if (intent !== undefined) findTimer(state, id);
+    if (existing !== undefined && intent !== "edit")
+      throwIfSet(checkIdConflict(state.definitionOf(existing), registration, "schedule"));
+
+    // Refer to a shared definition by number, which is shorter.
+    const filled = taskDefaults.fill(this.#markScheduled(registration, timerIndex), tenantOf(id));
+    const logged = state.definitions.numberOf(filled.key) || encodeDefinition(filled.definition);
+    const plan = planSchedule({ state, recurrences, nowMs: clock.nowMs() }, registration, logged);
+    if (plan === undefined) return undefined;
+
+    if (existing !== undefined && registration.isOutboxRow === true)
+      throwIfSet(checkOutboxRowChange(id, state.definitionOf(existing), definition));
+
+    const invalid = registration.dependsOn && checkDependencies(state, [plan.change, blockRecord(registration)]);
+    if (invalid !== undefined) throw rejectionError(id, invalid);
+    if (timerIndex !== undefined && wouldRedirectPayload(state, timerIndex, definition, plan.change))
+      throw payloadInUseError(registration);
+
+    return plan;
+  }
+
+  #onScheduled({ registration: { id }, attach }: ScheduleArguments, timerIndex: number): void {
+    const engine = this.#engine;
+    attach?.(timerIndex);
+
+    // The timer itself is about to be rechecked anyway, but runs left over from an earlier process aren't.
+    if (engine.state.timers.liveRuns.get(timerIndex) > 0) engine.onCallbackRegistered(timerIndex);
+    // A pause requested right after this call must take effect before the first run.
+    if (engine.admission.hasWaiters(id)) this.#locks.holdBack(id, timerIndex);
+  }
+
+  /** Logs that an otherwise unchanged timer is now declared. */
+  #recordDeclaration(registration: Registration, timerIndex: number): void {
+    const declaredTime = declaredTimeOf(registration);
+    if (declaredTime === undefined || declaredTime === this.#engine.state.timers.declaredTime.get(timerIndex)) return;
+
+    this.#engine.logWriter.propose([
+      Kind.TIMER_DECLARED,
+      this.#engine.state.timers.reference(timerIndex),
+      declaredTime,
+    ]);
+  }
+
+  #propose(registration: Registration, plan: SchedulePlan, receipt: Receipt | undefined, settle: Settle): void {
+    const { logWriter } = this.#engine;
+    const { correction, missed, change, late } = plan;
+    const declaredTime = declaredTimeOf(registration);
+    const startsPaused = change[0] === Kind.TIMER_CREATED && registration.imported?.isPaused === true;
+    const importedRunCount = nextAtMsOf(change) === keepDueTime ? 0 : (registration.imported?.runCount ?? 0);
+    const startsBlocked = registration.dependsOn !== undefined && nextAtMsOf(change) !== keepDueTime;
+
+    const propose = (): void => {
+      logWriter.propose(change, settle, estimateRecordBytes(registration));
+      if (declaredTime !== undefined)
+        logWriter.propose([Kind.TIMER_DECLARED, previousTimer, declaredTime], ignoreOutcome);
+      if (importedRunCount > 0)
+        logWriter.propose([Kind.TIMER_RUNS_IMPORTED, previousTimer, importedRunCount], ignoreOutcome);
+      if (late !== undefined) logWriter.propose(late, ignoreOutcome);
+      if (startsPaused) logWriter.propose([Kind.TIMER_PAUSED, previousTimer], ignoreOutcome);
+      if (startsBlocked) logWriter.propose(blockRecord(registration), ignoreOutcome);
+    };
+
+    logWriter.inSameEntry(undefined, () => {
+      if (correction !== undefined) logWriter.propose(correction);
+      // Record occurrences that are already due before their schedule changes. If more fall due in the meantime, the
+      // change is retried.
+      if (missed !== undefined) logWriter.propose(missed);
+      logWriter.inSameEntry(receipt ?? (startsBlocked ? atomicBatch : undefined), propose);
+    });
+  }
+
+  /** Sets `isScheduled` on a task's job. Updating or importing an enqueued job doesn't turn it into a timer. */
+  #markScheduled(registration: Registration, timerIndex: number | undefined): Registration {
+    const { intent, imported } = registration;
+    const wasEnqueued = intent !== undefined && timerIndex !== undefined && this.#engine.state.isEnqueued(timerIndex);
+    if (!isEnqueued(registration.definition) || wasEnqueued || imported?.isScheduled === false) return registration;
+
+    const definition = { ...registration.definition, isScheduled: true } as const;
+    return { ...registration, definition, key: definitionKey(definition) };
+  }
+
+  /** Warns about a timer that will never run. `nextAtMs` is 0 if it has no further occurrences. */
+  #warnIfExhausted({ id, definition }: Registration, nextAtMs: number): void {
+    const { schedule } = definition;
+    if (nextAtMs !== 0 || schedule.kind !== "cron" || isReboot(definition)) return;
+    this.#engine.logger.warn(
+      { timerId: id, schedule },
+      "This schedule has no future occurrences, so the timer will never run",
+    );
+  }
+}
+
+/**
+ * Whether a later call makes an earlier one redundant. Declarations always execute, in order. An outbox row or a call
+ * for a different task might be rejected, so it can't replace anything.
+ */
+function mayReplace(later: Registration, earlier: Registration): boolean {
+  if (later.isOutboxRow === true || later.isDeclared === true || earlier.isDeclared === true) return false;
+  return taskOf(later.definition) === taskOf(earlier.definition);
+}
+
+/** Returns the result for the call that passed `registration`. */
+async function resultOf(pending: PendingSchedule, registration: Registration): Promise<ScheduleResult> {
+  const result = await pending.result;
+  return pending.args.registration === registration ? result : { timerId: registration.id, action: "replaced" };
+}
+
+function payloadInUseError({ id, definition: { target } }: Registration): KronError {
+  const message = `Timer "${id}" can't change its target to ${target.kind} while an unfinished run has a payload for the current target`;
+  return new KronError("KRON_TIMER_STATE", message, {
+    hint: "Wait for its runs to finish or cancel them, then try again",
+  });
+}
+
+function tooManyConflictsError(id: string): KronError {
+  return new KronError("KRON_CONFLICT", `Cannot schedule timer "${id}": too many concurrent changes`);
+}
+
+function throwIfSet(error: KronError | undefined): void {
+  if (error !== undefined) throw error;
+}
