@@ -34,7 +34,9 @@ export interface DialedLeader {
   /** An open socket, or the directory that the leader listens in. */
   readonly endpoint: IpcSocket | string;
   /** Keeps the app's lease alive while its event loop is blocked. Returns a function that stops the heartbeat. */
-  readonly startHeartbeat?: ((appId: string) => () => void) | undefined;
+  readonly startHeartbeat?: ((appId: string, attempts: AppAttempts) => () => void) | undefined;
+  /** Tells an engine that this is its own app, with which it shares its slots. */
+  readonly key?: string | undefined;
   /** Called once the app has attached. Must not reject. */
   readonly onAttached?: (client: IpcClient) => Promise<void>;
 }
@@ -107,7 +109,7 @@ export class AppConnection {
       report: (err, message) => logger.error({ err }, message),
     };
 
-    const { endpoint, startHeartbeat, onAttached } = await dial();
+    const { endpoint, startHeartbeat, key, onAttached } = await dial();
     const client = await (typeof endpoint === "string"
       ? IpcClient.connect(endpoint, session)
       : IpcClient.overSocket(endpoint, session));
@@ -119,12 +121,13 @@ export class AppConnection {
         tokens,
         maxFormat,
         process: formatProcess(processName()),
+        ...(key && { key }),
         ...(supervision && { key: supervision.key, instance: supervision.instance }),
       };
       const { link } = await client.link("app.attach", params);
 
       const connection = new AppConnection(client, options);
-      connection.#startHeartbeat = startHeartbeat && (() => startHeartbeat(id));
+      connection.#startHeartbeat = startHeartbeat && (() => startHeartbeat(id, attempts));
       if (attempts.executing.length > 0) connection.#ensureHeartbeat();
 
       attempts.connect(link, {

@@ -1,6 +1,7 @@
 /**
- * Keeps an app's lease with the leader of a data directory while a handler blocks the event loop. A thread creates a
- * file every second for as long as that lasts, and the leader deletes it when it checks on the app.
+ * Keeps an app's lease with the leader of a data directory while a handler blocks the event loop, or keeps it too busy
+ * to reconnect quickly. A thread creates a file every second for as long as that lasts, and the leader deletes it when
+ * it checks on the app.
  */
 
 import { unlinkSync } from "node:fs";
@@ -8,9 +9,12 @@ import { join } from "node:path";
 import type { Logger } from "../ports.ts";
 import { minMissedTicks, startTicking, tickMs } from "./event-loop-ticks.ts";
 
-/** The thread's code is inline, so that it survives bundling. It's `watchTicks`, without the imports. */
+/**
+ * The thread's code is inline, so that it survives bundling. It's `watchTicks`, without the imports. Its I/O is
+ * synchronous, because the app may have filled libuv's thread pool too.
+ */
 const threadSource = `
-const { rm, writeFile } = process.getBuiltinModule("node:fs");
+const { rmSync, writeFileSync } = process.getBuiltinModule("node:fs");
 const { ticks, path, tickMs, minMissedTicks } = process.getBuiltinModule("node:worker_threads").workerData;
 let lastTick = 0;
 let missedTicks = 0;
@@ -21,14 +25,21 @@ setInterval(() => {
   missedTicks = tick === lastTick ? missedTicks + 1 : 0;
   lastTick = tick;
 
-  if (missedTicks >= minMissedTicks) writeFile(path, "", { mode: 0o600 }, () => {});
-  else if (wasBlocked) rm(path, () => {});
+  try {
+    if (missedTicks >= minMissedTicks) writeFileSync(path, "", { mode: 0o600 });
+    else if (wasBlocked) rmSync(path);
+  } catch {}
 }, tickMs);
 `;
 
-/** Starts the thread, which takes about 10 MB. Returns a function that stops it. */
-export function startDirectoryHeartbeat(dataDir: string, appId: string, logger: Logger): () => void {
-  const { ticks, stop } = startTicking();
+/** Starts the thread, which takes about 10 MB. Returns a function that stops it. See `startTicking` for `isCutOff`. */
+export function startDirectoryHeartbeat(
+  dataDir: string,
+  appId: string,
+  logger: Logger,
+  isCutOff?: () => boolean,
+): () => void {
+  const { ticks, stop } = startTicking(isCutOff);
   const workerData = { ticks, path: pathOf(dataDir, appId), tickMs, minMissedTicks };
 
   try {

@@ -7,12 +7,15 @@ export const tickMs = 1_000;
 /** The event loop counts as blocked when it has missed this many ticks in a row. */
 export const minMissedTicks = 2;
 
-/** Increments `ticks` every second for as long as this thread's event loop is running, until `stop` is called. */
-export function startTicking(): { readonly ticks: Int32Array; readonly stop: () => void } {
+/**
+ * Increments `ticks` every second for as long as this thread's event loop is running, until `stop` is called. It
+ * skips a tick, as if it were blocked, while `isCutOff` returns true.
+ */
+export function startTicking(isCutOff?: () => boolean): { readonly ticks: Int32Array; readonly stop: () => void } {
   const ticks = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   let cancel = (): void => undefined;
   const tick = (): void => {
-    Atomics.add(ticks, 0, 1);
+    if (isCutOff?.() !== true) Atomics.add(ticks, 0, 1);
     cancel = systemClock().wakeAfter(tickMs, tick, false);
   };
   tick();

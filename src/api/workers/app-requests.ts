@@ -38,7 +38,7 @@ import { isKronError, KronError } from "../../primitives/errors.ts";
 import { isNonNegativeInteger, isPlainObject, type RawOptions } from "../../primitives/guards.ts";
 import type { OutputSink } from "../../runners/callback-context.ts";
 
-/** The app that's attaching. `key` and `instance` are set if the runtime spawned its process. */
+/** The app that's attaching. It has a `key` if it belongs to the runtime, and an `instance` if that spawned it. */
 export interface AppRequest {
   /** The app's ID in the log. It stays the same across reconnects, even to a later runtime. */
   readonly id: string;
@@ -139,8 +139,8 @@ export function parseAttachRequest(params: unknown): AppRequest {
     throw malformedRequest();
 
   const request = { id, tokens, format, process };
-  if (key === undefined && instance === undefined) return { ...request, key, instance };
-  if (typeof key !== "string" || key.length > 100 || typeof instance !== "number") throw malformedRequest();
+  if (key !== undefined && (typeof key !== "string" || key.length > 100)) throw malformedRequest();
+  if (instance !== undefined && typeof instance !== "number") throw malformedRequest();
   return { ...request, key, instance };
 }
 

@@ -12,15 +12,21 @@ import type { IpcClient } from "../../ipc/client.ts";
 import { nodeDisk } from "../../journal/fs/node-disk.ts";
 import { readJournalInfo } from "../../journal/inspect.ts";
 import { KronError } from "../../primitives/errors.ts";
+import { randomId, systemRandom } from "../../system/system.ts";
 import type { LocalRuntime, LocalRuntimeDeps } from "../runtimes/local-runtime.ts";
 import type { Election } from "./election.ts";
+
+/** Opens an engine. `isOwn` recognizes the key of this process's app. */
+type OpenEngine = (isOwn: (key: string) => boolean) => Promise<LocalRuntime>;
 
 /** The `Election` for a data directory. */
 export class DirectoryElection implements Election {
   readonly location: string;
   readonly callTimeoutMs = 10_000;
   readonly #deps: LocalRuntimeDeps;
-  readonly #openEngine: (() => Promise<LocalRuntime>) | undefined;
+  readonly #openEngine: OpenEngine | undefined;
+  readonly #key = randomId(systemRandom(), 16);
+  #isAttached = false;
   #engine: LocalRuntime | undefined;
   #takingOver: Promise<void> | undefined;
   #lastLeader: IpcClient["server"] | undefined;
@@ -29,7 +35,7 @@ export class DirectoryElection implements Election {
   #onFailed: () => void = () => undefined;
 
   /** Without `openEngine`, this process never leads. It rejects with `KRON_DIR_LOCKED` while another one does. */
-  constructor(dataDir: string, deps: LocalRuntimeDeps, openEngine?: () => Promise<LocalRuntime>) {
+  constructor(dataDir: string, deps: LocalRuntimeDeps, openEngine?: OpenEngine) {
     this.location = dataDir;
     this.#deps = deps;
     this.#openEngine = openEngine;
@@ -37,6 +43,10 @@ export class DirectoryElection implements Election {
 
   get isLeading(): boolean {
     return this.#engine !== undefined;
+  }
+
+  get sharesEventLoop(): boolean {
+    return this.isLeading;
   }
 
   get isFailed(): boolean {
@@ -57,15 +67,24 @@ export class DirectoryElection implements Election {
 
   readonly dial = async (): Promise<DialedLeader> => ({
     endpoint: this.location,
-    startHeartbeat: this.isLeading ? undefined : (appId) => this.#startHeartbeat(appId),
-    onAttached: async ({ server }) => {
-      this.#lastLeader = server;
+    startHeartbeat: this.isLeading ? undefined : (appId, attempts) => this.#startHeartbeat(appId, attempts),
+    key: this.isLeading ? this.#key : undefined,
+    onAttached: async (client) => {
+      this.#lastLeader = client.server;
+      this.#isAttached = true;
+      client.onClose(() => {
+        this.#isAttached = false;
+      });
+
+      // An engine that shares the app's event loop doesn't count the time that it's blocked.
+      if (this.isLeading) this.#stopHeartbeat?.();
     },
   });
 
-  /** The heartbeat outlives the connection, because a handler may also block while there's no leader. */
-  #startHeartbeat(appId: string): () => void {
-    this.#stopHeartbeat ??= startDirectoryHeartbeat(this.location, appId, this.#deps.settings.logger);
+  /** The heartbeat outlives the connection, because reconnecting takes many turns of an event loop that may be busy. */
+  #startHeartbeat(appId: string, attempts: AppAttempts): () => void {
+    const isCutOff = (): boolean => !this.#isAttached && attempts.tokens.length > 0;
+    this.#stopHeartbeat ??= startDirectoryHeartbeat(this.location, appId, this.#deps.settings.logger, isCutOff);
     return () => undefined;
   }
 
@@ -80,9 +99,9 @@ export class DirectoryElection implements Election {
     return true;
   }
 
-  async #lead(openEngine: () => Promise<LocalRuntime>): Promise<void> {
+  async #lead(openEngine: OpenEngine): Promise<void> {
     const { settings, events } = this.#deps;
-    const engine = await openEngine();
+    const engine = await openEngine((key) => key === this.#key);
 
     // An engine that its own app can't reach would only keep the lock from other processes.
     await engine.requireServing().catch(async (error: unknown) => {
@@ -93,8 +112,6 @@ export class DirectoryElection implements Election {
     this.#engine = engine;
     settings.logger.warn({}, `This process is now the leader of ${this.location}`);
     events.subscribe(new Set(["error"]), () => this.#onFailed());
-    // An engine that shares the app's event loop doesn't count the time that it's blocked.
-    this.#stopHeartbeat?.();
 
     if (this.#phase === "ready") await engine.ready();
     else if (this.#phase === "draining") void engine.drain();

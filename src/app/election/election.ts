@@ -25,6 +25,8 @@ export interface Election {
   /** The error for a call that found no leader. */
   readonly unreachable: KronError;
   readonly isLeading: boolean;
+  /** Whether the leader runs on this thread, so that a call can only time out because the thread was blocked. */
+  readonly sharesEventLoop?: boolean;
   /** Whether this process's engine has stopped permanently. */
   readonly isFailed: boolean;
   /** The error that calls reject with after such a failure, if they can't reach a leader anymore. */

@@ -37,6 +37,8 @@ export interface LocalRuntimeDeps {
   shutdown(timeoutMs: number): void;
   /** What this process has declared. Only set with a store. */
   readonly guard?: TargetGuard | undefined;
+  /** Recognizes the key of this process's own app. Only set for a successor, whose app attaches to it. */
+  readonly isOwn?: (key: string) => boolean;
 }
 
 /** A `Runtime` whose engine is in this process. */

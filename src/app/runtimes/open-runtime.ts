@@ -76,9 +76,9 @@ async function openSharedDirectory(context: StartContext): Promise<Runtime> {
   const [{ RemoteRuntime }, { DirectoryElection }, { attachOrLead }] = await importFollower();
 
   // A successor's own app attaches to it, so it has to listen.
-  const successor = { ...context, deps: { ...deps, settings: { ...deps.settings, ipc: true } } };
-  const attach = () =>
-    RemoteRuntime.open(new DirectoryElection(dataDir, deps, () => openEmbedded(successor)), deps, signal);
+  const settings = { ...deps.settings, ipc: true };
+  const succeed = (isOwn: (key: string) => boolean) => openEmbedded({ ...context, deps: { ...deps, settings, isOwn } });
+  const attach = () => RemoteRuntime.open(new DirectoryElection(dataDir, deps, succeed), deps, signal);
   return attachOrLead({ attach, lead: () => openEmbedded(context) }, signal);
 }
 

@@ -232,6 +232,12 @@ export class RemoteRuntime implements Runtime {
       if (!isMissingResponse(error) && !isNotReceived(error)) throw error;
       if (isMissingResponse(error) && kind === "change") unknownOutcome ??= outcomeUnknown(error);
 
+      // The time that a call spent with a leader doesn't count against the wait for the next one.
+      const wasCutOff =
+        isKronError(error, "KRON_DISCONNECTED") ||
+        (this.#election.sharesEventLoop === true && isKronError(error, "KRON_DEADLINE"));
+      if (wasCutOff) deadlineMs = Math.max(deadlineMs, this.#clock.monotonicMs() + this.#election.callTimeoutMs);
+
       const remainingMs = deadlineMs - this.#clock.monotonicMs();
       // The leader's own reason for leaving, such as `KRON_STOPPED`, would seem to be about this process.
       const timeoutError = () => (isLeaderGone(error) ? this.#election.unreachable : error);

@@ -354,6 +354,25 @@ test("a successor whose engine fails tells its listeners, and acknowledges nothi
   await successor.shutdown();
 });
 
+test("a successor's app and engine share one set of slots", async () => {
+  const dataDir = freshDirectory();
+  const [first, successor] = [createKron({ dataDir }), createKron({ dataDir, concurrency: 1 })];
+  const run = new LongRun();
+  await first.start();
+  successor.task("long", run.callback);
+  await attachAsStandby((options) => successor.start(options));
+  await first.shutdown();
+
+  await successor.enqueue("long");
+  await until(() => run.context !== undefined, "the handler");
+  await successor.schedule("command", { after: 1, command: [process.execPath, "--version"] });
+  const { running, concurrency } = await successor.runtime();
+
+  run.finish("done");
+  await successor.shutdown();
+  equal({ running, concurrency }, { running: 1, concurrency: 1 });
+});
+
 test("an app can shut down while it's reconnecting to a new leader", async () => {
   const dataDir = freshDirectory();
   const leader = spawnApp(dataDir);
